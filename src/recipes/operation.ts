@@ -18,7 +18,7 @@ export interface Operation<Fields = never, Result = unknown> {
   readonly since: Version;
   /**
    * For a command of version 3: its result if it would change nothing, so that a mistyped name or
-   * id does not make the partition switch.
+   * id does not trigger the partition's migration to that version.
    */
   readonly idle?: (state: State, fields: Fields) => { readonly result: Result } | undefined;
   /** Queries, and commands in version 1, get no `log`. */
@@ -68,7 +68,7 @@ export function operation<Shape extends v.ObjectEntries, Result>(
   return { kind, since: 1, check: checkOf(v.object(shape)), run };
 }
 
-/** A command that version 1 lacks. The first call of one makes its partition switch. */
+/** A command that version 1 lacks. The first call of one migrates its partition to version 2. */
 export function laterOperation<Shape extends v.ObjectEntries, Result>(
   kind: string,
   shape: Shape,
@@ -88,7 +88,8 @@ export function runAt<Fields>(
 }
 
 /**
- * For fields that are written later. The caller may change its value as soon as its call returns.
+ * Serializes fields that are written later. The caller may change its value as soon as its call
+ * returns.
  * @throws INVALID_ARGUMENT
  */
 export function jsonTextOf(fields: object): string {

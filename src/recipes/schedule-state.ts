@@ -1,5 +1,6 @@
-// What the replicas store of a schedule, what its callers see of it, and what they answer. Field
-// names are part of snapshots and of the log.
+// The types of a cron schedule: its replicated state, the view that its callers get, and the steps
+// that they write. A caller is a process that has registered the schedule's task. Field names are
+// part of snapshots and of the log.
 
 /** One attempt to run the task for a due time. Times are milliseconds since 1970. */
 export interface ScheduleRun {
@@ -32,7 +33,10 @@ export interface StoredSchedule {
   throughMs: number;
   /** The first due time after `throughMs`. Undefined until a caller has computed it. */
   nextMs: number | undefined;
-  /** When a caller with another expression asked whether this expression still has callers. */
+  /**
+   * When a caller with another cron expression challenged this one. Unless a caller of this
+   * expression answers in time, the other replaces it.
+   */
   doubtedMs: number | undefined;
   /** The runs without an outcome. One whose lease has ended was interrupted. */
   runs: readonly ScheduleRun[];

@@ -36,17 +36,17 @@ const last = operation(
 export const sequenceOperations: Operations = { commands: [reserve], freeing: [], queries: [last] };
 
 function reserveNumbers(state: State, { name, count }: { name: string; count: number }): number {
-  const given = state.sequences.get(name) ?? 0;
-  const restCount = Number.MAX_SAFE_INTEGER - given;
+  const lastIssued = state.sequences.get(name) ?? 0;
+  const restCount = Number.MAX_SAFE_INTEGER - lastIssued;
   if (count > restCount) {
     throw new KommanderError(`the sequence "${name}" has only ${restCount} numbers left`, {
       code: 'INVALID_ARGUMENT',
       details: { argument: 'count' },
     });
   }
-  if (given === 0) grow(state, sizeOf(name));
-  state.sequences.set(name, given + count);
-  return given + 1;
+  if (lastIssued === 0) grow(state, sizeOf(name));
+  state.sequences.set(name, lastIssued + count);
+  return lastIssued + 1;
 }
 
 /** @throws INVALID_ARGUMENT */

@@ -11,7 +11,7 @@ export const limits = {
   queuedSizeMax: 536_870_912,
   /** The size of the changes that are kept for watchers. */
   historySizeMax: 8_388_608,
-  /** Held locks, places in their lines, jobs from `take`, and workers that have jobs. */
+  /** Held locks, waiters for locks, jobs from `take`, and workers that have jobs. */
   leasesMax: 10_000,
   schedulesMax: 1_000,
   pausedQueuesMax: 10_000,
@@ -23,7 +23,10 @@ export interface State {
   /** By token. A renewal replaces the object. */
   readonly leases: Map<number, StoredLease>;
   lastToken: number;
-  /** The line of each lock: tokens in ascending order, at least one. The first holds the lock. */
+  /**
+   * The holder and waiters of each lock: lease tokens in ascending order, at least one. The first
+   * holds the lock.
+   */
   readonly locks: Map<string, number[]>;
   /** The last number that each sequence has given. */
   readonly sequences: Map<string, number>;
@@ -155,7 +158,7 @@ export function emptyState(): State {
   };
 }
 
-/** What a record counts towards the limits: the length of its texts, and 256 for itself. */
+/** What a record counts towards the limits: the length of its strings, and 256 for itself. */
 export function sizeOf(...texts: readonly string[]): number {
   return texts.reduce((sum, text) => sum + text.length, 256);
 }

@@ -1,4 +1,4 @@
-// A call of a service, as an instance answers it. `service/formats.ts` encodes it.
+// A call of a service, in the form in which a replica runs it. `service/formats.ts` encodes it.
 
 /** A command or query, with its input as each version has parsed it. */
 export interface Call {

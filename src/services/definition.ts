@@ -13,15 +13,18 @@ export type MachineQueries<State> = Readonly<
   Record<string, (state: State, argument: never) => unknown>
 >;
 
-/** How many events and refusals each partition keeps. Change them only in a new version. */
+/**
+ * How many events and refusals each partition keeps for subscribers, in its journal. Change them
+ * only in a new version.
+ */
 export interface JournalBounds {
   /** Milliseconds for which every record stays. Default: 60,000. */
   readonly keptMs?: number;
   /** Older records stay while the journal has at most this many bytes. Default: 256 KiB. */
   readonly keptBytes?: number;
   /**
-   * Beyond this, records are dropped even if they are young or held. Unsent messages have as much
-   * room again, and are never dropped. Default: 16 MiB.
+   * Beyond this, records are dropped even if they are recent or pinned by a consumer. Unsent
+   * messages have a separate limit of the same size, and are never dropped. Default: 16 MiB.
    */
   readonly bytesMax?: number;
 }
@@ -159,7 +162,7 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly _code?: FrozenCode;
 }
 
-/** What a frozen version knows of its code. */
+/** What a frozen version (one whose code `kommander freeze` has bundled) knows of its code. */
 export interface FrozenCode {
   /** Tells it from other code with the same number. */
   readonly id?: string | undefined;
@@ -167,6 +170,6 @@ export interface FrozenCode {
   readonly alias?: number | undefined;
   /** The `Versions` of a service with builds, which do not follow from `previous`. */
   readonly versions?: object | undefined;
-  /** Replaces the places of the bundle in an error's stack by those of the source. */
+  /** Replaces the positions of the bundle in an error's stack by those of the source. */
   readonly locate?: ((error: unknown) => void) | undefined;
 }

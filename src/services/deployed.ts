@@ -1,6 +1,7 @@
-// A service with frozen versions has its newest version twice: as the source is now, and as it was
-// frozen. Replicas must all run the same code, so a node runs the frozen one. Only a development
-// node and the clusters of tests run the source.
+// `kommander freeze` bundles the code of a service's version, so that it can no longer change. A
+// service with such frozen versions has its newest version twice: as the source is now, and as it
+// was frozen. Replicas must all run the same code, so a node runs the frozen one. Only a
+// development node and the clusters of tests run the source.
 
 import { invalidOption } from '../base/errors.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
@@ -11,7 +12,10 @@ import type { MachineFinding } from './health.ts';
 /** The newest version of a service, as it was frozen. */
 export interface Deployed {
   readonly definition: AnyDefinition;
-  /** Absent with builds, whose replicas follow the versions of their node. */
+  /**
+   * Absent with builds (bundles that the cluster numbers as versions itself), whose replicas follow
+   * the versions of their node.
+   */
   create?(partitionId: PartitionId): StateMachine;
   /** Lists the source files that have changed since the freeze, if the sources are present. */
   findEdits(): readonly string[];

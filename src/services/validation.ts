@@ -68,9 +68,9 @@ export function checkDefinition(given: object): asserts given is AnyDefinition {
   const definition = settingsOf(definitionTable, { ...given }, { owner: 'a machine' });
   const { split, merge, keyed } = definition;
   if ((split === undefined) !== (merge === undefined))
-    throw mistake(split ? 'merge' : 'split', 'is missing: give split and merge together');
+    throw definitionError(split ? 'merge' : 'split', 'is missing: give split and merge together');
   if (keyed === true && split !== undefined)
-    throw mistake('keyed', 'cannot be given together with split and merge');
+    throw definitionError('keyed', 'cannot be given together with split and merge');
   checkKind(definition);
   checkStorage(definition);
   checkVersion(definition);
@@ -92,21 +92,21 @@ function isBounds(given: unknown): boolean {
 function checkKind(definition: AnyDefinition): void {
   const { apply, commands, events, version = 1 } = definition;
   if (apply === undefined && commands === undefined)
-    throw mistake('apply', 'is missing: give commands');
-  // Nodes that still run the definition without `commands` would pass over their entries.
+    throw definitionError('apply', 'is missing: give commands');
+  // Nodes that still run the definition without `commands` would skip their entries.
   if (apply !== undefined && commands !== undefined && version === 1)
-    throw mistake('commands', 'can join apply only in a new version: give version and previous');
+    throw definitionError('commands', 'can join apply only in a new version: give version and previous');
   for (const name of ['name', 'events', 'journal', 'publicEvents', 'authorize'] as const)
     if (definition[name] !== undefined && commands === undefined)
-      throw mistake(name, 'needs commands');
+      throw definitionError(name, 'needs commands');
   if (definition.health !== undefined && commands === undefined)
-    throw mistake('health', 'needs commands');
+    throw definitionError('health', 'needs commands');
   const unknown = events && definition.publicEvents?.find((name) => !Object.hasOwn(events, name));
-  if (unknown !== undefined) throw mistake('publicEvents', `has "${unknown}", which events lacks`);
-  const lone = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
-  if (apply === undefined && lone !== undefined)
-    throw mistake(
-      lone,
+  if (unknown !== undefined) throw definitionError('publicEvents', `has "${unknown}", which events lacks`);
+  const strayOption = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
+  if (apply === undefined && strayOption !== undefined)
+    throw definitionError(
+      strayOption,
       'concerns apply, which this machine lacks. Use the options of command() instead',
     );
 }
@@ -115,44 +115,44 @@ function checkStorage(definition: AnyDefinition): void {
   const storage = storageOf(definition);
   if (storage === undefined) {
     if (typeof definition.migrate === 'string')
-      throw mistake('migrate', 'must be a function, because the state is not in SQLite');
+      throw definitionError('migrate', 'must be a function, because the state is not in SQLite');
     return;
   }
   if (definition.commands === undefined)
-    throw mistake('commands', `is missing: a state in ${storage.kind} needs commands`);
-  const odd = (['keyed', 'split', 'stateCodec'] as const).find((name) => definition[name]);
-  if (odd !== undefined) throw mistake(odd, `does not apply to a state in ${storage.kind}`);
+    throw definitionError('commands', `is missing: a state in ${storage.kind} needs commands`);
+  const unsupportedOption = (['keyed', 'split', 'stateCodec'] as const).find((name) => definition[name]);
+  if (unsupportedOption !== undefined) throw definitionError(unsupportedOption, `does not apply to a state in ${storage.kind}`);
 }
 
 function checkVersion(definition: AnyDefinition): void {
   const { version = 1, apply } = definition;
   const previous = definition.previous?.definition as AnyDefinition | undefined;
   if (previous === undefined) {
-    const lone = (['migrate', 'migrateTimer'] as const).find(
+    const strayOption = (['migrate', 'migrateTimer'] as const).find(
       (name) => definition[name] !== undefined,
     );
-    if (lone !== undefined) throw mistake(lone, 'needs previous, the version before');
+    if (strayOption !== undefined) throw definitionError(strayOption, 'needs previous, the version before');
     return;
   }
   const expected = (previous.version ?? 1) + 1;
-  if (version !== expected) throw mistake('version', `must be ${expected}, one above previous`);
+  if (version !== expected) throw definitionError('version', `must be ${expected}, one above previous`);
   if (storageOf(definition)?.kind !== storageOf(previous)?.kind)
-    throw mistake('initial', 'must keep the state where previous does: in memory, or in SQLite');
+    throw definitionError('initial', 'must keep the state where previous does: in memory, or in SQLite');
   if (previous.name !== undefined && definition.name !== previous.name)
-    throw mistake('name', `must be "${previous.name}", that of previous`);
+    throw definitionError('name', `must be "${previous.name}", that of previous`);
   // Entries and kept results do not say which version has encoded them.
   if (definition.resultCodec !== previous.resultCodec)
-    throw mistake('resultCodec', 'must be that of previous');
+    throw definitionError('resultCodec', 'must be that of previous');
   if (apply !== undefined && previous.apply !== undefined && definition.codec !== previous.codec)
-    throw mistake('codec', 'must be that of previous');
+    throw definitionError('codec', 'must be that of previous');
   // The commands that a version takes over stay public.
   if (previous.authorize !== undefined && definition.authorize === undefined)
-    throw mistake(
+    throw definitionError(
       'authorize',
       'is missing: previous has it. Repeat it, or allow every call with () => true',
     );
   if (canSplit(previous) && !canSplit(definition))
-    throw mistake(
+    throw definitionError(
       previous.keyed === true ? 'keyed' : 'split',
       previous.keyed === true
         ? 'is missing: previous has keyed: true, and a new version must repeat that'
@@ -167,33 +167,33 @@ function checkOperations(definition: AnyDefinition): void {
   for (const [name, { options }] of Object.entries(commands)) {
     checkName('commands', name);
     checkPublic('commands', name, options);
-    if (Object.hasOwn(queries, name)) throw mistake('queries', `has "${name}", as commands does`);
+    if (Object.hasOwn(queries, name)) throw definitionError('queries', `has "${name}", as commands does`);
     if (isSplit && options?.key === undefined)
-      throw mistake('commands', `has "${name}" without a key, although the state can be split`);
+      throw definitionError('commands', `has "${name}" without a key, although the state can be split`);
   }
   for (const [name, { options }] of Object.entries(queries)) {
     checkName('queries', name);
     checkPublic('queries', name, options);
     if (isSplit && apply === undefined && (options?.key ?? options?.combine) === undefined)
-      throw mistake(
+      throw definitionError(
         'queries',
         `has "${name}" without key or combine, although the state can be split`,
       );
   }
 }
 
-/** The port takes no input without a schema. A constant key needs none. */
+/** The HTTP port takes no input without a schema. A constant key needs none. */
 function checkPublic(option: string, name: string, options: Operation['options']): void {
   if (options?.public && options.key?.length && options.input === undefined)
-    throw mistake(option, `has "${name}" with public and key, but no schema: add the option input`);
+    throw definitionError(option, `has "${name}" with public and key, but no schema: add the option input`);
 }
 
-/** A handle with a method `then` would be taken for a promise. */
+/** A handle with a method `then` would be treated as a promise. */
 function checkName(option: string, name: string): void {
   if (name === '' || name === 'then' || name.startsWith('_') || !isKey(name))
-    throw mistake(option, `has "${name}"; a name must not be empty or "then", nor begin with "_"`);
+    throw definitionError(option, `has "${name}"; a name must not be empty or "then", nor begin with "_"`);
 }
 
-function mistake(option: string, problem: string): KommanderError {
+function definitionError(option: string, problem: string): KommanderError {
   return invalidOption(option, `of a machine ${problem}`);
 }

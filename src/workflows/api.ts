@@ -25,7 +25,7 @@ export interface StartOptions {
 export interface ListOptions {
   readonly workflow?: string | undefined;
   readonly status?: RunStatus | undefined;
-  /** Only the runs with `isUnsettled`. */
+  /** Only the runs with `isUnsettled`, which need an operator's attention. */
   readonly unsettled?: boolean | undefined;
   /** 1 … 1,000. Default: 100. */
   readonly limit?: number | undefined;
@@ -114,8 +114,9 @@ export interface Workflows extends AsyncDisposable {
     options?: { readonly idempotencyKey?: string | undefined },
   ): Promise<void>;
   /**
-   * Makes a run stop its children, undo its steps and end. With `force`, it ends at once, without
-   * undos and without a worker. Resolves with false if it had ended already.
+   * Makes a run stop its children, undo its steps (run their compensations) and end. With `force`,
+   * it ends at once, without undos and without a worker. Resolves with false if it had ended
+   * already.
    */
   cancel(
     workflow: WorkflowOrName,
@@ -123,8 +124,8 @@ export interface Workflows extends AsyncDisposable {
     options?: { readonly force?: boolean },
   ): Promise<boolean>;
   /**
-   * Lets a failed or stuck run go on. The step that failed and those that were undone run again. If
-   * an undo has failed, only that undo runs again. For a run that waits for something that a
+   * Lets a failed or stuck run continue. The step that failed and those that were undone run again.
+   * If an undo has failed, only that undo runs again. For a run that waits for something that a
    * recovery may have lost, it only clears `isUnsettled`. Resolves with true in these cases, and
    * with false for any other run.
    *

@@ -5,7 +5,7 @@
 import { types } from 'node:util';
 
 /** The positions of the Buffers among the byte arrays of a call or answer. */
-interface Marked {
+interface WithBufferList {
   readonly buffers?: readonly number[] | undefined;
 }
 
@@ -18,8 +18,8 @@ export function markBuffers<Message>(message: Message): Message {
 
 /** The message without its list. The listed byte arrays become Buffers in place. */
 export function restoreBuffers<Message>(message: Message): Message {
-  if ((message as Marked | undefined)?.buffers === undefined) return message;
-  const { buffers, ...rest } = message as Marked;
+  if ((message as WithBufferList | undefined)?.buffers === undefined) return message;
+  const { buffers, ...rest } = message as WithBufferList;
   const listed = new Set(buffers);
   for (const [at, bytes] of bytesIn(rest).entries())
     if (listed.has(at)) Object.setPrototypeOf(bytes, Buffer.prototype as object);

@@ -1,4 +1,6 @@
-// `workflows.check`: replays stored runs with other code, and runs none of their steps.
+// `workflows.check`: tests before a deployment whether new workflow code can continue the stored
+// runs. It replays their histories, and runs none of their steps. An undo is the compensation of a
+// step or child.
 
 import { byName, type Workflow } from './definition.ts';
 import type { Link } from './link.ts';
@@ -15,27 +17,27 @@ import { Replay } from './worker/replay.ts';
 export async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]> {
   const workflows = byName(all);
   const found = new Map<string, RunSummary>();
-  const misfitsOf = async (run: RunSummary): Promise<RunSummary[]> => {
+  const incompatibleRunsOf = async (run: RunSummary): Promise<RunSummary[]> => {
     const workflow = workflows.get(run.workflow);
     const replay = workflow && (await replayOf(link, workflow, run));
     const error = workflow
       ? replay && problemIn(replay)
       : `the code has no workflow ${run.workflow}`;
-    const misfits: RunSummary[] = error === undefined ? [] : [{ ...run, error }];
+    const incompatible: RunSummary[] = error === undefined ? [] : [{ ...run, error }];
     for (const name of replay === undefined ? [] : undoableChildrenIn(replay.records)) {
       const child = await link.service.inspect(name);
       if (child?.status !== 'completed') continue;
-      const { workflow: own, id, status, startedAtMs, sinceMs, cursor } = child;
-      misfits.push(
-        ...(await misfitsOf({ workflow: own, id, status, startedAtMs, sinceMs, cursor })),
+      const { workflow: childWorkflow, id, status, startedAtMs, sinceMs, cursor } = child;
+      incompatible.push(
+        ...(await incompatibleRunsOf({ workflow: childWorkflow, id, status, startedAtMs, sinceMs, cursor })),
       );
     }
-    return misfits;
+    return incompatible;
   };
   for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {
     let page = await link.service.list({ status, limit: 1_000 });
     while (page.length > 0) {
-      for (const run of (await Promise.all(page.map(misfitsOf))).flat()) found.set(run.cursor, run);
+      for (const run of (await Promise.all(page.map(incompatibleRunsOf))).flat()) found.set(run.cursor, run);
       page = await link.service.list({ status, limit: 1_000, before: page.at(-1)?.cursor });
     }
   }

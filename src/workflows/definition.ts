@@ -10,7 +10,7 @@ import { invalid } from './values.ts';
 
 export type { Duration };
 
-/** What the function of a step or of an undo gets. */
+/** What the function of a step, or of its undo (its compensation), gets. */
 export interface StepContext {
   /**
    * The same in every attempt and on every worker. Pass it to the system that the step calls, so
@@ -189,8 +189,8 @@ export interface Workflow<Input = never, Result = unknown> extends WorkflowOptio
 }
 
 /**
- * Defines a workflow. `body` runs again whenever another worker goes on with a run, so all I/O,
- * time and chance belong into its steps.
+ * Defines a workflow. `body` runs again whenever another worker resumes a run, so all I/O, time and
+ * randomness belong in its steps.
  *
  * @throws INVALID_OPTION, INVALID_ARGUMENT
  */
@@ -230,7 +230,7 @@ export function byName(workflows: readonly Workflow[]): Map<string, Workflow> {
   if (!Array.isArray(workflows) || !workflows.every((each: Workflow) => each?.kind === 'workflow'))
     throw invalid('give a list of results of defineWorkflow');
   const named = new Map(workflows.map((each: Workflow) => [each.name, each]));
-  const twin = workflows.find((each: Workflow) => named.get(each.name) !== each) as Workflow;
-  if (twin !== undefined) throw invalid(`two workflows have the name ${twin.name}`);
+  const duplicate = workflows.find((each: Workflow) => named.get(each.name) !== each) as Workflow;
+  if (duplicate !== undefined) throw invalid(`two workflows have the name ${duplicate.name}`);
   return named;
 }

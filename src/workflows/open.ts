@@ -1,4 +1,5 @@
-// `openWorkflows`: the calls of an application, and the workers beside them.
+// `openWorkflows`: implements the API by which an application starts, signals and inspects runs,
+// and starts workers.
 
 import { randomUUID } from 'node:crypto';
 import * as v from 'valibot';
@@ -35,7 +36,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
   const workers = new Set<RunWorker>();
   let isClosed = false;
 
-  function named(workflow: Workflow | string, id: string): RunName {
+  function runNameOf(workflow: Workflow | string, id: string): RunName {
     if (isClosed) throw closedError();
     const name = typeof workflow === 'string' ? workflow : workflow?.name;
     if (typeof name === 'string' && typeof id === 'string') return { workflow: name, id };
@@ -46,8 +47,8 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
    * The input of the command `start`. No later request can repeat an id that is generated here, so
    * the service need not remember that id after the run.
    */
-  function starting(workflow: Workflow | string, id: string | undefined): Start {
-    const name = named(workflow, id ?? randomUUID());
+  function startInputOf(workflow: Workflow | string, id: string | undefined): Start {
+    const name = runNameOf(workflow, id ?? randomUUID());
     if (id === undefined) return { ...name, idLifetimeMs: 0 };
     const lifetime = typeof workflow === 'string' ? undefined : workflow.idLifetime;
     return lifetime === undefined ? name : { ...name, idLifetimeMs: msOf(lifetime) };
@@ -56,11 +57,11 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
   async function start(name: Start, given: unknown): Promise<Started> {
     const { value: input } = stored('the input', given);
     const worker = [...workers].find((each) => each.hasPlaceFor(name.workflow));
-    return await explained(name, worker?.start(name, input) ?? service.start({ ...name, input }));
+    return await withRefusalExplained(name, worker?.start(name, input) ?? service.start({ ...name, input }));
   }
 
-  async function close(patience?: { readonly timeoutMs?: number }): Promise<void> {
-    await Promise.all(Array.from(workers, (worker) => worker.stop(patience)));
+  async function close(stopOptions?: { readonly timeoutMs?: number }): Promise<void> {
+    await Promise.all(Array.from(workers, (worker) => worker.stop(stopOptions)));
     isClosed = true;
     results.fail(closedError());
     link.close();
@@ -73,30 +74,30 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
         workers.delete(worker),
       );
       workers.add(worker);
-      return { stop: (patience) => worker.stop(patience) };
+      return { stop: (stopOptions) => worker.stop(stopOptions) };
     },
     async start(workflow, ...[input, given = {}]) {
       checkOptions('start', given, startRules);
-      const name = starting(workflow, given.id);
+      const name = startInputOf(workflow, given.id);
       await start(name, input);
       return name.id;
     },
     async run(workflow, ...[input, given = {}]) {
       checkOptions('run', given, runRules);
-      const name = starting(workflow, given.id);
+      const name = startInputOf(workflow, given.id);
       return (await results.wait(keyOf(name), given, () => start(name, input))) as never;
     },
     async result(workflow, id, given = {}) {
       checkOptions('result', given, waitRules);
-      const name = named(workflow, id);
+      const name = runNameOf(workflow, id);
       return (await results.wait(keyOf(name), given, () => service.progress(name))) as never;
     },
     async signal(workflow, id, signalName, given, options = {}) {
       checkOptions('signal', options, { idempotencyKey: [v.string(), 'a string'] });
       const { idempotencyKey } = options;
       const { value: data } = stored('the data of the signal', given);
-      const signal = { ...named(workflow, id), name: signalName, data };
-      await explained(
+      const signal = { ...runNameOf(workflow, id), name: signalName, data };
+      await withRefusalExplained(
         signal,
         idempotencyKey === undefined
           ? service.signal(signal)
@@ -105,17 +106,17 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     },
     async cancel(workflow, id, given = {}) {
       checkOptions('cancel', given, { force: aFlag });
-      return await explained(
+      return await withRefusalExplained(
         { id },
-        service.cancel({ ...named(workflow, id), force: given.force }),
+        service.cancel({ ...runNameOf(workflow, id), force: given.force }),
       );
     },
     async retry(workflow, id, given = {}) {
       checkOptions('retry', given, { force: aFlag });
-      return await explained({ id }, retry(service, named(workflow, id), given.force));
+      return await withRefusalExplained({ id }, retry(service, runNameOf(workflow, id), given.force));
     },
-    remove: async (workflow, id) => explained({ id }, service.remove(named(workflow, id))),
-    inspect: async (workflow, id) => service.inspect(named(workflow, id)),
+    remove: async (workflow, id) => withRefusalExplained({ id }, service.remove(runNameOf(workflow, id))),
+    inspect: async (workflow, id) => service.inspect(runNameOf(workflow, id)),
     list: (listing) => service.list(listing),
     counts: () => service.counts(),
     check: (all) => check(link, all),
@@ -142,15 +143,16 @@ const parentsMax = 100;
 
 /**
  * Whether a run is a child, and every run above it has completed. None of them can then undo
- * anything, or ask for the child again. They lie in other shards, so the service cannot tell.
+ * anything, or ask for the child again. They are in other shards (hash buckets of runs), so the
+ * service cannot tell.
  */
 async function hasCompletedParents(service: Calls, name: RunName): Promise<boolean> {
   let { parent } = (await service.progress(name)) ?? {};
   for (let count = 0; parent !== undefined && count < parentsMax; count++) {
-    const above = await service.progress(nameOf(parent));
-    if (above?.ending?.status !== 'completed') return false;
-    if (above.parent === undefined) return true;
-    parent = above.parent;
+    const ancestor = await service.progress(nameOf(parent));
+    if (ancestor?.ending?.status !== 'completed') return false;
+    if (ancestor.parent === undefined) return true;
+    parent = ancestor.parent;
   }
   return false;
 }
@@ -162,7 +164,7 @@ const explanations: Readonly<Record<string, string>> = {
   TOO_MANY_SIGNALS: 'has too many signals that it has not waited for',
 };
 
-async function explained<Result>({ id }: { id: string }, call: Promise<Result>): Promise<Result> {
+async function withRefusalExplained<Result>({ id }: { id: string }, call: Promise<Result>): Promise<Result> {
   try {
     return await call;
   } catch (error) {

@@ -1,5 +1,5 @@
-// What a run keeps of an error, and the error that a function gets in its place, both when it first
-// runs and when it is replayed.
+// Serializes an error for a run's history, as a `Problem`, and rebuilds an error from that. The
+// workflow's function gets the rebuilt error, both when it first runs and when it is replayed.
 
 import { type ErrorCode, KommanderError } from '../index.ts';
 
@@ -58,10 +58,10 @@ export function problemOf(thrown: unknown): Problem {
     const fields = name === 'KommanderError' ? fieldsOf(details) : fieldsOf(thrown);
     const causes = causesOf(thrown);
     return {
-      name: short(name) ?? 'Error',
+      name: truncatedName(name) ?? 'Error',
       message: messageOf(thrown).slice(0, problemLimits.messageLengthMax),
-      code: short(code),
-      refusal: short(details?.refusal),
+      code: truncatedName(code),
+      refusal: truncatedName(details?.refusal),
       ...(fields && { fields }),
       ...(causes.length > 0 && { causes }),
     };
@@ -87,7 +87,7 @@ export function errorOf(problem: Problem, cause: unknown = chainOf(problem.cause
   return Object.assign(plainErrorOf({ name, message, code }, cause), fields);
 }
 
-/** Whether an error tells of a mistake in the program, and not of a decision or an outage. */
+/** Whether an error indicates a mistake in the program, and not of a decision or an outage. */
 export function isBug(problem: Problem): boolean {
   // `fetch` throws a TypeError for a failure of the network too. Its cause then is an error of the
   // system or the socket, with a code. For a wrong URL, the cause is another TypeError.
@@ -113,7 +113,7 @@ function namesMistake({ name, code }: Cause): boolean {
   return bugClasses.has(name) || code === 'INVALID_ARGUMENT' || code === 'INVALID_OPTION';
 }
 
-function short(text: unknown): string | undefined {
+function truncatedName(text: unknown): string | undefined {
   return typeof text === 'string' ? text.slice(0, problemLimits.nameLengthMax) : undefined;
 }
 
@@ -136,9 +136,9 @@ function causesOf(thrown: unknown): Cause[] {
     const { name, message, code, cause } = Object(next) as Record<string, unknown>;
     if (typeof message !== 'string') break;
     causes.push({
-      name: short(name) ?? 'Error',
+      name: truncatedName(name) ?? 'Error',
       message: message.slice(0, problemLimits.fieldLengthMax),
-      code: Number.isFinite(code) ? (code as number) : short(code),
+      code: Number.isFinite(code) ? (code as number) : truncatedName(code),
     });
     next = cause;
   }

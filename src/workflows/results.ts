@@ -1,5 +1,5 @@
-// The callers that wait for the end of a run. Most learn of it from an event, or from the worker
-// beside them, and ask nothing.
+// The callers that wait for the end of a run. Most learn of it from an event, or from a worker in
+// the same process, and need no query.
 
 import { isKommanderError, KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
@@ -12,8 +12,8 @@ import { stored } from './values.ts';
 interface Waiter {
   readonly run: string;
   /**
-   * The run's stamp (`Run.stamp`), undefined until the service first answers. An event with another
-   * stamp belongs to another run with this id, or to another try of this run.
+   * The id of the run's present history (`Run.stamp`), undefined until the service first answers.
+   * An event with another stamp belongs to another run with this id, or to another try of this run.
    */
   stamp: string | undefined;
   /** An event may have been missed before the first answer, so the service must be asked again. */
@@ -57,9 +57,9 @@ export class Results {
       const waiter: Waiter = { run, stamp: undefined, mustAsk: false, end };
       signal?.addEventListener('abort', onAbort);
       this.#waiters.set(run, waiters.add(waiter));
-      this.#stopListening ??= this.#link.listen((news) => this.#hear(news));
+      this.#stopListening ??= this.#link.listen((news) => this.#onEvent(news));
       begin().then(
-        (answer) => this.#note(waiter, answer),
+        (answer) => this.#onAnswer(waiter, answer),
         (thrown: unknown) => end({ thrown: thrown as Error }),
       );
     });
@@ -80,31 +80,31 @@ export class Results {
     this.#stopListening = undefined;
   }
 
-  #hear({ name, data }: News): void {
-    if (name === 'begun') for (const waiter of this.#all()) this.#ask(waiter);
+  #onEvent({ name, data }: News): void {
+    if (name === 'begun') for (const waiter of this.#all()) this.#queryProgress(waiter);
     else if (name === 'error' && !isTemporary(data)) this.fail(data);
     else if (name === 'ended')
       for (const waiter of this.#waiters.get(data.run) ?? []) {
         if (waiter.stamp === data.stamp && !data.isPartial) waiter.end(data);
-        else this.#ask(waiter);
+        else this.#queryProgress(waiter);
       }
   }
 
-  #note(waiter: Waiter, answer: Started | undefined): void {
+  #onAnswer(waiter: Waiter, answer: Started | undefined): void {
     if (answer === undefined) return waiter.end({ thrown: noSuchRun(waiter.run) });
     if (answer.ending?.isPartial) return waiter.end({ thrown: resultGone(waiter.run) });
     if (answer.ending !== undefined) return waiter.end(answer.ending);
     waiter.stamp = answer.stamp;
-    if (waiter.mustAsk) this.#ask(waiter);
+    if (waiter.mustAsk) this.#queryProgress(waiter);
   }
 
-  #ask(waiter: Waiter): void {
+  #queryProgress(waiter: Waiter): void {
     waiter.mustAsk = waiter.stamp === undefined;
     if (waiter.mustAsk || !this.#waiters.get(waiter.run)?.has(waiter)) return;
     this.#link.service.progress(nameOf(waiter.run)).then(
-      (answer) => this.#note(waiter, answer),
+      (answer) => this.#onAnswer(waiter, answer),
       (thrown: unknown) => {
-        if (isTemporary(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#ask(waiter));
+        if (isTemporary(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#queryProgress(waiter));
         else waiter.end({ thrown: thrown as Error });
       },
     );

@@ -1,5 +1,5 @@
-// The values that a run stores. A function gets the same copy of them when it first runs
-// as when it is replayed, on a node and through the client.
+// Validates, copies and measures the values that a workflow run stores. A function gets the same
+// copy of them when it first runs as when it is replayed, on a node and through the client.
 
 import { isDeepStrictEqual, types } from 'node:util';
 import { KommanderError } from '../index.ts';

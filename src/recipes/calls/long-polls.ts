@@ -1,5 +1,5 @@
-// How the calls of a client wait without polling. A call remembers the answers that its last
-// attempt got, and asks a node to hold each of those queries until its answer is another one. The
+// Long polling for the waiting calls of a client. A call remembers the answers that its last
+// attempt got, and asks a node to hold each of those queries until its answer changes. The
 // node's side is `awaitChange` in `node/remote-recipes.ts`.
 
 import type { OperationCall } from '../operation.ts';
@@ -24,8 +24,10 @@ interface PolledCall {
   news?: { readonly answer: unknown } | undefined;
 }
 
-/** The questions of one waiting call, by their JSON. */
-interface Questions {
+/**
+ * The queries of one waiting call, by their JSON: those of its previous and its current attempt.
+ */
+interface AttemptQueries {
   earlier: Map<string, PolledCall>;
   present: Map<string, PolledCall>;
 }
@@ -36,19 +38,19 @@ export function answerText(answer: unknown): string {
 }
 
 export function followingLink(remote: RemoteLink): Link {
-  const followed = new WeakMap<AbortSignal, Questions>();
+  const followed = new WeakMap<AbortSignal, AttemptQueries>();
 
-  async function hold(question: PolledCall, ended: AbortSignal): Promise<void> {
-    const unlike = question.answerText;
-    question.heldText = unlike;
+  async function hold(polled: PolledCall, ended: AbortSignal): Promise<void> {
+    const unlike = polled.answerText;
+    polled.heldText = unlike;
     try {
-      question.news = { answer: await remote.awaitChange(question.call, unlike, ended) };
+      polled.news = { answer: await remote.awaitChange(polled.call, unlike, ended) };
     } catch (error) {
       // The next attempt meets the error itself if it lasts.
       ignoreFailure(error);
       await sleep(remote.clock, pollMs, ended);
     }
-    if (question.heldText === unlike) question.heldText = undefined;
+    if (polled.heldText === unlike) polled.heldText = undefined;
   }
 
   return {
@@ -57,17 +59,17 @@ export function followingLink(remote: RemoteLink): Link {
       const questions = options?.signal && followed.get(options.signal);
       if (questions === undefined) return await remote.query(call, options);
       const key = JSON.stringify(call);
-      const question = questions.present.get(key) ??
+      const polled = questions.present.get(key) ??
         questions.earlier.get(key) ?? { call, answerText: '' };
-      const news = options?.consistency === 'local' ? question.news : undefined;
-      question.news = undefined;
+      const news = options?.consistency === 'local' ? polled.news : undefined;
+      polled.news = undefined;
       const answer = news === undefined ? await remote.query(call, options) : news.answer;
-      question.answerText = answerText(answer);
-      questions.present.set(key, question);
+      polled.answerText = answerText(answer);
+      questions.present.set(key, polled);
       return answer;
     },
     follow(signal, wake): Following {
-      const questions: Questions = { earlier: new Map(), present: new Map() };
+      const questions: AttemptQueries = { earlier: new Map(), present: new Map() };
       let ending: AbortController | undefined;
       followed.set(signal, questions);
       return {
@@ -77,9 +79,9 @@ export function followingLink(remote: RemoteLink): Link {
           questions.earlier = present;
           questions.present = new Map();
           if (present.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
-          for (const question of present.values())
-            if (question.heldText !== question.answerText)
-              void hold(question, ending.signal).then(wake);
+          for (const polled of present.values())
+            if (polled.heldText !== polled.answerText)
+              void hold(polled, ending.signal).then(wake);
         },
         end: () => ending?.abort(),
       };

@@ -1,5 +1,6 @@
-// Tells whether the partition has version 2, so that a call which could do nothing in version 1
-// does not make it switch.
+// Checks whether a partition has migrated ("switched") to version 2 of the recipes' state. A
+// command of version 2 triggers that migration, so a call that would have no effect in version 1
+// checks first.
 
 import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
@@ -12,7 +13,10 @@ export const switched: Operation<{ name: string }, boolean> = operation(
   (state) => state.queuedSize !== undefined,
 );
 
-/** As `send`, for a command whose result is whether it has found what only version 2 stores. */
+/**
+ * Like `send`, but resolves with false without a write if the partition is still in version 1. For
+ * commands that return whether they found data that only version 2 stores.
+ */
 export async function sendIfSwitched<Fields extends { readonly name: string }>(
   context: Context,
   command: Operation<Fields, boolean>,
@@ -21,10 +25,10 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
 ): Promise<boolean> {
   command.check(fields);
   checkWrite(options);
-  const once = dated(context.clock, options);
+  const datedOptions = dated(context.clock, options);
   const { idempotencyKey: _, ...limits } = options ?? {};
   const asking = ask(context, switched, { name: fields.name }, limits);
-  return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, once));
+  return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, datedOptions));
 }
 
 /** A replica of an earlier release does not know the query. */

@@ -1,7 +1,7 @@
 // Tracks how long the first ready job of a queue has waited. Jobs have no time in the replicated
-// state, whose format must stay that of earlier releases. So each replica keeps marks beside its
-// state, which say where the queue ended at which time. After a restore from a snapshot, ages count
-// from the moment at which the replica first looks at the queue.
+// state, whose format must stay that of earlier releases. So each replica keeps marks outside its
+// state: samples of the queue's end position, each with its time. After a restore from a snapshot,
+// ages count from the moment at which the replica first looks at the queue.
 
 import type { StoredQueue } from '../state.ts';
 import { countReady } from './store.ts';

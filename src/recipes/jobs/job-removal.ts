@@ -1,4 +1,6 @@
-// Takes jobs out of a queue before a worker gets them. Only version 3 of the recipes does that.
+// Takes jobs out of a queue before a worker gets them. Only version 3 of the recipes does that. A
+// queue's `extension` has what version 2 added: the delayed and failed jobs, and the `backlog` of
+// ready jobs behind `ready`.
 
 import { type Log, runAt } from '../operation.ts';
 import type { ItemList, StoredItem, StoredQueue } from '../state.ts';
@@ -7,7 +9,7 @@ import type { FoundItem } from './job-search.ts';
 import { itemsOf, removeItem, shiftWhile } from './list.ts';
 import { dropItem, type QueueScope, removeFailedItem, timerIdOf, wake } from './store.ts';
 
-type Writable = QueueScope & { readonly log: Log };
+type WritableScope = QueueScope & { readonly log: Log };
 
 /**
  * One command stops draining once it has removed so many jobs, or so many characters of their
@@ -16,25 +18,25 @@ type Writable = QueueScope & { readonly log: Log };
 export const drainLimits = { countMax: 10_000, lengthMax: 4_194_304 } as const;
 
 /** Removes a job that is not taken. The caller must put it elsewhere, or drop it. */
-export function removeJob(place: Writable, { item, state, dueMs }: FoundItem): void {
-  if (state === 'failed') removeFailedItem(place, item.id);
-  else if (dueMs === undefined) removeReady(place.queue, item);
-  else changeDelayed(place, dueMs, (list) => removeItem(list, item));
+export function removeJob(scope: WritableScope, { item, state, dueMs }: FoundItem): void {
+  if (state === 'failed') removeFailedItem(scope, item.id);
+  else if (dueMs === undefined) removeReady(scope.queue, item);
+  else changeDelayed(scope, dueMs, (list) => removeItem(list, item));
 }
 
 /**
  * Drops the delayed and ready jobs up to the id `throughId`. Later jobs are behind them in every
  * list, so producers cannot keep a drain from ending.
  */
-export function drainJobs(place: Writable, throughId: number): { count: number; isDone: boolean } {
-  const { queue } = place;
+export function drainJobs(scope: WritableScope, throughId: number): { count: number; isDone: boolean } {
+  const { queue } = scope;
   const { ready, extension } = queue;
   const isDue = ({ id }: StoredItem): boolean => id <= throughId;
   const removed: StoredItem[] = [];
   let length = 0;
   const hasRoom = (): boolean =>
     removed.length < drainLimits.countMax && length < drainLimits.lengthMax;
-  const note = (item: StoredItem): void => {
+  const recordRemoved = (item: StoredItem): void => {
     removed.push(item);
     length += item.json.length;
   };
@@ -42,23 +44,23 @@ export function drainJobs(place: Writable, throughId: number): { count: number; 
     while (hasRoom()) {
       const items = shiftWhile(list, isDue);
       if (items.length === 0) return;
-      for (const item of items) note(item);
+      for (const item of items) recordRemoved(item);
     }
   };
   for (const [dueMs, list] of extension?.delayed ?? []) {
     if (!hasRoom()) break;
     const [first] = itemsOf(list);
-    if (first !== undefined && isDue(first)) changeDelayed(place, dueMs, drain);
+    if (first !== undefined && isDue(first)) changeDelayed(scope, dueMs, drain);
   }
   const delayedCount = removed.length;
   for (const [position, item] of ready) {
     if (!hasRoom() || !isDue(item)) break;
     ready.delete(position);
-    note(item);
+    recordRemoved(item);
   }
   if (ready.size === 0 && extension !== undefined) drain(extension.backlog);
   queue.head += removed.length - delayedCount;
-  for (const item of removed) dropItem(place, item);
+  for (const item of removed) dropItem(scope, item);
   return { count: removed.length, isDone: hasRoom() };
 }
 
@@ -82,7 +84,7 @@ function removeReady(queue: StoredQueue, item: StoredItem): void {
  * timers once the job is delayed again.
  */
 function changeDelayed(
-  { name, queue: { extension }, log }: Writable,
+  { name, queue: { extension }, log }: WritableScope,
   atMs: number,
   remove: (list: ItemList) => void,
 ): void {

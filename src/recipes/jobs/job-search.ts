@@ -1,12 +1,19 @@
 // Finds and lists the jobs of a queue. Jobs are not indexed by id, because that would slow every
 // push. So a search reads the whole queue.
+//
+// The first ready jobs are in `queue.ready`. The optional `queue.extension` has the other ready
+// jobs (`backlog`), the delayed jobs and the failed ones. A job that a worker has taken is stored
+// in that worker's lease, alone (`item`) or with others (`batch`).
 
 import type { JobState } from '../queues/types.ts';
 import type { StoredItem } from '../state.ts';
 import { findItem, itemsOf } from './list.ts';
 import type { QueueScope } from './store.ts';
 
-/** A job, and where it is. */
+/**
+ * A job and its state. `dueMs` is set if it is delayed, `owner` if it is taken, and `error` and
+ * `failedAtMs` if it has failed.
+ */
 export interface FoundItem {
   readonly item: StoredItem;
   readonly state: JobState;
@@ -16,11 +23,11 @@ export interface FoundItem {
   readonly failedAtMs?: number;
 }
 
-export function findJob(place: QueueScope, id: number): FoundItem | undefined {
-  const { ready, extension } = place.queue;
+export function findJob(scope: QueueScope, id: number): FoundItem | undefined {
+  const { ready, extension } = scope.queue;
   const failure = extension?.failed.get(id);
   if (failure !== undefined) return { ...failure, state: 'failed' };
-  for (const found of jobsIn(place, 'taken')) if (found.item.id === id) return found;
+  for (const found of jobsIn(scope, 'taken')) if (found.item.id === id) return found;
   for (const item of ready.values()) if (item.id === id) return { item, state: 'ready' };
   for (const [dueMs, list] of extension?.delayed ?? []) {
     const item = findItem(list, id);
@@ -44,8 +51,8 @@ export function* jobsIn(
   } else if (state === 'failed') {
     for (const failure of extension?.failed.values() ?? []) yield { ...failure, state };
   } else {
-    for (const { name: leased, item: only, batch, nodeId: owner } of leases.values())
-      for (const item of leased === name ? (batch?.items.values() ?? [only]) : [])
+    for (const { name: leaseName, item: singleItem, batch, nodeId: owner } of leases.values())
+      for (const item of leaseName === name ? (batch?.items.values() ?? [singleItem]) : [])
         if (item !== undefined) yield { item, state, owner };
   }
 }

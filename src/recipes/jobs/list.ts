@@ -57,12 +57,12 @@ export function removeItem(list: ItemList, { id, json }: StoredItem): number {
   const packedCount = list.count - list.tail.length;
   const start =
     page === undefined ? packedCount : Math.floor((packedCount * at) / list.pages.length);
-  const place = items.findIndex((item) => item.id === id);
-  items.splice(place, 1);
+  const indexInPage = items.findIndex((item) => item.id === id);
+  items.splice(indexInPage, 1);
   list.count -= 1;
   if (page === undefined) list.tailLength -= json.length;
   else list.pages.splice(at, 1, ...(items.length > 0 ? [JSON.stringify(items)] : []));
-  return Math.min(start + place, list.count);
+  return Math.min(start + indexInPage, list.count);
 }
 
 /** Removes the jobs at the start for which `isDue` holds, at most a page of them. */
@@ -80,7 +80,7 @@ export function shiftWhile(list: ItemList, isDue: (item: StoredItem) => boolean)
 }
 
 /**
- * The place of the page that has a job, or -1. Searching the text is far quicker than unpacking it.
+ * The index of the page that has a job, or -1. Searching the text is far quicker than unpacking it.
  * A value cannot imitate the field, because its quotes are escaped.
  */
 function pageWith({ pages }: ItemList, id: number): number {

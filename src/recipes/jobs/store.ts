@@ -1,6 +1,7 @@
-// Where a job is, and how it moves. It is delayed, ready, taken or failed; a taken job lives in its
-// lease. In version 1 a job is only ready or taken, and the state has the shape that earlier
-// releases know.
+// Stores the jobs of a queue and moves them between states. A job is delayed, ready, taken or
+// failed; a taken job lives in its lease. In version 1 a job is only ready or taken, and the state
+// has the shape that earlier releases know. What version 2 adds is in the queue's `extension`.
+// `log` (the log's time and timers) is undefined in version 1.
 
 import { pauseAfterAttempt } from '../library.ts';
 import { aName, aNumber, type Log, laterOperation, type Operation, runAt } from '../operation.ts';
@@ -102,35 +103,35 @@ export function takeItem({ queue }: QueueScope): StoredItem | undefined {
   return { ...first, attempt: first.attempt + 1 };
 }
 
-/** Ends an attempt that has failed. The job's own `Retries` go before those that are given. */
+/** Ends an attempt that has failed. The job's own `Retries` take precedence over `retries`. */
 export function failItem(
-  place: QueueScope,
+  scope: QueueScope,
   item: StoredItem,
   error: string,
   retries: Retries,
 ): void {
   const { attempts = retries.attempts, backoffMs = retries.backoffMs } = item;
-  const { state, queue, log } = place;
+  const { state, queue, log } = scope;
   queue.takenCount -= 1;
   if (item.attempt < attempts)
-    return enqueue(place, item, pauseAfterAttempt(item.attempt, backoffMs));
+    return enqueue(scope, item, pauseAfterAttempt(item.attempt, backoffMs));
   extensionOf(queue).failed.set(item.id, { item, error, failedAtMs: log?.timeMs ?? 0 });
   resize(state, error.length);
 }
 
 /** Ends an attempt whose lease has ended. The job has waited for that, and gets no back-off. */
-export function returnItem(place: QueueScope, item: StoredItem, attempts: number = Infinity): void {
+export function returnItem(scope: QueueScope, item: StoredItem, attempts: number = Infinity): void {
   const error = 'the lease of the last attempt has expired or was released';
   if (item.attempt >= (item.attempts ?? attempts))
-    return failItem(place, item, error, { attempts, backoffMs: 0 });
-  place.queue.takenCount -= 1;
-  enqueue(place, item);
+    return failItem(scope, item, error, { attempts, backoffMs: 0 });
+  scope.queue.takenCount -= 1;
+  enqueue(scope, item);
 }
 
 /** Puts back a job that was taken but never started, which does not count as an attempt. */
-export function restoreItem(place: QueueScope, item: StoredItem, delayMs = 0): void {
-  place.queue.takenCount -= 1;
-  enqueue(place, { ...item, attempt: item.attempt - 1 }, delayMs);
+export function restoreItem(scope: QueueScope, item: StoredItem, delayMs = 0): void {
+  scope.queue.takenCount -= 1;
+  enqueue(scope, { ...item, attempt: item.attempt - 1 }, delayMs);
 }
 
 /** Removes a job from the failed ones. The caller must put it elsewhere, or drop it. */

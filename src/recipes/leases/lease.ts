@@ -52,11 +52,11 @@ export interface HeldLease<Grant> {
 }
 
 /** The most milliseconds for the renewal that tells a step of the wall clock from a suspend. */
-const doubtMsMax = 1_000;
+const clockCheckMsMax = 1_000;
 
 /**
- * Holds the lease that `write` obtains, if any. A lease that arrives after `signal` has ended the
- * wait, or the recipes were closed, is given back, which costs its jobs no attempt.
+ * Keeps renewing the lease that `write` obtains, if any. A lease that arrives after `signal` has
+ * ended the wait, or the recipes were closed, is given back, which costs its jobs no attempt.
  */
 export async function obtain<Grant extends { readonly token: number }>(
   context: Context,
@@ -94,9 +94,9 @@ export async function obtain<Grant extends { readonly token: number }>(
   try {
     return await Promise.race([obtaining, abortion]);
   } catch (error) {
-    void obtaining.then((late) => {
-      late?.forget();
-      if (late !== undefined) returnUnused(late.grant.token);
+    void obtaining.then((lateLease) => {
+      lateLease?.forget();
+      if (lateLease !== undefined) returnUnused(lateLease.grant.token);
     }, ignoreFailure);
     throw error;
   } finally {
@@ -114,15 +114,15 @@ function hold(
   const { signal } = ending;
   const end = (why: string): void => ending.abort(leaseLost(token, why));
   const heldMs = (leaseMs * 2) / 3;
-  let confirmed = sent;
+  let lastConfirmed = sent;
   /** When the wall clock was first seen to have passed the end, on the monotonic clock. */
-  let doubtedMs: number | undefined;
+  let wallExpirySeenMs: number | undefined;
   let timer: Timer | undefined;
   let releasing: Promise<void> | undefined;
 
-  const isOver = (): boolean => elapsedMs(clock, confirmed) >= heldMs;
+  const isOver = (): boolean => elapsedMs(clock, lastConfirmed) >= heldMs;
   const restMs = (): number =>
-    signal.aborted ? 0 : Math.max(0, heldMs - elapsedMs(clock, confirmed));
+    signal.aborted ? 0 : Math.max(0, heldMs - elapsedMs(clock, lastConfirmed));
 
   function isHeld(): boolean {
     if (!signal.aborted && isOver()) end('it could not be renewed in time');
@@ -132,14 +132,14 @@ function hold(
   /** Polls, because no timer fires when a machine resumes. */
   function watchTime(): void {
     const nowMs = clock.monotonicMs();
-    if (!isOver()) doubtedMs = undefined;
-    else if (doubtedMs === undefined) {
-      doubtedMs = nowMs;
-      if (nowMs < confirmed.monotonicMs + heldMs) void tryRenew();
+    if (!isOver()) wallExpirySeenMs = undefined;
+    else if (wallExpirySeenMs === undefined) {
+      wallExpirySeenMs = nowMs;
+      if (nowMs < lastConfirmed.monotonicMs + heldMs) void tryRenew();
     }
     const endMs = Math.min(
-      confirmed.monotonicMs + heldMs,
-      (doubtedMs ?? Infinity) + Math.min(doubtMsMax, leaseMs / 4),
+      lastConfirmed.monotonicMs + heldMs,
+      (wallExpirySeenMs ?? Infinity) + Math.min(clockCheckMsMax, leaseMs / 4),
     );
     if (nowMs >= endMs) end('it could not be renewed in time');
     if (!signal.aborted)
@@ -148,12 +148,12 @@ function hold(
 
   /** @returns whether the cluster has answered */
   async function tryRenew(): Promise<boolean> {
-    const asked = momentOf(clock);
+    const renewalSent = momentOf(clock);
     const exists = await send(context, renew, { name, token }, { timeoutMs: leaseMs }).catch(
       ignoreFailure,
     );
     if (exists === false) end('it has expired');
-    if (exists === true && asked.monotonicMs >= confirmed.monotonicMs) confirmed = asked;
+    if (exists === true && renewalSent.monotonicMs >= lastConfirmed.monotonicMs) lastConfirmed = renewalSent;
     return exists !== undefined;
   }
 
@@ -161,7 +161,7 @@ function hold(
     for (let dueMs = sent.monotonicMs + leaseMs / 4; ; ) {
       await sleep(clock, dueMs - clock.monotonicMs(), signal);
       const askedMs = clock.monotonicMs();
-      if (signal.aborted || (askedMs >= confirmed.monotonicMs + heldMs && !isHeld())) return;
+      if (signal.aborted || (askedMs >= lastConfirmed.monotonicMs + heldMs && !isHeld())) return;
       dueMs = askedMs + leaseMs / ((await tryRenew()) ? 4 : 16);
     }
   }

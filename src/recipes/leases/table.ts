@@ -1,7 +1,7 @@
-// Leases in the log. A lease ends only by an entry. A replica proposes that entry when it has seen
-// no new renewal for `leaseMs` on its monotonic clock, and the entry does nothing if another
-// renewal came first. No wall clock is read, so a wrong one cannot end a lease early or late. The
-// holder's side is `lease.ts`.
+// The replicated table of leases, and its commands. A lease ends only by an entry. A replica
+// proposes that entry when it has seen no new renewal for `leaseMs` on its monotonic clock, and the
+// entry does nothing if another renewal came first. No wall clock is read, so a wrong one cannot
+// end a lease early or late. The holder's side is `lease.ts`.
 
 import * as v from 'valibot';
 import { type Context, ignoreFailure, send } from '../calls/context.ts';
@@ -96,8 +96,8 @@ export const leaseOperations: Operations = {
 };
 
 /**
- * A lock goes to the next lease in its line. A job goes to the end of its queue, where it holds
- * up no other job.
+ * A lock goes to the next lease that waits for it. A job goes to the end of its queue, where it
+ * holds up no other job.
  */
 function endLease(
   state: State,
@@ -107,18 +107,18 @@ function endLease(
   const lease = state.leases.get(token);
   if (lease === undefined) return;
   state.leases.delete(token);
-  const place = placeOf(state, lease.name, log);
+  const scope = placeOf(state, lease.name, log);
   const items = lease.batch?.items.values() ?? (lease.item && [lease.item]);
-  if (items !== undefined && place !== undefined) {
+  if (items !== undefined && scope !== undefined) {
     for (const item of items) {
       const lost = lease.batch && { lostCount: (item.lostCount ?? 0) + 1 };
-      if (isUnused) restoreItem(place, item);
-      else returnItem(place, { ...item, ...lost }, lease.batch?.attempts);
+      if (isUnused) restoreItem(scope, item);
+      else returnItem(scope, { ...item, ...lost }, lease.batch?.attempts);
     }
     return;
   }
-  const line = state.locks.get(lease.name)?.filter((each) => each !== token) ?? [];
-  if (line.length > 0) state.locks.set(lease.name, line);
+  const lockTokens = state.locks.get(lease.name)?.filter((each) => each !== token) ?? [];
+  if (lockTokens.length > 0) state.locks.set(lease.name, lockTokens);
   else state.locks.delete(lease.name);
 }
 

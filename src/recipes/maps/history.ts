@@ -1,5 +1,6 @@
-// The latest changes of all maps of a partition, and from which revisions a watcher can continue
-// with them.
+// The bounded history of changes to a partition's maps, from which watchers resume.
+// `State.horizons` has, for each map, the revision after which its history is complete.
+// `State.skips` has the ranges of revisions that were left out.
 
 import { limits, type State, type StoredChange, sizeOf } from '../state.ts';
 
@@ -14,8 +15,8 @@ export interface ChangesPage {
 /**
  * The changes that this replica has dropped from its history. `State.horizons` covers only maps
  * with entries, and cannot change because replicas of all releases must agree on the state. So
- * empty maps are tracked here, outside the state. This record only spares a watcher a needless
- * refusal.
+ * empty maps are tracked here, outside the state. This record only avoids needless refusals of
+ * watchers.
  */
 interface Dropped {
   /** The last dropped revision by map, in ascending order. At most `droppedMapsMax`. */

@@ -141,7 +141,7 @@ async function pageAfter(
   signal: AbortSignal,
 ): Promise<ChangesPage> {
   let page = await ask(context, since, range, { signal, consistency: 'local' });
-  // This replica may only be behind the one that gave the revision.
+  // This replica may just lag behind the one that gave the revision.
   if (page?.isAhead) page = await ask(context, since, range, { signal });
   if (page !== undefined && !page.isAhead) return page;
   const reason =

@@ -38,9 +38,9 @@ export async function keepAlive(
   const timeoutMs = Math.min(ttlMs, writeMsMax);
   const periodMs = Math.min(ttlMs / 4, renewalMsMax);
   let dueMs = clock.monotonicMs() + periodMs;
-  const given = { name, key, value, ttlMs };
-  keep.check(given);
-  const write = JSON.parse(jsonTextOf(given)) as typeof given;
+  const fields = { name, key, value, ttlMs };
+  keep.check(fields);
+  const write = JSON.parse(jsonTextOf(fields)) as typeof fields;
   let ifRevision = await send(context, keep, write, limits);
   const stopping = new AbortController();
   const { signal } = stopping;

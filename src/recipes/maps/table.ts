@@ -1,5 +1,6 @@
-// Maps in the log. An entry that expires has a timer, which deletes it like any other deletion. So
-// an entry exists until the log removes it, and reads and watchers need no clock.
+// The commands and queries of replicated maps. An entry that expires has a timer, which deletes it
+// like any other deletion. So an entry exists until the log removes it, and reads and watchers need
+// no clock.
 
 import * as v from 'valibot';
 import {

@@ -1,5 +1,6 @@
-// The findings of the recipes. Read-only tokens see them, so they have names and counts, but no
-// value and no error of a job.
+// The health findings of the recipes: problems of queues and schedules, with evidence and a next
+// step. Read-only tokens see them, so they have names and counts, but no value and no error of a
+// job.
 
 import { harmless } from '../../base/shown-json.ts';
 import { durationText } from '../../base/wording.ts';

@@ -31,19 +31,19 @@ const labelledOf = new WeakMap<State, Map<string, number>>();
 const freshQueuesMax = 1_000;
 const keptMsPerQueue = 0.5;
 
-const lastOf = new WeakMap<State, { readonly health: Health | undefined; readonly atMs: number }>();
+const cachedHealthOf = new WeakMap<State, { readonly health: Health | undefined; readonly atMs: number }>();
 
 /** Undefined while there is nothing to watch. */
 export function healthOf(state: State, nowMs: number): Health | undefined {
   const count = Math.max(state.queues.size, state.pausedQueues?.size ?? 0);
-  const last = count > freshQueuesMax ? lastOf.get(state) : undefined;
+  const last = count > freshQueuesMax ? cachedHealthOf.get(state) : undefined;
   if (last?.health && Math.abs(nowMs - last.atMs) < count * keptMsPerQueue) return last.health;
-  const health = measured(state, nowMs);
-  lastOf.set(state, { health, atMs: nowMs });
+  const health = measureHealth(state, nowMs);
+  cachedHealthOf.set(state, { health, atMs: nowMs });
   return health;
 }
 
-function measured(state: State, nowMs: number): Health | undefined {
+function measureHealth(state: State, nowMs: number): Health | undefined {
   for (const queue of state.queues.values()) noteReady(queue, nowMs);
   const queues = Array.from(queueNames(state), (name) => queueStatus(state, name));
   const schedules = schedulesIn(state);
@@ -74,12 +74,12 @@ function queueGauges(state: State, queues: readonly QueueStatus[], nowMs: number
     if (nowMs - seenMs >= seriesLimits.keptMs) labelled.delete(name);
     else if (!groups.has(name)) groups.set(name, []);
   }
-  return [...groups].flatMap(([name, own]): Gauge[] => [
+  return [...groups].flatMap(([name, groupQueues]): Gauge[] => [
     ...jobStates.map(
-      (each): Gauge => ['queue.jobs', sumOf(own, (queue) => queue[each]), name, each],
+      (each): Gauge => ['queue.jobs', sumOf(groupQueues, (queue) => queue[each]), name, each],
     ),
-    ['queue.delay', mostOf(own, (queue) => waitMsOf(queue, nowMs)) / 1_000, name],
-    ['queue.paused', sumOf(own, ({ isPaused }) => Number(isPaused)), name],
+    ['queue.delay', maxOf(groupQueues, (queue) => waitMsOf(queue, nowMs)) / 1_000, name],
+    ['queue.paused', sumOf(groupQueues, ({ isPaused }) => Number(isPaused)), name],
   ]);
 }
 
@@ -90,7 +90,7 @@ function scheduleGauges(schedules: readonly ScheduleStatus[], nowMs: number): Ga
     ...(['waiting', 'running', 'failed', 'overdue'] as const).map(
       (each): Gauge => ['schedules', groups.get(each)?.length ?? 0, each],
     ),
-    ['schedule.delay', mostOf(schedules, (each) => lateMsOf(each, nowMs)) / 1_000],
+    ['schedule.delay', maxOf(schedules, (each) => lateMsOf(each, nowMs)) / 1_000],
   ];
 }
 
@@ -106,6 +106,6 @@ function sumOf<Each>(all: readonly Each[], measure: (each: Each) => number): num
   return all.reduce((sum, each) => sum + measure(each), 0);
 }
 
-function mostOf<Each>(all: readonly Each[], measure: (each: Each) => number): number {
+function maxOf<Each>(all: readonly Each[], measure: (each: Each) => number): number {
   return all.reduce((most, each) => Math.max(most, measure(each)), 0);
 }

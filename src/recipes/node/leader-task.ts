@@ -82,10 +82,10 @@ export function startLeaderTask(
       try {
         await waitFor(context, { signal }, () => isLeader(context) || undefined);
         await runWhileLeading(context, { lock, task: watchedTask, stopped: signal });
-        // A node that is closing still leads, and ends every round at once.
+        // A node that is closing still leads, so without a pause this loop would spin.
         await sleep(context.clock, pollMs, signal);
       } catch (error) {
-        if (!isDueTo(signal, error)) await Promise.resolve(error).then(onError).catch(warn);
+        if (!isStopError(signal, error)) await Promise.resolve(error).then(onError).catch(warn);
         await sleep(context.clock, restartMs, signal);
       }
     }
@@ -129,7 +129,7 @@ async function runWhileLeading(
     const isHeld = (): boolean => held.isHeld() && !signal.aborted;
     if (isHeld()) await task({ token: held.token, signal, isHeld });
   } catch (error) {
-    if (!isDueTo(signal, error)) throw error;
+    if (!isStopError(signal, error)) throw error;
   } finally {
     end();
     stopListening();
@@ -145,7 +145,7 @@ function isLeader({ node, partition }: NodeContext): boolean {
  * Whether the error only says that the work was told to stop, by `signal` or by the end of the
  * node.
  */
-function isDueTo(signal: AbortSignal, error: unknown): boolean {
+function isStopError(signal: AbortSignal, error: unknown): boolean {
   const { name, code } = (error ?? {}) as Record<string, unknown>;
   return (
     code === 'NODE_CLOSED' || (signal.aborted && (name === 'AbortError' || code === 'ABORTED'))

@@ -1,7 +1,8 @@
-// Keeps tokens, item ids and revisions from being given twice after a restore or a recovery has
+// Keeps tokens, item ids and revisions from being issued twice after a restore or a recovery has
 // lost the latest ones. The log of such a cluster leaves out at least `epochEntries` indexes, so
 // its first command finds the state in an earlier epoch, and moves the counters past every value
-// that can have been given. Sequences continue without a gap, as they promise.
+// that can have been issued. An epoch is a block of `epochEntries` log indexes; `state.era` is the
+// last one seen. Sequences continue without a gap, as they promise.
 
 import { type CommandEntry, timestampWallMs } from '../../index.ts';
 import { skipRevisions } from '../maps/history.ts';
@@ -9,7 +10,7 @@ import type { State } from '../state.ts';
 
 const epochEntries = 2 ** 40;
 /** How far the counters skip if the clock is of no use. */
-const blindSkip = 2 ** 40;
+const fallbackSkip = 2 ** 40;
 /** A clock beyond this time, in the year 2112, is wrong, and would use up the safe integers. */
 const microsecondsMax = 2 ** 52;
 
@@ -23,7 +24,7 @@ export function skipLostValues(state: State, { index, timestamp }: CommandEntry)
   // second.
   const microseconds = timestampWallMs(timestamp) * 1_000;
   const isTimeUsable = last < microseconds && microseconds < microsecondsMax;
-  const floor = isTimeUsable ? microseconds : last + blindSkip + (index % blindSkip);
+  const floor = isTimeUsable ? microseconds : last + fallbackSkip + (index % fallbackSkip);
   state.lastToken = floor;
   state.lastItemId = floor;
   skipRevisions(state, floor);

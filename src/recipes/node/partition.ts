@@ -34,19 +34,22 @@ export function linkOf(
   versionMin: Version = 1,
 ): NodeLink {
   /** The partition is known to have this version. */
-  let reached = 1;
+  let knownVersion = 1;
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, { ...options, retry: true });
 
   /** Tells the node when the call began, unless the HTTP port has done that. */
-  function begun(options: RecipeWriteOptions | undefined): RecipeWriteOptions | undefined {
+  function withBeganMs(options: RecipeWriteOptions | undefined): RecipeWriteOptions | undefined {
     if (options?.idempotencyKey === undefined) return options;
     const began = { _beganMs: (node.clock ?? clock).monotonicMs() - waitedMsOf(clock, options) };
     return { ...began, ...options };
   }
 
-  /** A replica of an earlier release would stop at a command of a later version, or skip it. */
+  /**
+   * Migrates the partition to the version that the command needs, and then writes the command. A
+   * replica of an earlier release would stop at a command of a later version, or skip it.
+   */
   async function switchFirst(
     call: OperationCall,
     options: RecipeWriteOptions = {},
@@ -55,24 +58,24 @@ export function linkOf(
     const version = neededBy(call);
     const { timeoutMs = 30_000, signal } = options;
     const beganMs = clock.monotonicMs();
-    const rest = () => ({
+    const remainingLimits = () => ({
       timeoutMs: Math.max(1, timeoutMs - (clock.monotonicMs() - beganMs)),
       ...(signal && { signal }),
     });
     // A read waits for a partition that does not exist yet.
-    await partition.query('run', { kind: 'lock.holder', name: '-' } as OperationCall, rest());
+    await partition.query('run', { kind: 'lock.holder', name: '-' } as OperationCall, remainingLimits());
     if (version === 3) {
       const asking = partition.query(
         'run',
         { kind: idle.kind, call: copy } as OperationCall,
-        rest(),
+        remainingLimits(),
       );
-      const found = await asking.catch(ofEarlierRelease);
-      if (found) return (found as { readonly result: unknown }).result;
+      const noOp = await asking.catch(ofEarlierRelease);
+      if (noOp) return (noOp as { readonly result: unknown }).result;
     }
-    await node.requireVersion(partition.partitionId, version, rest());
-    reached = Math.max(reached, version);
-    return replicate(copy, { ...options, ...rest() });
+    await node.requireVersion(partition.partitionId, version, remainingLimits());
+    knownVersion = Math.max(knownVersion, version);
+    return replicate(copy, { ...options, ...remainingLimits() });
   }
 
   return {
@@ -81,10 +84,10 @@ export function linkOf(
     clock,
     ownerId: node.nodeId,
     write: (call, options) =>
-      (neededBy(call) <= reached ? replicate : switchFirst)(call, begun(options)),
+      (neededBy(call) <= knownVersion ? replicate : switchFirst)(call, withBeganMs(options)),
     query: (call, options) => partition.query('run', call, options),
-    // A write may find memory later, but a replica that had no memory for its snapshot stays
-    // stopped.
+    // A write may succeed once memory is free, but a replica that had no memory for its snapshot
+    // stays stopped.
     mayPass({ code, retryable }) {
       if (code !== 'MEMORY_FULL') return retryable;
       const [status] = node.status({ fromPartition: partition.partitionId, limit: 1 }).partitions;
@@ -100,7 +103,7 @@ function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boo
   try {
     partitionId = partition.partitionId;
   } catch (error) {
-    // A partition that comes on demand may not exist yet.
+    // An on-demand partition may not exist yet.
     if (!isKommanderError(error)) throw error;
   }
   return (node as QuorumAware)._lacksQuorum?.(partitionId) === true;

@@ -47,7 +47,7 @@ export const add: Operation<Pushed & Settings, number> = laterOperation(
     addJob({ state, name: job.name, log }, { ...job, json: JSON.stringify(job.value) }),
 );
 
-/** Several pushes. The result has the ids of the jobs before the first one that found no room. */
+/** Several pushes. The result has the ids of the jobs before the first one that did not fit. */
 export const addAll: Operation<{ name: string; jobs: NewJob[] }, number[]> = laterOperation(
   'queue.addAll',
   {
@@ -65,17 +65,17 @@ export const addAll: Operation<{ name: string; jobs: NewJob[] }, number[]> = lat
   },
 );
 
-function addJob(place: Omit<QueueScope, 'queue'>, job: NewJob): number {
+function addJob(scope: Omit<QueueScope, 'queue'>, job: NewJob): number {
   const { json, delayMs, uniqueId, attempts, backoffMs } = job;
-  const known = uniqueId && place.state.queues.get(place.name)?.extension?.ids.get(uniqueId);
-  if (known) return known;
+  const existingId = uniqueId && scope.state.queues.get(scope.name)?.extension?.ids.get(uniqueId);
+  if (existingId) return existingId;
   const fields = {
     json,
     ...(uniqueId !== undefined && { uniqueId }),
     ...(attempts !== undefined && { attempts }),
     ...(backoffMs !== undefined && { backoffMs }),
   };
-  return addItem(place, fields, delayMs);
+  return addItem(scope, fields, delayMs);
 }
 
 /** A worker parses the values of many jobs at once, so one bad text would spoil them all. */

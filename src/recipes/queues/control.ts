@@ -1,5 +1,6 @@
-// The queries that show the jobs of a queue, and the commands of version 3, with which an operator
-// changes what workers get.
+// Administration of a queue: the queries that list and find jobs, and the commands of version 3
+// that cancel, promote, pause and drain. A command's `idle` gives its result if it would be a
+// no-op, which avoids a needless migration to version 3.
 
 import * as v from 'valibot';
 import { drainJobs, removeJob } from '../jobs/job-removal.ts';
@@ -37,11 +38,11 @@ export const listJobs: Operation<
     offset: aNumber(0, jobPageLimits.offsetMax),
     limit: aNumber(1, jobPageLimits.limitMax),
   },
-  (all, { name, state, offset, limit }) => {
-    const place = placeOf(all, name);
+  (recipesState, { name, state, offset, limit }) => {
+    const scope = placeOf(recipesState, name);
     const page: FoundItem[] = [];
     let [position, length] = [0, 0];
-    for (const found of place === undefined ? [] : jobsIn(place, state)) {
+    for (const found of scope === undefined ? [] : jobsIn(scope, state)) {
       if (position++ < offset) continue;
       length += found.item.json.length;
       if (page.push(found) === limit || length >= listLengthMax) break;
@@ -56,9 +57,9 @@ export const find: Operation<QueueName & { id: number | string }, FoundItem | un
     'queue.find',
     { name: aName, id: v.union([aNumber(), aName]) },
     (state, { name, id }) => {
-      const place = placeOf(state, name);
-      const number = typeof id === 'number' ? id : place?.queue.extension?.ids.get(id);
-      return place === undefined || number === undefined ? undefined : findJob(place, number);
+      const scope = placeOf(state, name);
+      const number = typeof id === 'number' ? id : scope?.queue.extension?.ids.get(id);
+      return scope === undefined || number === undefined ? undefined : findJob(scope, number);
     },
   );
 
@@ -102,8 +103,8 @@ export const drain: Operation<QueueName & { throughId?: number | undefined }, Dr
     'queue.drain',
     { name: aName, throughId: v.optional(aNumber()) },
     (state, { name, throughId = state.lastItemId }, log) => {
-      const place = placeOf(state, name);
-      return place ? { ...drainJobs({ ...place, log }, throughId), throughId } : nothingDrained;
+      const scope = placeOf(state, name);
+      return scope ? { ...drainJobs({ ...scope, log }, throughId), throughId } : nothingDrained;
     },
   ),
   since: 3,
@@ -146,19 +147,19 @@ function isAlreadySet(
 function jobOperation(
   kind: string,
   states: readonly JobState[],
-  move: (place: QueueScope, item: StoredItem) => void,
+  move: (scope: QueueScope, item: StoredItem) => void,
 ): Operation<QueueName & { id: number }, boolean> {
-  const foundIn = (place: QueueScope | undefined, id: number): FoundItem | undefined => {
-    const found = place && findJob(place, id);
+  const foundIn = (scope: QueueScope | undefined, id: number): FoundItem | undefined => {
+    const found = scope && findJob(scope, id);
     return found && states.includes(found.state) ? found : undefined;
   };
   return {
     ...laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
-      const place = placeOf(state, name, log);
-      const found = foundIn(place, id);
-      if (place === undefined || found === undefined) return false;
-      removeJob({ ...place, log }, found);
-      move(place, found.item);
+      const scope = placeOf(state, name, log);
+      const found = foundIn(scope, id);
+      if (scope === undefined || found === undefined) return false;
+      removeJob({ ...scope, log }, found);
+      move(scope, found.item);
       return true;
     }),
     since: 3,

@@ -1,7 +1,7 @@
-// The one command of a worker. It reports the jobs that have ended and takes new ones, all under
-// one lease, which exists as long as it holds a job. The exchanges of a lease are numbered, so a
-// worker that has lost an answer asks again and gets the same jobs: none stays in a lease whose
-// holder does not know of it.
+// The "exchange", the only command that a queue worker writes. It reports the jobs that have ended
+// and takes new ones, all under one lease, which exists as long as it holds a job. The exchanges of
+// a lease are numbered, so a worker that has lost an answer asks again and gets the same jobs: none
+// stays in a lease whose holder does not know of it.
 
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
@@ -35,7 +35,7 @@ export const exchangeLimits = {
  * this.
  */
 const suspectLostCount = 2;
-/** Milliseconds for which a suspect steps aside if the lease has another. */
+/** Milliseconds for which a suspect is delayed if the lease already holds another. */
 const suspectDelayMs = 1_000;
 
 const someIds = v.pipe(v.array(v.number()), v.maxLength(exchangeLimits.countMax));
@@ -57,13 +57,16 @@ export function backoffMsOf(options: BackoffOptions): number | undefined {
 export interface WorkerExchange extends LeaseRequest, Retries {
   /** The lease, or 0 to get a new one. */
   readonly token: number;
-  /** 0 for a new lease, and then one more each time. */
+  /**
+   * The sequence number of this exchange, for deduplication: 0 for a new lease, and then one more
+   * each time.
+   */
   readonly turn: number;
   readonly done: number[];
   readonly failed: [id: number, error: string][];
   /** Jobs that the worker has taken, but will not start. */
   readonly unstarted?: number[] | undefined;
-  /** How many jobs the worker has room for. */
+  /** How many jobs the worker can take. */
   readonly count: number;
 }
 
@@ -96,62 +99,62 @@ export const exchange: Operation<WorkerExchange, Grant | undefined> = laterOpera
   runExchange,
 );
 
-function runExchange(state: State, asked: WorkerExchange, log: Log): Grant | undefined {
-  const { name, turn } = asked;
-  const place = placeOf(state, name, log);
-  if (place === undefined) return undefined;
-  const token = asked.token || openLease(place, asked);
+function runExchange(state: State, request: WorkerExchange, log: Log): Grant | undefined {
+  const { name, turn } = request;
+  const scope = placeOf(state, name, log);
+  if (scope === undefined) return undefined;
+  const token = request.token || openLease(scope, request);
   const batch = leaseOf(state, { name, token })?.batch;
   if (batch === undefined) return undefined;
   if (turn > batch.turn) {
     batch.turn = turn;
-    endAttempts(place, batch, asked);
-    takeItems(place, batch, countOffered(place) === 0 ? 0 : asked.count);
+    endAttempts(scope, batch, request);
+    takeItems(scope, batch, countOffered(scope) === 0 ? 0 : request.count);
   }
   if (batch.items.size === 0) state.leases.delete(token);
   const jobs = batch.lastIds.map((id) => {
     const item = batch.items.get(id);
     return `[${id},${item?.attempt},${item?.json}]`;
   });
-  const ready = countOffered(place);
+  const ready = countOffered(scope);
   return { token, jobToken: batch.jobToken, jobs: `[${jobs.join()}]`, ready };
 }
 
 /** Returns 0 if no job is ready. @throws STATE_FULL */
-function openLease(place: QueueScope, { name, nodeId, leaseMs, attempts }: WorkerExchange): number {
-  if (countOffered(place) === 0) return 0;
+function openLease(scope: QueueScope, { name, nodeId, leaseMs, attempts }: WorkerExchange): number {
+  if (countOffered(scope) === 0) return 0;
   const batch = { items: new Map(), attempts, turn: -1, lastIds: [], jobToken: 0 };
-  return addLease(place.state, { name, nodeId, leaseMs, batch });
+  return addLease(scope.state, { name, nodeId, leaseMs, batch });
 }
 
-function endAttempts(place: QueueScope, { items }: StoredBatch, asked: WorkerExchange): void {
-  for (const [id, error] of asked.failed) {
+function endAttempts(scope: QueueScope, { items }: StoredBatch, request: WorkerExchange): void {
+  for (const [id, error] of request.failed) {
     const item = items.get(id);
-    if (items.delete(id) && item !== undefined) failItem(place, item, error, asked);
+    if (items.delete(id) && item !== undefined) failItem(scope, item, error, request);
   }
-  for (const id of asked.unstarted ?? []) {
+  for (const id of request.unstarted ?? []) {
     const item = items.get(id);
-    if (items.delete(id) && item !== undefined) restoreItem(place, item);
+    if (items.delete(id) && item !== undefined) restoreItem(scope, item);
   }
-  for (const id of asked.done) {
+  for (const id of request.done) {
     const item = items.get(id);
     if (!items.delete(id) || item === undefined) continue;
-    place.queue.takenCount -= 1;
-    dropItem(place, item);
+    scope.queue.takenCount -= 1;
+    dropItem(scope, item);
   }
 }
 
-function takeItems(place: QueueScope, batch: StoredBatch, count: number): void {
+function takeItems(scope: QueueScope, batch: StoredBatch, count: number): void {
   batch.lastIds = [];
   let hasSuspect: boolean | undefined;
   for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax; ) {
-    const item = takeItem(place);
+    const item = takeItem(scope);
     if (item === undefined) break;
     length += item.json.length;
     if (isSuspect(item)) {
       hasSuspect ??= [...batch.items.values()].some(isSuspect);
       if (hasSuspect) {
-        restoreItem(place, item, suspectDelayMs);
+        restoreItem(scope, item, suspectDelayMs);
         // To delay all other suspects too would leave one job for each delay.
         break;
       }
@@ -161,8 +164,8 @@ function takeItems(place: QueueScope, batch: StoredBatch, count: number): void {
     batch.lastIds.push(item.id);
   }
   // The lease may be older than that of a job's previous holder.
-  place.state.lastToken += 1;
-  batch.jobToken = place.state.lastToken;
+  scope.state.lastToken += 1;
+  batch.jobToken = scope.state.lastToken;
 }
 
 function isSuspect({ lostCount = 0 }: StoredItem): boolean {

@@ -1,6 +1,7 @@
-// What a worker does under one lease. One exchange is under way at a time, and the jobs that end
-// meanwhile go into the next, so a busy worker writes once for many jobs. A job costs no timer, and
-// gets a signal of its own only if its handler asks for one.
+// Runs a worker's jobs under one lease. An exchange is the write that reports ended jobs and takes
+// new ones (`exchange.ts`). One is under way at a time, and the jobs that end meanwhile go into the
+// next, so a busy worker writes once for many jobs. A job costs no timer, and gets a signal of its
+// own only if its handler asks for one.
 
 import { type Context, send } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
@@ -61,12 +62,15 @@ export function roomOf<Value>(worker: WorkerState<Value>, isWriting = false): nu
   return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);
 }
 
-/** Resolves when the handlers of this lease have ended, and what can be reported of them is. */
+/**
+ * Resolves when the handlers of this lease have ended, and their outcomes are reported as far as
+ * possible.
+ */
 export async function workUnderLease<Value>(
   worker: WorkerState<Value>,
-  holding: HeldLease<Grant>,
+  heldLease: HeldLease<Grant>,
 ): Promise<void> {
-  const { lease, grant, forget } = holding;
+  const { lease, grant, forget } = heldLease;
   const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
   const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
   let isOver = false;
@@ -81,9 +85,9 @@ export async function workUnderLease<Value>(
     const done = work.done.splice(0, exchangeLimits.countMax);
     const failed = work.failed.splice(0, exchangeLimits.failedCountMax);
     const count = lease.isHeld() ? Math.max(0, roomOf(worker, true) - endedCount()) : 0;
-    const asked = { ...worker.request, token: lease.token, turn: turn++, done, failed, count };
+    const request = { ...worker.request, token: lease.token, turn: turn++, done, failed, count };
     const unstarted = work.unstarted.length > 0 && { unstarted: work.unstarted.splice(0) };
-    const answer = await answerTo(worker, lease, unstarted ? { ...asked, ...unstarted } : asked);
+    const answer = await sendExchange(worker, lease, unstarted ? { ...request, ...unstarted } : request);
     if (answer !== undefined) startJobs(worker, work, answer, done.length + failed.length > 0);
     else forget();
     isOver = answer === undefined;
@@ -92,12 +96,12 @@ export async function workUnderLease<Value>(
 }
 
 /** Resolves with undefined if the lease has ended, or is given up. */
-async function answerTo<Value>(
+async function sendExchange<Value>(
   { context, report }: WorkerState<Value>,
   { signal }: Lease,
-  asked: WorkerExchange,
+  request: WorkerExchange,
 ): Promise<Grant | undefined> {
-  const write = async () => ({ answer: await send(context, exchange, asked) });
+  const write = async () => ({ answer: await send(context, exchange, request) });
   try {
     return (await write().catch(() => waitFor(context, { signal }, write))).answer;
   } catch (error) {
@@ -173,9 +177,9 @@ class LeasedJob<Value> implements RunningJob<Value> {
   get signal(): AbortSignal {
     if (this.#signal !== undefined) return this.#signal;
     const { signal } = this.#lease;
-    const own = new AbortController();
-    if (!this.#isOver) this.#stopListening = onAbort(signal, () => own.abort(signal.reason));
-    this.#signal = own.signal;
-    return own.signal;
+    const jobController = new AbortController();
+    if (!this.#isOver) this.#stopListening = onAbort(signal, () => jobController.abort(signal.reason));
+    this.#signal = jobController.signal;
+    return jobController.signal;
   }
 }

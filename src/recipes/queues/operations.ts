@@ -33,10 +33,10 @@ export const listLengthMax = 1_048_576;
 
 export const take: Operation<LeaseRequest, (StoredItem & { token: number }) | undefined> =
   operation('queue.take', aLeaseRequest, (state, { name, nodeId, leaseMs }) => {
-    const place = placeOf(state, name);
-    if (place === undefined || countOffered(place) === 0) return undefined;
+    const scope = placeOf(state, name);
+    if (scope === undefined || countOffered(scope) === 0) return undefined;
     checkLeaseRoom(state);
-    const item = takeItem(place);
+    const item = takeItem(scope);
     return item && { ...item, token: addLease(state, { name, nodeId, leaseMs, item }) };
   });
 
@@ -45,9 +45,9 @@ export const finish: Operation<LeaseId, boolean> = operation(
   'queue.finish',
   aLeaseId,
   (state, id) =>
-    tryEndAttempt(state, { id }, (place, item) => {
-      place.queue.takenCount -= 1;
-      dropItem(place, item);
+    tryEndAttempt(state, { id }, (scope, item) => {
+      scope.queue.takenCount -= 1;
+      dropItem(scope, item);
     }),
 );
 
@@ -55,12 +55,12 @@ export const fail: Operation<LeaseId & { error: string }, boolean> = laterOperat
   'queue.fail',
   { ...aLeaseId, error: anError },
   (state, { error, ...id }, log) =>
-    tryEndAttempt(state, { id, log }, (place, item) => failItem(place, item, error, usualRetries)),
+    tryEndAttempt(state, { id, log }, (scope, item) => failItem(scope, item, error, usualRetries)),
 );
 
 export const retryFailed: Operation<QueueName & { id: number }, boolean> = failedOperation(
   'queue.retry',
-  (place, item) => enqueue(place, { ...item, attempt: 0 }),
+  (scope, item) => enqueue(scope, { ...item, attempt: 0 }),
 );
 
 export const removeFailed: Operation<QueueName & { id: number }, boolean> = failedOperation(
@@ -73,10 +73,10 @@ export const size: Operation<QueueName, QueueSize> = operation(
   'queue.size',
   { name: aName },
   (state, { name }) => {
-    const place = placeOf(state, name);
+    const scope = placeOf(state, name);
     return {
-      ready: place === undefined ? 0 : countOffered(place),
-      taken: place?.queue.takenCount ?? 0,
+      ready: scope === undefined ? 0 : countOffered(scope),
+      taken: scope?.queue.takenCount ?? 0,
     };
   },
 );
@@ -124,25 +124,25 @@ export function countsOf(queue: StoredQueue | undefined): QueueCounts {
 function tryEndAttempt(
   state: State,
   { id, log }: { readonly id: LeaseId; readonly log?: Log },
-  end: (place: QueueScope, item: StoredItem) => void,
+  end: (scope: QueueScope, item: StoredItem) => void,
 ): boolean {
   const lease = leaseOf(state, id);
-  const place = lease && placeOf(state, lease.name, log);
-  if (lease?.item === undefined || place === undefined) return false;
+  const scope = lease && placeOf(state, lease.name, log);
+  if (lease?.item === undefined || scope === undefined) return false;
   state.leases.delete(id.token);
-  end(place, lease.item);
+  end(scope, lease.item);
   return true;
 }
 
 /** A command for one failed job. Its result is whether the job was among the failed ones. */
 function failedOperation(
   kind: string,
-  move: (place: QueueScope, item: StoredItem) => void,
+  move: (scope: QueueScope, item: StoredItem) => void,
 ): Operation<QueueName & { id: number }, boolean> {
   return laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
-    const place = placeOf(state, name, log);
-    const item = place && removeFailedItem(place, id);
-    if (place !== undefined && item !== undefined) move(place, item);
+    const scope = placeOf(state, name, log);
+    const item = scope && removeFailedItem(scope, id);
+    if (scope !== undefined && item !== undefined) move(scope, item);
     return item !== undefined;
   });
 }

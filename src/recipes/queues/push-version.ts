@@ -1,6 +1,6 @@
-// Chooses the command for a push. It is that of version 1 if that will do, so that the partition
-// need not switch. Once the partition has switched, small pushes that are made together share one
-// command, which costs the replicas far less than one each.
+// Chooses the command for a push, and batches pushes. The command of version 1 is used if it
+// suffices, so that the partition need not migrate ("switch") to version 2. Once it has switched,
+// small concurrent pushes share one command, which costs the replicas far less than one each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
 import { ask, dated, ignoreFailure, send, writeOptions } from '../calls/context.ts';
@@ -15,18 +15,18 @@ import type { PushOptions } from './types.ts';
 /** The pushes of one node or client. */
 interface Pushes {
   /** By queue: those that wait for the end of the present microtasks. */
-  readonly gathered: Map<string, Gathered>;
+  readonly gathered: Map<string, PushBatch>;
   isSwitched: boolean;
   /** When the partition was last asked whether it has switched. */
   askedMs: number;
 }
 
-interface Gathered {
+interface PushBatch {
   readonly jobs: NewJob[];
   readonly ids: PromiseWithResolvers<number[]>;
 }
 
-const askGapMs = 1_000;
+const versionCheckIntervalMs = 1_000;
 const checkOptions = optionsCheck({
   ...writeOptions,
   delayMs: anOption,
@@ -37,9 +37,9 @@ const checkOptions = optionsCheck({
 });
 
 /** Resolves with the id of the job. */
-export async function pushJob(context: Context, job: Pushed, given?: PushOptions): Promise<number> {
-  if (given !== undefined) checkOptions(given);
-  const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = given ?? {};
+export async function pushJob(context: Context, job: Pushed, options?: PushOptions): Promise<number> {
+  if (options !== undefined) checkOptions(options);
+  const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = options ?? {};
   const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
   const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
@@ -69,16 +69,16 @@ async function pushAlone(
   const json = isJson(job) ? JSON.stringify(job) : undefined;
   try {
     return await send(context, push, job, limits);
-  } catch (full) {
-    const isFull = isKommanderError(full, 'STATE_FULL') && full.details.reason === 'sizeMax';
-    if (!isFull || json === undefined) throw full;
-    // Version 2 holds more. The caller's key now stands for the refusal, so this write needs
-    // another.
+  } catch (pushError) {
+    const isFull = isKommanderError(pushError, 'STATE_FULL') && pushError.details.reason === 'sizeMax';
+    if (!isFull || json === undefined) throw pushError;
+    // Version 2 holds more. The caller's idempotency key now has the refusal as its result, so this
+    // write needs another.
     const key = limits.idempotencyKey && { idempotencyKey: `${limits.idempotencyKey}#queue.add` };
     return send(context, add, JSON.parse(json) as Pushed, { ...limits, ...key }).catch(
       (error: unknown) => {
         const isRefused = isKommanderError(error, 'MACHINE_VERSION');
-        throw isRefused || isKommanderError(error, 'INVALID_ARGUMENT') ? full : error;
+        throw isRefused || isKommanderError(error, 'INVALID_ARGUMENT') ? pushError : error;
       },
     );
   }
@@ -90,7 +90,7 @@ function newPushes(): Pushes {
 
 async function learnOfSwitch(context: Context, pushes: Pushes, name: string): Promise<void> {
   const nowMs = context.clock.monotonicMs();
-  if (nowMs < pushes.askedMs + askGapMs) return;
+  if (nowMs < pushes.askedMs + versionCheckIntervalMs) return;
   pushes.askedMs = nowMs;
   if (!(await ask(context, switched, { name }, { consistency: 'local' }))) return;
   // A link checks the version before its first such command, which later pushes could overtake.

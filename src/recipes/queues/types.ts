@@ -103,8 +103,8 @@ export interface WorkOptions<Value = unknown> extends RetryOptions {
   /** How many handlers run at one time: 1 … 10_000 (default 1). */
   readonly concurrency?: number;
   /**
-   * Gets what a handler throws, with its job, and without a job why the queue cannot be reached.
-   * The worker goes on. By default, only the second kind becomes a warning.
+   * Gets what a handler throws, with its job, and, without a job, errors in reaching the queue. The
+   * worker continues. By default, only the second kind becomes a warning.
    */
   readonly onError?: (error: unknown, job?: RunningJob<Value>) => void;
 }

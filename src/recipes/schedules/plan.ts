@@ -1,5 +1,6 @@
-// What a caller of a schedule does next: the due times of a cron expression, and the policies for
-// missed, overlapping and interrupted runs. It reads no clock, and takes the time from the log.
+// Decides the next step of a caller (a process that has registered a schedule's task), from the due
+// times of a cron expression, and the policies for missed, overlapping and interrupted runs. It
+// reads no clock, and takes the time from the log.
 //
 // `croner` parses the expressions, because it knows time zones and has no dependencies.
 
@@ -34,7 +35,7 @@ export interface DueTimes {
   latest(ms: number): number | undefined;
 }
 
-/** A task that kills its process must not take every node along. */
+/** A task that kills its process must not crash every node in turn. */
 const attemptsMax = 3;
 /** How far two versions of the time zone data usually differ. */
 const zoneErrorMs = 3_600_000;
@@ -72,11 +73,11 @@ export function nextStep(
   const isMissed = (dueMs: number): boolean => nowMs - dueMs > policy.missedAfterMs;
   const isSkipped = (dueMs: number): boolean => policy.missed === 'skip' && isMissed(dueMs);
 
-  const [lost] = view.interrupted;
-  if (lost !== undefined) {
+  const [interruptedRun] = view.interrupted;
+  if (interruptedRun !== undefined) {
     const isRepeated =
-      policy.interrupted === 'repeat' && lost.attempt < attemptsMax && !isSkipped(lost.dueMs);
-    return { throughMs, nextMs, replaces: lost.token, dueMs: isRepeated ? lost.dueMs : undefined };
+      policy.interrupted === 'repeat' && interruptedRun.attempt < attemptsMax && !isSkipped(interruptedRun.dueMs);
+    return { throughMs, nextMs, replaces: interruptedRun.token, dueMs: isRepeated ? interruptedRun.dueMs : undefined };
   }
 
   if (nextMs > nowMs) return undefined;

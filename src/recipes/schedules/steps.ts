@@ -1,5 +1,6 @@
-// How a replica changes a stored schedule. Whatever its callers compute, a step cannot begin a due
-// time early, begin it twice, or repeat a run that still has its lease.
+// Validates and applies the steps that advance a stored schedule. The processes that run its task
+// compute them. Whatever they compute, a step cannot begin a due time early, begin it twice, or
+// repeat a run that still has its lease.
 
 import { addLease, type LeaseRequest } from '../leases/table.ts';
 import { KommanderError } from '../library.ts';
@@ -12,7 +13,7 @@ import {
 } from '../schedule-state.ts';
 import type { State } from '../state.ts';
 
-/** A new expression takes over from the moment at which the old one was last served. */
+/** A new cron expression takes over from the moment at which the old one was last served. */
 export function successorOf(
   old: StoredSchedule | undefined,
   nowMs: number,

@@ -1,6 +1,7 @@
-// Schedules in the log. Replicas never read a cron expression, because their parsers and time zone
-// data may differ. The callers compute the times (`plan.ts`), and the first caller that
-// writes its step for a revision wins. The replicas only say when a time has come.
+// The commands and queries of cron schedules. Replicas never read a cron expression, because their
+// parsers and time zone data may differ. The callers (the processes that have registered the task)
+// compute the times (`plan.ts`), and the first caller that writes its step for a revision wins. The
+// replicas only say when a time has come.
 
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
@@ -26,7 +27,10 @@ import type {
 import { limits, stateFull } from '../state.ts';
 import { successorOf, takeStep, viewOf } from './steps.ts';
 
-/** How long the callers of an expression have to answer a doubt. */
+/**
+ * How long the callers of an expression have to confirm it after a caller with another expression
+ * has challenged it (`doubtedMs`).
+ */
 export const answerMsMax = 10_000;
 /** A step that was decided with an older time may have overlooked missed runs. */
 const stepAgeMsMax = 5_000;
@@ -40,7 +44,7 @@ export const aScheduleName: v.GenericSchema<string> = v.pipe(
 );
 
 /**
- * A caller that starts replaces another expression at once. Any other caller only doubts that
+ * A caller that starts replaces another expression at once. Any other caller only challenges that
  * expression, and replaces it if none of its callers answers by this command.
  */
 export const define: Operation<Definition & { isStart: boolean }, void> = laterOperation(

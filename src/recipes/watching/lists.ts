@@ -99,7 +99,7 @@ export function listMethods(
     options: Omit<ListOptions, 'prefix'>,
   ) => Promise<Page<Listed[List]>>,
 ): ListMethods {
-  const whole =
+  const allPagesOf =
     <List extends keyof Listed>(list: List) =>
     async ({ prefix = '', ...options }: ListOptions = {}): Promise<Listed[List][]> => {
       const all: Listed[List][] = [];
@@ -113,9 +113,9 @@ export function listMethods(
       }
     };
   return {
-    listQueues: whole('queues'),
-    listLocks: whole('locks'),
-    listSchedules: whole('schedules'),
+    listQueues: allPagesOf('queues'),
+    listLocks: allPagesOf('locks'),
+    listSchedules: allPagesOf('schedules'),
   };
 }
 

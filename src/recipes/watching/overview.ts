@@ -43,10 +43,10 @@ export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = 
       all: Entry[],
       rank: (entry: Entry) => number,
     ): Shown<Entry> => {
-      const own = all.filter(({ name }) => name.startsWith(prefix));
+      const matching = all.filter(({ name }) => name.startsWith(prefix));
       const compare = (one: Entry, other: Entry): number =>
         rank(other) - rank(one) || byText(one.name, other.name);
-      return { first: firstOf(own, shownMax, compare), count: own.length };
+      return { first: firstOf(matching, shownMax, compare), count: matching.length };
     };
     const queues = Array.from(queueNames(state), (name) => {
       const queue = queueStatus(state, name);
@@ -73,8 +73,8 @@ export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = 
 const queries = [queuePage, lockPage, overview];
 
 /**
- * These queries concern no single name against which a token could be checked. So they are `own`:
- * clients reach them only through routes that check what the caller may see.
+ * These queries concern no single name against which a token could be checked. So they are marked
+ * as internal (`own`): clients reach them only through routes that check what the caller may see.
  */
 export const listOperations: Operations = { commands: [], freeing: [], queries, own: queries };
 

@@ -1,7 +1,7 @@
-// Keeps the plain data of what `apply` has thrown as JSON of a bounded size, and rebuilds a value
-// from that JSON for a repeated write. Equal errors give equal JSON on every replica: stacks are
-// left out, and so are all getters but those for name, message and code.
-// docs/internals/stored-formats.md#typed-machines describes the format.
+// Serializes the plain data of what `apply` has thrown as JSON of a bounded size, and rebuilds the
+// thrown value from that JSON when a retried write gets the cached outcome. Equal errors give equal
+// JSON on every replica: stacks are left out, and so are all getters but those for name, message
+// and code. docs/internals/stored-formats.md#typed-machines describes the format.
 
 import { types } from 'node:util';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -10,8 +10,8 @@ import { builtInOf } from '../../base/json-flaws.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 /** A JSON value stands for itself. Any other, or one with a key `$`, is `{ $: kind, value }`. */
-export type StoredValue = string | number | boolean | null | readonly StoredValue[] | KeptFields;
-type KeptFields = { readonly [name: string]: StoredValue };
+export type StoredValue = string | number | boolean | null | readonly StoredValue[] | StoredFields;
+type StoredFields = { readonly [name: string]: StoredValue };
 
 /** The limit of a cause without its message: 1 per character or byte, `valueSize` per value. */
 export const causeSizeMax = 16_384;
@@ -33,7 +33,7 @@ interface Walk {
 export function keptCause(thrown: unknown): StoredValue | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
   const walk: Walk = { room: causeSizeMax, path: [] };
-  const kept = thrown === undefined ? undefined : keptValue(thrown, walk);
+  const kept = thrown === undefined ? undefined : storedValue(thrown, walk);
   return walk.room < 0 ? undefined : kept;
 }
 
@@ -59,16 +59,16 @@ export function causeIn(kept: unknown, depth = 0): unknown {
   return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
 }
 
-function keptValue(value: unknown, walk: Walk): StoredValue | undefined {
+function storedValue(value: unknown, walk: Walk): StoredValue | undefined {
   walk.room -= valueSize + (typeof value === 'string' ? value.length : 0);
   if (walk.room < 0) return undefined;
-  if (typeof value !== 'object') return keptPrimitive(value, walk);
+  if (typeof value !== 'object') return storedPrimitive(value, walk);
   if (value === null) return null;
   if (types.isProxy(value) || walk.path.includes(value) || walk.path.length === depthMax)
     return undefined;
   walk.path.push(value);
   try {
-    return keptObject(value, walk);
+    return storedObject(value, walk);
   } catch {
     // The application has replaced a method or a getter by one that throws, so this is not plain
     // data.
@@ -78,7 +78,7 @@ function keptValue(value: unknown, walk: Walk): StoredValue | undefined {
   }
 }
 
-function keptPrimitive(value: unknown, walk: Walk): StoredValue | undefined {
+function storedPrimitive(value: unknown, walk: Walk): StoredValue | undefined {
   if (typeof value === 'string' || typeof value === 'boolean') return value;
   if (value === undefined) return { $: 'undefined' };
   if (Object.is(value, -0)) return { $: 'number', value: '-0' };
@@ -90,10 +90,10 @@ function keptPrimitive(value: unknown, walk: Walk): StoredValue | undefined {
   return walk.room < 0 ? undefined : { $: 'bigint', value: String(value) };
 }
 
-function keptObject(object: object, walk: Walk): StoredValue | undefined {
-  if (Array.isArray(object)) return keptItems(object, walk);
-  if (types.isSet(object)) return { $: 'Set', value: keptItems(object, walk) };
-  if (types.isMap(object)) return { $: 'Map', value: keptItems(object, walk) };
+function storedObject(object: object, walk: Walk): StoredValue | undefined {
+  if (Array.isArray(object)) return storedItems(object, walk);
+  if (types.isSet(object)) return { $: 'Set', value: storedItems(object, walk) };
+  if (types.isMap(object)) return { $: 'Map', value: storedItems(object, walk) };
   if (types.isDate(object)) return { $: 'Date', value: String(Number(object.getTime())) };
   if (types.isUint8Array(object)) {
     walk.room -= object.length;
@@ -104,33 +104,33 @@ function keptObject(object: object, walk: Walk): StoredValue | undefined {
   const errorClass = errorClassOf(object);
   if (errorClass !== undefined) {
     const kind = object instanceof FreeKommanderError ? 'KommanderError' : errorClass;
-    return { $: kind, ...keptProperties(object, walk, true) };
+    return { $: kind, ...storedProperties(object, walk, true) };
   }
   const prototype: unknown = Object.getPrototypeOf(object);
   const isPlain = prototype === null || builtInOf(prototype) === 'Object';
   // The thrown value may be an instance of any class. An instance deeper inside is more likely a
   // connection than data.
   if (!isPlain && walk.path.length > 1) return undefined;
-  const { value, hidden } = keptProperties(object, walk, !isPlain);
+  const { value, hidden } = storedProperties(object, walk, !isPlain);
   const fields = { ...hidden, ...value };
   return Object.hasOwn(fields, '$') ? { $: 'Object', value: fields } : fields;
 }
 
-function keptItems(items: Iterable<unknown>, walk: Walk): StoredValue[] {
+function storedItems(items: Iterable<unknown>, walk: Walk): StoredValue[] {
   const kept: StoredValue[] = [];
   for (const item of items) {
-    kept.push(keptValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
+    kept.push(storedValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
     if (walk.room < 0) break;
   }
   return kept;
 }
 
 /** @returns the enumerable properties as `value`, and the others of an instance as `hidden` */
-function keptProperties(
+function storedProperties(
   object: object,
   walk: Walk,
   isInstance: boolean,
-): { readonly value: KeptFields; readonly hidden: KeptFields } {
+): { readonly value: StoredFields; readonly hidden: StoredFields } {
   const isThrown = walk.path.length === 1;
   const ownNames = isInstance ? Object.getOwnPropertyNames(object) : Object.keys(object);
   // Name, message and code come first, so that there is room for them.
@@ -141,15 +141,15 @@ function keptProperties(
   const hidden: [string, StoredValue][] = [];
   for (const name of names) {
     if (walk.room < 0) break;
-    const own = Object.getOwnPropertyDescriptor(object, name);
-    const property: unknown = first.includes(name) ? propertyOf(object, name) : own?.value;
-    if (property === undefined && !(own !== undefined && 'value' in own)) continue;
+    const descriptor = Object.getOwnPropertyDescriptor(object, name);
+    const property: unknown = first.includes(name) ? propertyOf(object, name) : descriptor?.value;
+    if (property === undefined && !(descriptor !== undefined && 'value' in descriptor)) continue;
     const { room } = walk;
     walk.room -= name.length;
     const isMessage = isThrown && name === 'message' && typeof property === 'string';
-    const kept = isMessage ? reasonOf(property) : keptValue(property, walk);
+    const kept = isMessage ? reasonOf(property) : storedValue(property, walk);
     if (walk.room < 0 && isThrown) walk.room = room;
-    else if (kept !== undefined) (own?.enumerable === true ? value : hidden).push([name, kept]);
+    else if (kept !== undefined) (descriptor?.enumerable === true ? value : hidden).push([name, kept]);
   }
   return { value: Object.fromEntries(value), hidden: Object.fromEntries(hidden) };
 }

@@ -1,5 +1,5 @@
 // The outcome of a command is its result or a failure. To the node both are results, so a failure
-// too is kept for repeated writes and sent to other nodes. Only the typed handle turns a failure
+// too is cached for retried writes and sent to other nodes. Only the typed handle turns a failure
 // into a rejection.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
@@ -55,11 +55,11 @@ recogniseCopies(Failure, 'Failure');
  * A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. It never throws.
  *
  * @param bug undefined for a refusal
- * @param isUndone the store has undone what the command changed
+ * @param isUndone the store has rolled back what the command changed
  */
 export function failureOf(what: string, thrown: unknown, bug?: Bug, isUndone = false): Failure {
   const reason = reasonOf(thrown);
-  const facts = ownFactsOf(thrown) ?? {
+  const facts = kommanderErrorFactsOf(thrown) ?? {
     code: 'COMMAND_FAILED',
     message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown, isUndone) : ''}`,
     details: bug === undefined ? { reason } : { reason, bug },
@@ -74,7 +74,7 @@ export function codeOf(thrown: unknown): ErrorCode | undefined {
   return isErrorCode(code) ? code : undefined;
 }
 
-function ownFactsOf(thrown: unknown): ErrorFacts | undefined {
+function kommanderErrorFactsOf(thrown: unknown): ErrorFacts | undefined {
   const code = codeOf(thrown);
   if (code === undefined) return undefined;
   // The copy is bounded, and later changes of the state do not reach it.

@@ -1,6 +1,6 @@
-// Which of the latest commands a replica has refused, for the feeds of typed handles. The list is
-// beside the replicated state, so it serves machines whose snapshots cannot change. A restart or a
-// snapshot begins it again.
+// Remembers which of the latest commands a replica has refused, for the change feeds of typed
+// handles. The list is outside the replicated state, so it serves machines whose snapshots cannot
+// change. A restart or a snapshot resets it.
 
 import { countBefore } from '../../base/binary-search.ts';
 import type { LogIndex } from '../../raft/types.ts';

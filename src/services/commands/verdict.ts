@@ -1,7 +1,8 @@
-// Interprets what `check` has returned. The `safeParse` of a schema returns a report. Its `parse`
-// returns a copy of the command, and `a && b` a part of it; either may have fields such as
-// `success` or `error` of its own. So a value that looks like a negative report refuses the command
-// only if it does not come from the command.
+// Decides whether the value that a definition's `check` has returned (the verdict) rejects the
+// command. The `safeParse` of a schema returns a report. Its `parse` returns a copy of the command,
+// and `a && b` a part of it; either may have fields such as `success` or `error` of its own. So a
+// value that looks like a negative report refuses the command only if it does not come from the
+// command.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';

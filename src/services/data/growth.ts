@@ -8,7 +8,7 @@ const entryBytes = { Map: 28, Set: 20 } as const;
 
 /** The bytes of V8's hash table for a collection with `size` entries. */
 export function tableBytesOf(kind: 'Map' | 'Set', size: number): number {
-  return roomFor(size) * entryBytes[kind];
+  return capacityFor(size) * entryBytes[kind];
 }
 
 /**
@@ -20,14 +20,14 @@ export function growthBytesOf(object: object, commandCount: number): number {
   if (types.isMap(object) || types.isSet(object)) {
     // Deleted entries keep their slots until the table is full. A program cannot see them, so each
     // command is assumed to have deleted one.
-    const isNear = object.size + commandCount > 0.75 * roomFor(object.size);
+    const isNear = object.size + commandCount > 0.75 * capacityFor(object.size);
     return isNear ? 2 * presentBytesOf(object) : 0;
   }
   if (!Array.isArray(object)) {
     const keyCount = wideKeyCounts.get(object);
-    return keyCount === undefined ? 0 : 2 * 24 * roomFor(1.5 * keyCount);
+    return keyCount === undefined ? 0 : 2 * 24 * capacityFor(1.5 * keyCount);
   }
-  // V8 keeps no room for the holes of an array that has mostly holes.
+  // V8 allocates nothing for the holes of an array that has mostly holes.
   const hasItems = [0.25, 0.5, 0.75].some((share) => Math.floor(share * object.length) in object);
   return hasItems ? 12 * object.length : 0;
 }
@@ -37,7 +37,7 @@ export function imminentBytesOf(object: object): number {
   // The capacity of other objects cannot be seen, so only half of their growth counts: a node must
   // not refuse to start for a growth that may be far off.
   if (!types.isMap(object) && !types.isSet(object)) return growthBytesOf(object, 0) / 2;
-  return object.size > 0.875 * roomFor(object.size) ? 2 * presentBytesOf(object) : 0;
+  return object.size > 0.875 * capacityFor(object.size) ? 2 * presentBytesOf(object) : 0;
 }
 
 /** The bytes of the present hash table of a Map or Set; 0 for other objects. */
@@ -46,6 +46,6 @@ export function presentBytesOf(object: object): number {
   return types.isSet(object) ? tableBytesOf('Set', object.size) : 0;
 }
 
-function roomFor(count: number): number {
+function capacityFor(count: number): number {
   return 2 ** Math.ceil(Math.log2(Math.max(1, count)));
 }

@@ -6,7 +6,10 @@ import { flawIn, isSoundParsed } from '../../base/json-flaws.ts';
 import { changedNumberIn } from '../../base/json-numbers.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 
-/** `encode` throws a TypeError that names the place; `decode` throws MalformedBytesError. */
+/**
+ * `encode` throws a TypeError that names the path of the bad value; `decode` throws
+ * MalformedBytesError.
+ */
 export const jsonCodec: Codec<unknown> = {
   encode(value) {
     const flaw = flawIn(value, 0);

@@ -72,7 +72,7 @@ export class Items<Item> {
   }
 }
 
-const shelfCount = 256;
+const bucketCount = 256;
 
 /**
  * A table keyed by the identity of objects, at 28 to 56 bytes of heap per entry. A program cannot
@@ -83,7 +83,7 @@ export class ObjectTable<Value> {
   size = 0;
   /** Counts the Maps searched and the entries that V8 has moved, for callers that bound steps. */
   work = 0;
-  readonly #shelves: (Map<object, Value>[] | undefined)[] = [];
+  readonly #buckets: (Map<object, Value>[] | undefined)[] = [];
   readonly #growsInSteps: boolean;
 
   /** @param pace `atOnce`, for work without pauses, makes the Maps as large as V8 allows */
@@ -92,7 +92,7 @@ export class ObjectTable<Value> {
   }
 
   get(object: object, hash = 0): Value | undefined {
-    const maps = this.#shelves[shelfOf(hash)];
+    const maps = this.#buckets[bucketOf(hash)];
     if (maps === undefined) return undefined;
     this.work += 2 * maps.length;
     for (const map of maps) {
@@ -105,8 +105,8 @@ export class ObjectTable<Value> {
   /** The object must be new to the table. */
   add(object: object, value: Value, hash = 0): void {
     this.size += 1;
-    this.#shelves[shelfOf(hash)] ??= [];
-    const maps = this.#shelves[shelfOf(hash)] as Map<object, Value>[];
+    this.#buckets[bucketOf(hash)] ??= [];
+    const maps = this.#buckets[bucketOf(hash)] as Map<object, Value>[];
     const sizeMax = this.#growsInSteps ? mapSizeMax(maps.length - 1) : 16_777_216;
     if (maps.length === 0 || maps[maps.length - 1]?.size === sizeMax) maps.push(new Map());
     const map = maps[maps.length - 1] as Map<object, Value>;
@@ -115,11 +115,11 @@ export class ObjectTable<Value> {
   }
 }
 
-function shelfOf(hash: number): number {
-  return (hash >>> 8) & (shelfCount - 1);
+function bucketOf(hash: number): number {
+  return (hash >>> 8) & (bucketCount - 1);
 }
 
-/** A size that is a power of two wastes no room. The largest Map's last doubling takes 20 ms. */
-function mapSizeMax(place: number): number {
-  return 1 << Math.min(17 + (place >>> 1), 20);
+/** A size that is a power of two wastes no space. The largest Map's last doubling takes 20 ms. */
+function mapSizeMax(mapIndex: number): number {
+  return 1 << Math.min(17 + (mapIndex >>> 1), 20);
 }

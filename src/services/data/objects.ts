@@ -1,5 +1,5 @@
 // Makes arrays and plain objects that take no more heap than a program's literals. An object that
-// gets its properties one by one reserves room for more, and becomes a hash table after about a
+// gets its properties one by one reserves space for more, and becomes a hash table after about a
 // dozen.
 
 import type { Protection } from './rows.ts';
@@ -55,7 +55,7 @@ export class Shapes {
     return shape.ready.pop();
   }
 
-  /** A copy without spare room. */
+  /** A copy without spare capacity. */
   arrayOf(items: readonly unknown[]): unknown[] {
     if (!items.every((item) => typeof item === 'number')) return items.slice();
     // V8 stores numbers unboxed only if neither the array nor the code that creates it has ever

@@ -21,20 +21,23 @@ export const labelLengthMax = 80;
 export const pathLengthMax = 1_000;
 const keyLengthMax = 64;
 
-/** The parts of a row in the order of its cells, a batch at a time. */
+/**
+ * The parts of a row (an object taken apart by `rows.ts`) in the order of its cells, a batch at a
+ * time.
+ */
 export function* partsOf(row: Row): Generator<readonly Part[], undefined> {
   const { kind } = row;
   let position = 0;
   for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
     const parts: Part[] = [];
-    const head = cells === row.cells ? heads[kind] : undefined;
+    const head = cells === row.cells ? firstCellNames[kind] : undefined;
     if (head !== undefined) parts.push({ way: 'property', key: head, value: cells[0] });
     for (let at = parts.length; at < cells.length; position++) {
       const key = cells[at++];
       if (kind === 'Array') parts.push({ way: 'item', key: position, value: key });
       else if (kind === 'Set') parts.push({ way: 'values', key: position, value: key });
       else if (kind !== 'Map') parts.push(propertyPart(kind, key as string, cells[at++]));
-      else if (!isObject(key) && !isFlaw(key)) parts.push({ way: 'get', key, value: cells[at++] });
+      else if (!isObject(key) && !isFunctionOrSymbol(key)) parts.push({ way: 'get', key, value: cells[at++] });
       else
         parts.push(
           { way: 'keys', key: position, value: key },
@@ -47,11 +50,11 @@ export function* partsOf(row: Row): Generator<readonly Part[], undefined> {
 
 /** The step of a path that leads to a part. */
 export function labelOf({ way, key }: Part): string {
-  if (way === 'item') return `[${shown(key)}]`;
-  if (way === 'get') return `.get(${shown(key)})`;
-  if (way !== 'property') return `.${way}()[${shown(key)}]`;
+  if (way === 'item') return `[${keyText(key)}]`;
+  if (way === 'get') return `.get(${keyText(key)})`;
+  if (way !== 'property') return `.${way}()[${keyText(key)}]`;
   const isName = (key as string).length <= keyLengthMax && /^[A-Za-z_$][\w$]*$/.test(key as string);
-  return isName ? `.${key as string}` : `[${shown(key)}]`;
+  return isName ? `.${key as string}` : `[${keyText(key)}]`;
 }
 
 /** The path with one more step, or with `…` if it would become too long. */
@@ -67,7 +70,7 @@ export function* pathAlong(root: object, route: Integers, keyLists: KeyLists): S
   for (let at = route.length - 1; at >= -1 && !path.endsWith('…'); at--) {
     let skipCount = at < 0 ? 0 : route.at(at);
     const isWanted = ({ value }: Part): boolean =>
-      at < 0 ? isFlaw(value) : isObject(value) && skipCount-- === 0;
+      at < 0 ? isFunctionOrSymbol(value) : isObject(value) && skipCount-- === 0;
     try {
       const part = yield* findPart(object, keyLists, isWanted);
       if (part === undefined) break;
@@ -97,7 +100,7 @@ function* findPart(
 }
 
 /** For the kinds whose first cell has no key, the name of that cell in a path. */
-const heads: Partial<Record<Kind, string>> = {
+const firstCellNames: Partial<Record<Kind, string>> = {
   Sparse: 'length',
   Derived: '__proto__',
   Date: 'time',
@@ -108,11 +111,11 @@ function propertyPart(kind: Kind, key: string, value: unknown): Part {
   return isIndex ? { way: 'item', key: Number(key), value } : { way: 'property', key, value };
 }
 
-function isFlaw(value: unknown): boolean {
+function isFunctionOrSymbol(value: unknown): boolean {
   return typeof value === 'function' || typeof value === 'symbol';
 }
 
-function shown(key: unknown): string {
+function keyText(key: unknown): string {
   if (typeof key !== 'string') {
     const text = typeof key === 'bigint' ? `${key}n` : String(key);
     return text.length > keyLengthMax ? `${text.slice(0, keyLengthMax)}…` : text;

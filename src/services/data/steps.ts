@@ -1,6 +1,6 @@
 // Long work is a generator that yields after each bounded step, so that its caller decides whether
-// other work runs in between. A node reads pieces of bytes, so a step that has no bytes to give
-// yields an empty piece.
+// other work runs in between. A node reads chunks of bytes from such generators, so a step that has
+// no bytes to give yields an empty chunk.
 
 import { nextTurn } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';

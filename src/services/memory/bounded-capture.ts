@@ -1,6 +1,6 @@
-// Captures the sections of a state in memory within a bound of memory, so that commands go on while
-// its snapshot or digest is computed. If that is not possible, the state itself is read, and
-// commands wait.
+// Takes a quick copy (a capture) of the sections of an in-memory state, within a memory budget, so
+// that commands continue while its snapshot or digest is computed. If that is not possible, the
+// state itself is read, and commands wait.
 
 import type { CapturedState, StateStore } from '../state/state-store.ts';
 import { Capture } from '../table/capture.ts';
@@ -16,7 +16,7 @@ export interface Section {
 /** Yields the bytes held after each step. @returns undefined if the sections are not captured */
 export function* capturing(
   sections: readonly Section[],
-  roomBytes: number,
+  budgetBytes: number,
 ): Generator<number, CapturedState[] | undefined> {
   if (sections.some(({ store }) => store.captured === undefined)) return undefined;
   const captures: Capture[] = [];
@@ -26,7 +26,7 @@ export function* capturing(
       const capture = new Capture();
       captures.push(capture);
       for (const _ of capture.taking(value)) {
-        if (heldBytes() > roomBytes) return undefined;
+        if (heldBytes() > budgetBytes) return undefined;
         yield heldBytes();
       }
     }
@@ -34,7 +34,7 @@ export function* capturing(
     // The state is not data, or a getter in it has thrown. Reading the state itself tells where.
     return undefined;
   }
-  if (heldBytes() < capturedBytesMin || heldBytes() > roomBytes) return undefined;
+  if (heldBytes() < capturedBytesMin || heldBytes() > budgetBytes) return undefined;
   yield heldBytes();
   return sections.flatMap(
     ({ store, value }, at) => store.captured?.(value, captures[at] as Capture) ?? [],

@@ -1,4 +1,5 @@
-// The journal of a state in memory: a list in the order of positions.
+// The journal (a service's events, refusals, and unsent or failed messages) of an in-memory state:
+// a list sorted by position. `tally` keeps totals for each kind of record.
 
 import { recordBytes } from '../service/journal.ts';
 import { JournalTally, type RecordKind } from '../service/journal-tally.ts';
@@ -50,8 +51,8 @@ export class JournalList implements JournalTable {
     this.#drop(position - 1, position, (record) => record.key === key);
   }
 
-  deleteMessages(places: readonly Pick<JournalRecord, 'position' | 'key'>[]): void {
-    const byPosition = Map.groupBy(places, ({ position }) => position);
+  deleteMessages(messageIds: readonly Pick<JournalRecord, 'position' | 'key'>[]): void {
+    const byPosition = Map.groupBy(messageIds, ({ position }) => position);
     const isListed = ({ kind, position, key }: JournalRecord): boolean =>
       kind === 'message' && byPosition.get(position)?.some((it) => it.key === key) === true;
     const positions = [...byPosition.keys()].sort((one, other) => one - other);

@@ -1,6 +1,7 @@
-// The snapshot of a service in memory has two sections: what the library keeps, and then the
-// application's state (docs/internals/stored-formats.md#services). The first is written before its
-// length is known, so it is cut into chunks that have lengths of their own.
+// Encodes and decodes the snapshot of an in-memory service. It has two sections: `first` is the
+// library's data (metadata, timers and the journal of events), and `second` is the application's
+// state (docs/internals/stored-formats.md#services). The first is written before its length is
+// known, so it is cut into chunks that have lengths of their own.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import type { SnapshotData } from '../../ports/state-machine.ts';
@@ -9,33 +10,36 @@ import type { Steps } from '../data/steps.ts';
 const magic = utf8Bytes('kommander service 1\n');
 const lengthBytes = 4;
 
-/** The pieces of a state that a `StateStore` gives, which are never asynchronous. */
+/** An encoded state, whole or in chunks, as a `StateStore` gives it. It is never asynchronous. */
 export type Pieces = Uint8Array | Iterable<Uint8Array>;
 
-export function* encodeSections(first: Pieces, second: () => Pieces): Steps {
+export function* encodeSections(libraryData: Pieces, applicationState: () => Pieces): Steps {
   yield magic;
-  for (const piece of piecesOf(first)) {
-    if (piece.byteLength > 0) yield lengthOf(piece.byteLength);
+  for (const piece of piecesOf(libraryData)) {
+    if (piece.byteLength > 0) yield lengthPrefixOf(piece.byteLength);
     yield piece;
   }
-  yield lengthOf(0);
-  yield* piecesOf(second());
+  yield lengthPrefixOf(0);
+  yield* piecesOf(applicationState());
 }
 
 function piecesOf(bytes: Pieces): Iterable<Uint8Array> {
   return bytes instanceof Uint8Array ? [bytes] : bytes;
 }
 
-function lengthOf(byteLength: number): Uint8Array {
+function lengthPrefixOf(byteLength: number): Uint8Array {
   const bytes = Buffer.alloc(lengthBytes);
   bytes.writeUInt32BE(byteLength);
   return bytes;
 }
 
 export interface Sections {
-  /** Undefined in the snapshot of a plain version. Its `byteLength` is an upper bound. */
+  /**
+   * The library's data. Undefined if the snapshot has only the application's state, as in version 1
+   * of a machine with `apply` and no `commands`. Its `byteLength` is an upper bound.
+   */
   readonly first: SnapshotData | undefined;
-  /** May be called when the first section has been read. */
+  /** The application's state. Call it only after `first` has been read to its end. */
   second(): SnapshotData;
 }
 
@@ -53,20 +57,20 @@ export async function readSections(data: SnapshotData): Promise<Sections> {
     }
   }
   return {
-    first: isService ? dataOf(chunks(), source.restBytes) : undefined,
-    second: () => dataOf(source.rest(), source.restBytes),
+    first: isService ? snapshotDataOf(chunks(), source.restBytes) : undefined,
+    second: () => snapshotDataOf(source.rest(), source.restBytes),
   };
 }
 
-function dataOf(pieces: AsyncIterable<Uint8Array>, byteLength: number): SnapshotData {
+function snapshotDataOf(pieces: AsyncIterable<Uint8Array>, byteLength: number): SnapshotData {
   return {
     byteLength,
     [Symbol.asyncIterator]: () => pieces[Symbol.asyncIterator](),
-    bytes: () => filled(new Uint8Array(byteLength), pieces),
+    bytes: () => readInto(new Uint8Array(byteLength), pieces),
   };
 }
 
-async function filled<Bytes extends Uint8Array>(
+async function readInto<Bytes extends Uint8Array>(
   bytes: Bytes,
   pieces: AsyncIterable<Uint8Array>,
 ): Promise<Bytes> {
@@ -82,7 +86,7 @@ class SectionReader {
   restBytes: number;
   readonly #pieces: AsyncIterator<Uint8Array, undefined>;
   /** Taken from the snapshot but not given out yet, in reverse order. */
-  readonly #held: Uint8Array[] = [];
+  readonly #buffered: Uint8Array[] = [];
 
   constructor(data: SnapshotData) {
     this.restBytes = data.byteLength;
@@ -90,12 +94,12 @@ class SectionReader {
   }
 
   async *take(byteLength: number): AsyncIterable<Uint8Array> {
-    for (let wanted = byteLength; wanted > 0; ) {
-      const piece: Uint8Array | undefined = this.#held.pop() ?? (await this.#pieces.next()).value;
+    for (let remainingBytes = byteLength; remainingBytes > 0; ) {
+      const piece: Uint8Array | undefined = this.#buffered.pop() ?? (await this.#pieces.next()).value;
       if (piece === undefined) throw new MalformedBytesError('the snapshot ends too early');
-      if (piece.byteLength > wanted) this.#held.push(piece.subarray(wanted));
-      const taken = piece.subarray(0, wanted);
-      wanted -= taken.byteLength;
+      if (piece.byteLength > remainingBytes) this.#buffered.push(piece.subarray(remainingBytes));
+      const taken = piece.subarray(0, remainingBytes);
+      remainingBytes -= taken.byteLength;
       this.restBytes -= taken.byteLength;
       yield taken;
     }
@@ -108,11 +112,11 @@ class SectionReader {
   }
 
   exactly(byteLength: number): Promise<Buffer> {
-    return filled(Buffer.alloc(byteLength), this.take(byteLength));
+    return readInto(Buffer.alloc(byteLength), this.take(byteLength));
   }
 
   putBack(bytes: Uint8Array): void {
-    if (bytes.byteLength > 0) this.#held.push(bytes);
+    if (bytes.byteLength > 0) this.#buffered.push(bytes);
     this.restBytes += bytes.byteLength;
   }
 }

@@ -26,7 +26,7 @@ export class TimerHeap implements TimerTable {
     }
   }
 
-  /** The heap that the index may need at once when it grows. */
+  /** The memory that the index may need at once when it grows. */
   growthBytes(commandCount: number): number {
     return growthBytesOf(this.#bySlot, commandCount);
   }
@@ -60,7 +60,7 @@ export class TimerHeap implements TimerTable {
     return this.heap.slice();
   }
 
-  /** Puts a timer into the free place `from`, and moves it up or down to where it belongs. */
+  /** Puts a timer into the free position `from`, and moves it up or down to where it belongs. */
   #settle(timer: HeapTimer, from: number): void {
     const { heap } = this;
     let at = from;

@@ -1,4 +1,7 @@
-// What a replica tells its node about its versions, its timers and its journal.
+// Computes a replica's agenda: what it reports to its node about its versions, its next timer and
+// its journal (the stored events, refusals and unsent messages). From the agenda, the leader knows
+// when to append an entry that fires timers or migrates the state. `header` is the partition's
+// replicated metadata.
 
 import { correctedBeforeMs, stampMsFor } from '../../base/log-time.ts';
 import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
@@ -15,21 +18,22 @@ export function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
   const { header, timers, splitObstacle, durableBytes } = store;
   const { builds, oldest, newest } = versions;
-  const present = findVersion(versions, header.version);
-  const version = present ?? (builds === undefined ? versions.all[0] : undefined) ?? newest;
+  const currentVersion = findVersion(versions, header.version);
+  const version = currentVersion ?? (builds === undefined ? versions.all[0] : undefined) ?? newest;
   const { definition } = version;
-  const first = timers.first();
+  const nextTimer = timers.first();
   // Timers wait while commands are refused.
-  const isHeld = first && (blockerOf(store, version) || lacksRoom(store, version, first.command));
-  const dueMs = isHeld ? undefined : first?.dueMs;
+  const isTimerBlocked = nextTimer && (blockerOf(store, version) || lacksRoom(store, version, nextTimer.command));
+  const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
     ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
-    // A node may have the build of this state, and lack one that this partition has left out.
-    oldestVersion: Math.min(oldest.number, present?.number ?? oldest.number),
+    // A node may have the build of this state, and lack one that this partition has skipped. (A
+    // build is the bundled code of one version.)
+    oldestVersion: Math.min(oldest.number, currentVersion?.number ?? oldest.number),
     newestVersion: versions.newest.number,
     ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),
     ...(builds && { _build: builds.facts() }),
@@ -43,14 +47,14 @@ export function agendaOf(replica: Replica): Agenda {
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
-    ...(present && present.number < newest.number && { _migrations: migrationsOf(replica) }),
+    ...(currentVersion && currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };
 }
 
 function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
-  const later = stepsAfter(versions, store.header.version);
-  const kinds = later.map((each) => store.migrationKindOf(each));
-  const canFail = later.map(
+  const laterVersions = stepsAfter(versions, store.header.version);
+  const kinds = laterVersions.map((each) => store.migrationKindOf(each));
+  const canFail = laterVersions.map(
     (each, at) =>
       dropsCommand(each) || (kinds[at] !== 'none' && (store.canMigrationFail?.(each) ?? true)),
   );

@@ -1,4 +1,5 @@
-// How far the consumers of one replica are behind, for findings and metrics.
+// Computes consumer lag, for findings and metrics: how far each named consumer is behind in one
+// replica's journal (its stored events). `header.marks` has the consumers' acknowledged positions.
 
 import { boundsOf, isBlocking, lowestOf } from './journal.ts';
 import { type Consumer, consumerIn, isUpgraded } from './journal-watermarks.ts';
@@ -21,7 +22,7 @@ export interface Backlog {
   readonly failedCount: number;
 }
 
-const idle = { pendingSinceMs: undefined, fullness: 0, isOvertaken: false, isBlocking: false };
+const noLag = { pendingSinceMs: undefined, fullness: 0, isOvertaken: false, isBlocking: false };
 
 /** Failed events outlast their consumer, and are listed under its name. */
 export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
@@ -32,7 +33,7 @@ export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
   names.delete(failedName);
   return Array.from(names, (name) => {
     const consumer = consumerIn(marks, name);
-    const lag = consumer === undefined ? idle : lagOf(store, version, consumer);
+    const lag = consumer === undefined ? noLag : lagOf(store, version, consumer);
     return { name, ...lag, failedCount: failedCounts.get(name) ?? 0 };
   });
 }
@@ -45,7 +46,7 @@ function lagOf(
   const { header, journal } = store;
   const { lastPosition } = header.marks;
   const { lowest, isOvertaken } = lowestOf(header.marks, consumer, 'event');
-  if (isOvertaken) return { ...idle, fullness: 1, isOvertaken };
+  if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.after(position, 'event');
   const [oldest] = pending === undefined ? [] : journal.after(0, 'event');

@@ -1,4 +1,5 @@
-// Tells the node of work that has held (blocked) the event loop for a long time.
+// Reports to the node any work that has blocked the event loop for a long time (`heldMs`).
+// `unmovable` says why a slow query could not move to a reader process.
 
 import { thresholds } from '../../base/thresholds.ts';
 import type { SlowWork } from '../incidents.ts';

@@ -1,4 +1,6 @@
-// Makes the entries and requests of callers, on the caller's node, and reads commands back.
+// Encodes a caller's command as a log entry, on the caller's node, and decodes it again. An entry
+// names the range of service versions for which its input was parsed. A plain version (`isPlain`)
+// is version 1 of a machine with only `apply`; a build is the bundled code of one version.
 
 import { types } from 'node:util';
 import { invalidArgument, type KommanderError } from '../../base/errors.ts';
@@ -78,7 +80,10 @@ function callOf(versions: Versions, command: unknown): Call {
   return { name, key: keyOf(operation, value), ...span, inputs: [value] };
 }
 
-/** Names a build instead of its number, for a caller who does not know that. */
+/**
+ * The version range that names a build by its alias, for a caller who does not know the version
+ * number that the cluster has given it.
+ */
 export function buildSpanOf({
   number,
   definition: { _code },
@@ -140,7 +145,7 @@ export function isConsumerStep({ type, data }: ProposalInput): boolean {
   try {
     return type === callType && decodeCall(data).name === consumerCall;
   } catch {
-    // A machine of bytes may use the same type.
+    // A raw state machine may use the same type.
     return false;
   }
 }

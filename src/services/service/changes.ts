@@ -1,6 +1,7 @@
 // Tracks the keys for which a replica has run commands, for live queries and for subscriptions to
 // one key. The replica's own node is notified at once, and other nodes ask. None of this is a part
-// of the state, and a replica that nobody has asked keeps nothing.
+// of the state, and a replica that nobody has asked keeps nothing. A change is "wide" if it may
+// affect any key.
 
 import type { ChangeLog, Instance } from '../instance.ts';
 import type { Invocation } from './context.ts';
@@ -35,7 +36,7 @@ export interface Changes {
   readonly keys: readonly string[] | undefined;
   /** Since `after`, something may have changed other keys than these. */
   readonly isWide: boolean;
-  /** The last position of the journal. */
+  /** The last position of the journal (the partition's stored events). */
   readonly position: number;
 }
 
@@ -46,22 +47,22 @@ export function noteCommand(
 ): void {
   if (instance.changes === undefined) return;
   instance.listener?.onProgress(entry.index, store.header.marks.lastPosition);
-  note(instance, key, key === '' || !keepsToKeys(version));
+  recordChange(instance, key, key === '' || !isolatesKeys(version));
 }
 
 /**
- * Called before a switch. A partition without a version already answers from the newest `initial`,
- * so its first switch changes no answer if it leads to the newest version and that version keeps
- * its keys apart. Any other switch may change every answer.
+ * Called before a switch (the migration to a later version). A partition without a version already
+ * answers from the newest `initial`, so its first switch changes no answer if it leads to the
+ * newest version and that version keeps its keys apart. Any other switch may change every answer.
  */
 export function noteSwitch({ instance, store, versions }: ChangeSource, version: Version): void {
-  const isSame = store.header.version === 0 && version === versions.newest && keepsToKeys(version);
+  const isSame = store.header.version === 0 && version === versions.newest && isolatesKeys(version);
   if (!isSame) noteChangeOfAnyKey(instance);
 }
 
 /** Makes all live queries of the partition run again. Call it while the entry is applied. */
 export function noteChangeOfAnyKey(instance: Instance<unknown>): void {
-  note(instance, '', true);
+  recordChange(instance, '', true);
 }
 
 /** Called when the state is replaced. */
@@ -70,11 +71,11 @@ export function forgetChanges(instance: Instance<unknown>): void {
   instance.listener?.onLoss();
 }
 
-function keepsToKeys({ definition }: Version): boolean {
+function isolatesKeys({ definition }: Version): boolean {
   return storageOf(definition)?.canSplit ?? definition.keyed === true;
 }
 
-function note({ changes: log, listener }: Instance<unknown>, key: string, isWide: boolean): void {
+function recordChange({ changes: log, listener }: Instance<unknown>, key: string, isWide: boolean): void {
   if (log === undefined) return;
   if (log.length >= keptLength) [log.older, log.newer, log.length] = [log.newer, [], 0];
   log.newer.push(key);

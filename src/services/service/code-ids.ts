@@ -1,5 +1,7 @@
-// Two branches can freeze different code under the same version number. So a state remembers the id
-// of the frozen version that has made the state, and no replica goes on from there with other code.
+// Detects that a node has other code than the code that made a state. Two branches can freeze
+// (bundle with `kommander freeze`) different code under the same version number. So the partition's
+// metadata (`header`) records the id of that code, and a replica with other code refuses to
+// continue.
 
 import { FreeKommanderError } from '../../base/errors.ts';
 import { codeIdsMax } from '../../ports/service-steps.ts';
@@ -8,7 +10,7 @@ import { beginAnew, findVersion, lackOf, type Versions } from './versions.ts';
 
 /**
  * Records the id of the state's version. Called after every entry, so that a replica that has
- * stopped in the middle of a switch ends up with the same header as the others.
+ * stopped in the middle of a migration ends up with the same header as the others.
  */
 export function noteCode(versions: Versions, header: Header): void {
   const { version } = header;
@@ -49,14 +51,14 @@ function problemOf(versions: Versions, { version, code }: Header): string | unde
 }
 
 function otherCodeOf(versions: Versions, code: NonNullable<Header['code']>): string | undefined {
-  const own = idAt(versions, code.version);
-  if (own === undefined || own === code.id) return undefined;
-  return `the state was made by another version ${code.version} (${code.id}) than this node has (${own}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that`;
+  const localId = idAt(versions, code.version);
+  if (localId === undefined || localId === code.id) return undefined;
+  return `the state was made by another version ${code.version} (${code.id}) than this node has (${localId}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that`;
 }
 
 /**
- * The ids of the latest versions, newest first, for the agenda. Each id depends on all frozen
- * versions before it.
+ * The ids of the latest versions, newest first, which the replica reports to its node. Each id
+ * depends on all frozen versions before it.
  */
 export function latestCodeIds(versions: Versions): string[] {
   if (versions.builds !== undefined) return versions.builds.ids().slice(0, codeIdsMax);

@@ -128,16 +128,16 @@ export function isBug(thrown: unknown): boolean {
   return bugClasses.includes(errorClassOf(thrown));
 }
 
-interface Circumstances {
+interface FailureContext {
   readonly definition: Pick<AnyDefinition, 'onError' | '_code'>;
   readonly instance: Instance<unknown>;
   readonly entry: CommandEntry;
-  /** The store has undone what the command changed. */
+  /** The store has rolled back what the command changed. */
   readonly isUndone?: boolean;
 }
 
 /** Reports an error if it is a bug. @throws the error if it must stop the replica */
-export function failureAt(step: Bug, error: unknown, circumstances: Circumstances): Failure {
+export function failureAt(step: Bug, error: unknown, circumstances: FailureContext): Failure {
   const { definition, instance, entry, isUndone } = circumstances;
   const { partitionId, index } = entry;
   definition._code?.locate?.(error);
@@ -177,7 +177,7 @@ export function reportable(thrown: unknown): Error {
   return new Error(reasonOf(thrown));
 }
 
-/** The service of the workflows has this mark on its definition. */
+/** The service of the workflows has this key on its definition. */
 export const workflowsKey: symbol = Symbol.for('kommander.workflows');
 
 /** The types of values that need no copy. */

@@ -1,5 +1,10 @@
-// The named consumers of a partition: the entries that open, claim, acknowledge and remove them.
-// Each entry may be repeated. None has a result, because results pass the application's codec.
+// Applies the entries that open, claim, acknowledge and remove the named consumers of a partition.
+// A consumer is a durable cursor in the journal (the partition's stored events and refusals), kept
+// in `header.marks`. A runner is the subscription that delivers to a consumer, and its claim is its
+// lease on the partition. A hold is a consumer that only keeps records from being dropped; its
+// subscriber stores the cursor itself.
+//
+// Each entry is idempotent. None has a result, because results pass the application's codec.
 
 import {
   evenSpans,
@@ -53,46 +58,49 @@ export type ConsumerStep = { readonly name: string } & (
   /** Also ends the runner's claim. */
   | { readonly kind: 'acknowledge'; readonly runner: string; readonly positions: Spans }
   | { readonly kind: 'remove' }
-  /** Without `guarded`, it only shows that the journal is upgraded. */
+  /**
+   * `guarded`: the kinds of records that must not be dropped unread. Without it, the step only
+   * shows that the journal is upgraded.
+   */
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
   | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed permanently. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPosition)
 );
 
-/** The steps that only an upgraded journal takes. */
-const laterKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
+/** The steps that only an upgraded journal (a format that earlier releases cannot read) accepts. */
+const upgradedKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
 
 /** Whether a step is refused, as in earlier releases, only because the journal is not upgraded. */
 export function isEarlyStep({ header }: ServiceStore, step: unknown): boolean {
-  return !isUpgraded(header.marks) && laterKinds.includes((step as ConsumerStep | undefined)?.kind);
+  return !isUpgraded(header.marks) && upgradedKinds.includes((step as ConsumerStep | undefined)?.kind);
 }
 
 /** Any program may have written the entry, so the step is checked. */
-export function applyConsumerStep(scene: EntryContext, step: unknown): Failure | undefined {
-  const { store, version } = scene;
+export function applyConsumerStep(context: EntryContext, step: unknown): Failure | undefined {
+  const { store, version } = context;
   if (isEarlyStep(store, step) || !isStep(step))
     return invalid('the step of a consumer is not valid');
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
   const isReader = consumer?.isHold === false || step.name === failedName;
-  if (step.kind === 'open') return open(marks, step);
+  if (step.kind === 'open') return openConsumer(marks, step);
   if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
-  else if (step.kind === 'settle' && (!step.isRetried || isReader)) settleFailed(scene, step);
+  else if (step.kind === 'settle' && (!step.isRetried || isReader)) settleFailed(context, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
-  else if (step.kind !== 'configure') applyRunnerStep(scene, consumer, step);
+  else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
   else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
   trimJournal(store, version);
   return undefined;
 }
 
 function applyRunnerStep(
-  scene: EntryContext,
+  context: EntryContext,
   consumer: Consumer,
   step: Extract<ConsumerStep, { readonly runner: string }>,
 ): void {
-  const { marks, timeMs } = scene.store.header;
+  const { marks, timeMs } = context.store.header;
   const { runner } = step;
   const hadClaim = consumer.claims.some((claim) => claim.runner === runner);
   endClaims(consumer, runner, timeMs);
@@ -102,7 +110,7 @@ function applyRunnerStep(
       overlay(consumer.positions, range, step.positions, (old, to) => old && Math.max(old, to));
   else if (isFree) consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs });
   if (step.kind === 'exchange') {
-    for (const failure of step.failures) noteFailure(scene, consumer, failure);
+    for (const failure of step.failures) noteFailure(context, consumer, failure);
     const taken = step.taken.map(({ fromHash, endHash, after, through }) => {
       return { fromHash, endHash, after, through };
     });
@@ -113,26 +121,26 @@ function applyRunnerStep(
   forgetFinished(consumer);
 }
 
-function open(marks: Marks, step: ConsumerStep & { kind: 'open' }): Failure | undefined {
+function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Failure | undefined {
   const { name, isHold } = step;
-  const known = consumerIn(marks, name);
-  if (known === undefined && marks.consumers.length >= consumerCountMax) {
+  const existing = consumerIn(marks, name);
+  if (existing === undefined && marks.consumers.length >= consumerCountMax) {
     const message = `the machine has ${consumerCountMax} consumers, the maximum, so "${name}" was not added; remove one with removeConsumer`;
     return new Failure({ code: 'TOO_MANY_CONSUMERS', message, details: { consumerCountMax } });
   }
-  if (known !== undefined && known.isHold !== isHold)
+  if (existing !== undefined && existing.isHold !== isHold)
     return invalid(
       `"${name}" is in use as a ${isHold ? 'consumer' : 'hold'}; choose another name, or remove it`,
     );
   const positions = evenSpans(0);
   for (const range of ownedRanges(marks, step.range)) {
-    const given = isHold || known === undefined ? step.positions : known.positions;
+    const given = isHold || existing === undefined ? step.positions : existing.positions;
     const start = startOf(marks, { ...step, range, positions: given });
     if (typeof start === 'string') return cursorGone(start, name);
     overlay(positions, range, start.positions);
   }
-  if (known === undefined) addConsumer(marks, { name, isHold, positions, claims: [] });
-  else overlay(known.positions, step.range, positions);
+  if (existing === undefined) addConsumer(marks, { name, isHold, positions, claims: [] });
+  else overlay(existing.positions, step.range, positions);
   return undefined;
 }
 
@@ -155,7 +163,10 @@ function invalid(message: string): Failure {
   return new Failure({ code: 'INVALID_ARGUMENT', message, details: { argument: 'consumer' } });
 }
 
-/** The outcome of a command that was not run, because a consumer has asked for that. */
+/**
+ * The outcome of a command that was not run, because a consumer with `whenFull: 'refuse'` is too
+ * far behind.
+ */
 export function journalFull({ name }: Consumer): Failure {
   const reason = `the journal is full of records that the consumer "${name}" has not read`;
   const message = `${reason}, and it has whenFull: 'refuse'; nothing was changed. Try again when it has caught up, or remove it`;

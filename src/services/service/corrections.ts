@@ -20,12 +20,12 @@ export function isRowChange(name: string | undefined): boolean {
 /** Any program may have written the entry, so it is checked. @throws APPLY_FAILED */
 export function applyRowChanges(
   { store, instance }: { readonly store: ServiceStore; readonly instance: Instance<object> },
-  occasion: Invocation,
+  invocation: Invocation,
   { name, inputs: [given] }: Call,
 ): Failure | undefined {
   try {
     if (store.changeRows === undefined) throw new Error('the service has no tables');
-    const sources = new Context(occasion);
+    const sources = new Context(invocation);
     if (name === importCall) importRows(store, given, sources);
     else store.changeRows(parseRowChanges(given), sources);
     noteChangeOfAnyKey(instance);
@@ -44,7 +44,9 @@ export function applyRowChanges(
   }
 }
 
-/** @throws Refused the import's marks in the header are not those that the batch expects */
+/**
+ * @throws Refused the stored progress of the import (its marks) is not that that the batch expects
+ */
 function importRows(store: ServiceStore, given: unknown, sources: Sources): void {
   const batch = Object(given) as { readonly changes: unknown; readonly step: unknown };
   const step = parseImportStep(batch.step);

@@ -1,4 +1,8 @@
-// What a partition remembers of the deliveries to a consumer that has the option `attempts`: the
+// Retries and dead letters of event consumers. A runner is the subscription that delivers a
+// partition's journal records (events and refusals) to a consumer, under a lease that is called its
+// claim.
+//
+// A partition remembers this of the deliveries to a consumer that has the option `attempts`: the
 // records that are handed out, those whose attempts have failed or were lost, and those that have
 // failed permanently (docs/internals/sessions-and-feeds.md#attempts).
 
@@ -62,8 +66,8 @@ export interface Failed extends DeliveryFailure {
 }
 
 /**
- * One write of a runner, which is the subscription that delivers a partition's records to a
- * consumer. It says which records the runner has finished, and which it takes or keeps.
+ * One write of a runner. It says which records the runner has finished, and which it takes or
+ * keeps.
  */
 export interface RunnerWrite {
   readonly runner: string;
@@ -92,46 +96,47 @@ export function endClaims(consumer: Consumer, runner: string, timeMs: number): v
   const others = consumer.claims.filter((claim) => claim.runner !== runner);
   consumer.claims = others.filter(({ untilMs }) => untilMs > timeMs);
   for (const { untilMs, taken = [] } of others)
-    if (untilMs <= timeMs) for (const stretch of taken) addLoss(consumer, stretch);
+    if (untilMs <= timeMs) for (const takenRange of taken) addLoss(consumer, takenRange);
 }
 
 function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: PositionRange): void {
   const { failures = [], losses = [] } = consumer.deliveries ?? {};
-  const same = losses.find(
+  const sameLoss = losses.find(
     (it) =>
       it.fromHash === fromHash &&
       it.endHash === endHash &&
       it.after === after &&
       it.through === through,
   );
-  const loss: LostDelivery = { fromHash, endHash, after, through, count: (same?.count ?? 0) + 1 };
-  consumer.deliveries = { failures, losses: [...losses.filter((it) => it !== same), loss] };
+  const loss: LostDelivery = { fromHash, endHash, after, through, count: (sameLoss?.count ?? 0) + 1 };
+  consumer.deliveries = { failures, losses: [...losses.filter((it) => it !== sameLoss), loss] };
 }
 
 /**
  * After the last attempt, stores the record as `failed` and acknowledges it. After an earlier
- * attempt, or if there is no room for failed records, the record waits for another attempt.
+ * attempt, or if failed records have reached their size limit, the record waits for another
+ * attempt.
  */
-export function noteFailure(scene: EntryContext, consumer: Consumer, report: FailureReport): void {
+export function noteFailure(context: EntryContext, consumer: Consumer, report: FailureReport): void {
   const { hash, position, count, backoffMs } = report;
   const acknowledged = spanAt(consumer.positions, hash).value;
   if (acknowledged === 0 || acknowledged >= position) return;
-  if (trySetAside(scene, consumer.name, report))
+  if (tryStoreAsFailed(context, consumer.name, report))
     return advance(consumer.positions, hashRange(hash), position);
   const { failures = [], losses = [] } = consumer.deliveries ?? {};
-  const failure = { hash, position, count, dueMs: scene.store.header.timeMs + backoffMs };
+  const failure = { hash, position, count, dueMs: context.store.header.timeMs + backoffMs };
   consumer.deliveries = {
     failures: [...failures.filter((it) => it.hash !== hash), failure],
     losses,
   };
 }
 
-function trySetAside(
-  scene: EntryContext,
+function tryStoreAsFailed(
+  context: EntryContext,
   consumer: string,
   { position, final }: FailureReport,
 ): boolean {
-  const { store, version } = scene;
+  const { store, version } = context;
   if (final === undefined || store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
     return false;
   const { key, id, attempt, error } = final;
@@ -140,7 +145,7 @@ function trySetAside(
   const { kind, name, data, again } = found;
   const record = { kind, name, timeMs: again?.timeMs ?? found.timeMs, data };
   const failed: Failed = { id, attempt, error, record };
-  addRecord(store, scene, { key, kind: 'failed', name: consumer, data: JSON.stringify(failed) });
+  addRecord(store, context, { key, kind: 'failed', name: consumer, data: JSON.stringify(failed) });
   return true;
 }
 
@@ -166,26 +171,26 @@ export interface RecordPosition {
 
 /** Removes a failed record, if it is there. A retry appends its event for this consumer alone. */
 export function settleFailed(
-  scene: EntryContext,
-  { name: consumer, isRetried, ...place }: RecordPosition & { name: string; isRetried: boolean },
+  context: EntryContext,
+  { name: consumer, isRetried, ...position }: RecordPosition & { name: string; isRetried: boolean },
 ): void {
-  const { store } = scene;
-  const found = recordAt(store, place);
+  const { store } = context;
+  const found = recordAt(store, position);
   if (found?.kind !== 'failed' || found.name !== consumer) return;
   store.journal.delete(found);
   if (!isRetried) return;
   const { id, record } = JSON.parse(found.data) as Failed;
   const { kind, name, data, timeMs } = record;
-  addRecord(store, scene, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
+  addRecord(store, context, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
 }
 
 export function recordAt(
   { journal }: ServiceStore,
-  place: RecordPosition,
+  position: RecordPosition,
 ): JournalRecord | undefined {
-  for (const record of journal.after(place.position - 1)) {
-    if (record.position > place.position) break;
-    if (record.key === place.key) return record;
+  for (const record of journal.after(position.position - 1)) {
+    if (record.position > position.position) break;
+    if (record.key === position.key) return record;
   }
   return undefined;
 }

@@ -1,5 +1,5 @@
 // Logs the timers whose commands have failed. A timer has no caller who would get the error, and
-// the journal does not keep the error's text. Nothing here is replicated.
+// the stored refusal does not keep the error's text. Nothing here is replicated.
 
 import { errorText } from '../../base/error-text.ts';
 import type { Observer } from '../../ports/observer.ts';

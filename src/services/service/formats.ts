@@ -1,6 +1,7 @@
-// The entries and requests of a service, and the values in its timers and journal
-// (docs/internals/stored-formats.md#services). They are JSON if that keeps the value, and otherwise
-// a table. A short call may also be binary (`data/binary-json.ts`).
+// Encodes the entries and requests of a service, and the values in its timers and stored events
+// (docs/internals/stored-formats.md#services). They are JSON if that is lossless, and otherwise use
+// the table encoding of snapshots (`dataCodec`). A short call may also be binary
+// (`data/binary-json.ts`).
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
@@ -46,9 +47,9 @@ function fieldsOf(call: Call): readonly unknown[] {
 export function decodeCall(bytes: Uint8Array): Call {
   const fields = fieldsIn(bytes);
   const list: readonly unknown[] = Array.isArray(fields) ? fields : [];
-  const [name, second, firstVersion, lastVersion] = list;
-  const isPair = Array.isArray(second) && second.length === 2 && isCallerId(second[1]);
-  const key: unknown = isPair ? second[0] : second;
+  const [name, keyOrPair, firstVersion, lastVersion] = list;
+  const isPair = Array.isArray(keyOrPair) && keyOrPair.length === 2 && isCallerId(keyOrPair[1]);
+  const key: unknown = isPair ? keyOrPair[0] : keyOrPair;
   const inputs = list.length === 5 ? [list[4]] : list.slice(4);
   if (
     typeof name === 'string' &&
@@ -59,7 +60,7 @@ export function decodeCall(bytes: Uint8Array): Call {
     (inputs.length <= 1 || inputs.length === lastVersion - firstVersion + 1)
   ) {
     const call = { name, key, firstVersion, lastVersion, inputs };
-    return isPair ? { ...call, caller: second[1] as string } : call;
+    return isPair ? { ...call, caller: keyOrPair[1] as string } : call;
   }
   throw new MalformedBytesError('the bytes are not a call');
 }

@@ -1,5 +1,6 @@
-// The few values that a service keeps for a whole partition, and what splits and merges make of
-// them. A header is JSON.
+// The header: the replicated metadata that a service keeps for a whole partition, beside the
+// application's state. It is JSON. This file also splits and merges headers when partitions split
+// and merge.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { advanceTime, type LogTime, lastStampMs } from '../../base/log-time.ts';
@@ -19,14 +20,24 @@ import {
 export interface Header extends LogTime {
   /** The version of the state; 0 until the first entry has chosen one. */
   version: number;
+  /** The watermarks of the event journal, and the cursors of its consumers. */
   readonly marks: Marks;
-  /** Absent until the partition has sent or received a message. */
+  /**
+   * The watermarks that deduplicate messages. Absent until the partition has sent or received a
+   * message.
+   */
   messages?: MessageMarks;
-  /** Absent until rows have been imported. */
+  /** The progress of imports. Absent until rows have been imported. */
   imports?: readonly ImportMark[];
-  /** Absent until a batch of an import has had `joined` rows, which generation 8 would refuse. */
+  /**
+   * Absent until a batch of an import has had `joined` rows, which releases of feature generation 8
+   * would refuse.
+   */
   hasImportCycles?: true;
-  /** The frozen version that has applied the last entry. A merge forgets it until the next. */
+  /**
+   * The id of the bundled (frozen) code that has applied the last entry. A merge forgets it until
+   * the next.
+   */
   code?: { readonly version: number; readonly id: string };
 }
 
@@ -61,12 +72,12 @@ export function mergedHeader(
   source: Header,
   merge: Merge,
 ): { readonly header: Header; readonly delaysMs: readonly [target: number, source: number] } {
-  const stampMs =
+  const wallMs =
     merge.timestamp === undefined
       ? Math.max(lastStampMs(target), lastStampMs(source))
       : timestampWallMs(merge.timestamp);
-  const [own, other] = [timeAt(target, stampMs), timeAt(source, stampMs)];
-  const time = own.timeMs >= other.timeMs ? own : other;
+  const [targetTime, sourceTime] = [timeAt(target, wallMs), timeAt(source, wallMs)];
+  const time = targetTime.timeMs >= sourceTime.timeMs ? targetTime : sourceTime;
   const version = Math.max(target.version, source.version);
   const sides = [target.messages, source.messages];
   const messages = sides.some(Boolean) && { messages: mergedMessageMarks(sides, merge.range) };
@@ -77,13 +88,13 @@ export function mergedHeader(
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
     header: { version, ...time, marks, ...messages, ...imports },
-    delaysMs: [time.timeMs - own.timeMs, time.timeMs - other.timeMs],
+    delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };
 }
 
-function timeAt({ timeMs, leadMs }: LogTime, stampMs: number): LogTime {
+function timeAt({ timeMs, leadMs }: LogTime, wallMs: number): LogTime {
   const time = { timeMs, leadMs };
-  advanceTime(time, stampMs);
+  advanceTime(time, wallMs);
   return time;
 }
 

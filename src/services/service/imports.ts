@@ -1,7 +1,7 @@
-// What the header of a partition keeps about imports of rows, so that an interrupted import can go
-// on at any later time. The progress of an import is kept as marks (`ImportMark`). Each batch
-// changes these in the transaction that inserts its rows. Only `kommander sql --import` interprets
-// the marks; a replica compares and replaces them.
+// Tracks the progress of row imports in a partition's replicated metadata (its header), so that an
+// interrupted import can resume at any later time. The progress is kept as watermarks
+// (`ImportMark`, "marks"). Each batch changes these in the transaction that inserts its rows. Only
+// `kommander sql --import` interprets the marks; a replica compares and replaces them.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isRange, isWhole, type SpanRange } from '../../base/hash-spans.ts';
@@ -44,7 +44,7 @@ export interface ImportStep {
   readonly after: readonly ImportMark[];
   /** As in `RowChanges`. */
   readonly skipBy: readonly string[];
-  /** As in `RowChanges`. It needs generation 9, so it is absent rather than empty. */
+  /** As in `RowChanges`. It needs feature generation 9, so it is absent rather than empty. */
   readonly joined?: readonly number[];
 }
 
@@ -59,7 +59,7 @@ export function marksAfter(
   return withinLimit([...marks.filter((mark) => mark.id !== id), ...after]);
 }
 
-/** The marks that concern the hashes in `range`, or with `isRest` any others. */
+/** For a split: the marks that overlap `range`, or, if `isRest` is set, the hashes outside it. */
 export function splitImportMarks(
   marks: readonly ImportMark[],
   { range, isRest }: { readonly range: SpanRange; readonly isRest: boolean },

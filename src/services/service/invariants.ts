@@ -1,7 +1,8 @@
-// The invariants of what a service keeps beside the application's state. The simulator checks them
-// after every batch, restore, split and merge. The checks visit every record and timer. Those
-// invariants that are cheap to check are also asserted in production, by the code that changes the
-// data.
+// The invariants of what a service keeps beside the application's state: its timers, its journal
+// (events, refusals and messages), and the journal's watermarks and consumers (`marks`). The
+// simulator checks them after every batch, restore, split and merge. The checks visit every record
+// and timer. Those invariants that are cheap to check are also asserted in production, by the code
+// that changes the data.
 
 import { assert } from '../../base/assert.ts';
 import { recordBytes } from './journal.ts';

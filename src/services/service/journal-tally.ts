@@ -1,4 +1,5 @@
-// Sums over the records of a journal, by kind. They follow from the records and are never stored.
+// Running totals, by kind, over the records of a journal (a partition's stored events, refusals and
+// messages). They follow from the records and are never stored.
 
 import { assert } from '../../base/assert.ts';
 

@@ -1,6 +1,9 @@
-// What a partition knows of its journal besides the records, and what splits and merges make of
-// that (docs/internals/sessions-and-feeds.md#journals-and-cursors). Nearly all of it is kept by
-// hash, because the keys of one partition may have come from several others.
+// The metadata (`Marks`) of a partition's journal, which stores events and refusals for
+// subscribers: the last position, what was dropped, the gaps in positions, and the consumers'
+// cursors. This file also splits and merges that metadata with the partitions
+// (docs/internals/sessions-and-feeds.md#journals-and-cursors). Nearly all of it is kept by hash,
+// because the keys of one partition may have come from several others. `Spans` maps ranges of key
+// hashes to numbers.
 
 import { assert } from '../../base/assert.ts';
 import {
@@ -33,7 +36,10 @@ export type PositionGap = PositionRange;
 /** The kinds of records that subscribers read, and that the bounds of the journal drop. */
 export type ReadKind = 'event' | 'refusal';
 
-/** The right of one subscription to deliver a partition's records to a consumer. */
+/**
+ * A claim: the lease under which one subscription (the `runner`) may deliver a partition's records
+ * to a consumer.
+ */
 export interface DeliveryLease {
   readonly runner: string;
   readonly untilMs: number;
@@ -61,7 +67,9 @@ export interface Deliveries {
 
 export interface Consumer {
   readonly name: string;
-  /** Its subscriber stores the cursor, and the positions here only hold the journal. */
+  /**
+   * Its subscriber stores the cursor, and the positions here only keep records from being dropped.
+   */
   readonly isHold: boolean;
   /** The acknowledged positions. */
   readonly positions: Spans;
@@ -73,7 +81,7 @@ export interface Consumer {
 }
 
 export interface Marks {
-  /** No record has a higher position, and every later one has. */
+  /** The high-water mark: no stored record is above it, and every future record will be. */
   lastPosition: number;
   /**
    * The journal is not trimmed before this time, unless it is full. An upgraded journal has one for
@@ -111,7 +119,10 @@ export function firstMarks(): Marks {
   };
 }
 
-/** Whether each kind of record has bounds of its own, and consumers may have attempts. */
+/**
+ * Whether the journal has the newer format, in which each kind of record has bounds of its own, and
+ * consumers may have attempts.
+ */
 export function isUpgraded({ trimAtMs }: Marks): boolean {
   return typeof trimAtMs !== 'number';
 }
@@ -169,37 +180,37 @@ export function passGaps(positions: Spans, leaps: readonly PositionGap[]): void 
     update(positions, gap, (at) => (at >= gap.after ? Math.max(at, gap.through) : at));
 }
 
-/** The marks of the hashes in `range`, or with `isRest` of all others. */
+/** For a split: the marks of the hashes in `range`, or, if `isRest` is set, of those outside it. */
 export function splitMarks(
   marks: Marks,
   { range, isRest }: { readonly range: SpanRange; readonly isRest: boolean },
 ): Marks {
   const { fromHash, endHash } = range;
-  const kept = isRest
+  const keptRanges = isRest
     ? [
         { ...allHashes, endHash: fromHash },
         { ...allHashes, fromHash: endHash },
       ]
     : [range];
-  const cut = (spans: Spans): Spans => {
+  const restrict = (spans: Spans): Spans => {
     const part = evenSpans(0);
-    for (const each of kept) overlay(part, each, spans);
+    for (const each of keptRanges) overlay(part, each, spans);
     return part;
   };
   return {
     lastPosition: marks.lastPosition,
     trimAtMs: typeof marks.trimAtMs === 'number' ? marks.trimAtMs : { ...marks.trimAtMs },
     origins: only(marks.origins, allHashes),
-    droppedEvents: cut(marks.droppedEvents),
-    droppedRefusals: cut(marks.droppedRefusals),
-    leaps: marks.leaps.flatMap((gap) => kept.flatMap((each) => stretchWithin(gap, each))),
+    droppedEvents: restrict(marks.droppedEvents),
+    droppedRefusals: restrict(marks.droppedRefusals),
+    leaps: marks.leaps.flatMap((gap) => keptRanges.flatMap((each) => stretchWithin(gap, each))),
     consumers: marks.consumers.map(({ name, isHold, positions, claims, guarded, deliveries }) => ({
       name,
       isHold,
-      positions: cut(positions),
+      positions: restrict(positions),
       claims: claims.map((claim) => ({ ...claim })),
       ...(guarded && { guarded }),
-      ...(deliveries && { deliveries: deliveriesWithin(deliveries, kept) }),
+      ...(deliveries && { deliveries: deliveriesWithin(deliveries, keptRanges) }),
     })),
   };
 }
@@ -219,7 +230,7 @@ export function stretchWithin<Part extends PositionRange>(gap: Part, range: Span
   return fromHash < endHash ? [{ ...gap, fromHash, endHash }] : [];
 }
 
-/** The marks after `target` has taken `range` from `source`. A repetition changes nothing. */
+/** The marks after `target` has taken `range` from `source`. Idempotent. */
 export function mergedMarks(
   target: Marks,
   source: Marks,
@@ -238,15 +249,15 @@ export function mergedMarks(
   marks.leaps.sort((one, next) => one.through - next.through || one.fromHash - next.fromHash);
   limitGaps(marks);
   for (const consumer of other.consumers) {
-    const own = consumerIn(marks, consumer.name);
-    if (own === undefined) addConsumer(marks, consumer);
+    const targetConsumer = consumerIn(marks, consumer.name);
+    if (targetConsumer === undefined) addConsumer(marks, consumer);
     else {
-      overlay(own.positions, range, consumer.positions);
-      own.claims = joinedClaims([...own.claims, ...consumer.claims]);
-      if (consumer.guarded?.length && !own.guarded?.length) own.guarded = consumer.guarded;
+      overlay(targetConsumer.positions, range, consumer.positions);
+      targetConsumer.claims = joinedClaims([...targetConsumer.claims, ...consumer.claims]);
+      if (consumer.guarded?.length && !targetConsumer.guarded?.length) targetConsumer.guarded = consumer.guarded;
       if (consumer.deliveries === undefined) continue;
-      const { failures = [], losses = [] } = own.deliveries ?? {};
-      own.deliveries = {
+      const { failures = [], losses = [] } = targetConsumer.deliveries ?? {};
+      targetConsumer.deliveries = {
         failures: [...failures, ...consumer.deliveries.failures],
         losses: [...losses, ...consumer.deliveries.losses],
       };
@@ -306,8 +317,8 @@ function isDeliveries(deliveries: Deliveries): boolean {
   );
 }
 
-export function isStretch(stretch: PositionRange): boolean {
-  return isRange(stretch) && [stretch.after, stretch.through].every(isWhole);
+export function isStretch(positionRange: PositionRange): boolean {
+  return isRange(positionRange) && [positionRange.after, positionRange.through].every(isWhole);
 }
 
 export function isReadKind(kind: unknown): boolean {

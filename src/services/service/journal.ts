@@ -1,5 +1,10 @@
-// Records the events and refusals of a partition, and keeps the journal within the bounds of the
-// partition's version. Every replica drops the same records at the same entry.
+// The journal stores a partition's events and refusals for subscribers. This file appends records,
+// and enforces the retention limits of the partition's version. Every replica drops the same
+// records at the same entry.
+//
+// `header.marks` has the journal's watermarks and its consumers' cursors. Unread records are held
+// (retained) until the journal is full. If a consumer guards them, they are never dropped, and
+// commands are refused instead. An upgraded journal has separate limits for events and refusals.
 
 import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
@@ -72,16 +77,16 @@ function trim(
   let byteCount = kind === undefined ? journal.byteCount - unsentBytes : journal.tally.bytes[kind];
   const isFull = byteCount > bytesMax;
   if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
-  const roomBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
+  const targetBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
   const heldAfter = heldPosition(marks);
   const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
   const last = { event: 0, refusal: 0, failed: 0 };
   let through = 0;
   for (const record of journal.after(0, kind)) {
     if (record.kind === 'message') continue;
-    const isWanted =
+    const isRetained =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
-    if (isWanted && byteCount <= roomBytes && record.position > through) break;
+    if (isRetained && byteCount <= targetBytes && record.position > through) break;
     if (record.position > guardedAfter) break;
     through = record.position;
     last[record.kind] = through;
@@ -153,7 +158,7 @@ export function blockerOf(store: ServiceStore, version: Version): Consumer | und
 }
 
 /**
- * Whether refusals take so much room that a journal of an earlier release should be upgraded. That
+ * Whether refusals take so much space that a journal of an earlier release should be upgraded. That
  * prevents a downgrade to such a release, and so is not done without need.
  */
 export function isCrowded({ journal }: ServiceStore, version: Version): boolean {

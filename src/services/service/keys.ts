@@ -14,7 +14,7 @@ export function countOtherKeys(state: object, key: string): number {
   return count;
 }
 
-/** A Map may have numbers as keys. Their texts begin with a digit or a minus sign. */
+/** A Map may have numbers as keys. As strings, they begin with a digit or a minus sign. */
 function countOthers(map: ReadonlyMap<unknown, unknown>, key: string): number {
   const hasOwn = map.has(key) || (key.charCodeAt(0) <= 0x39 && map.has(Number(key)));
   return map.size - (hasOwn ? 1 : 0);

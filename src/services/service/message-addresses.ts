@@ -18,7 +18,7 @@ interface CommandAddress {
 }
 
 /** All copies of the package share the key. */
-const placeKey = Symbol.for('kommander.command');
+const addressKey = Symbol.for('kommander.command');
 
 /**
  * The commands of a definition, each labelled with its service and name. One function may serve
@@ -31,17 +31,17 @@ export function placedCommands({
   _code,
 }: AnyDefinition): object {
   const version = _code?.alias ?? number;
-  const placed = Object.entries(commands).map(([command, run]) => {
-    const place: CommandAddress = { service, command, version };
-    return [command, Object.assign(run.bind(undefined), run, { [placeKey]: place })] as const;
+  const labelled = Object.entries(commands).map(([command, run]) => {
+    const address: CommandAddress = { service, command, version };
+    return [command, Object.assign(run.bind(undefined), run, { [addressKey]: address })] as const;
   });
-  return Object.fromEntries(placed);
+  return Object.fromEntries(labelled);
 }
 
 /** Undefined for anything but a command of `service.commands`. */
 export function placeOf(command: unknown): CommandAddress | undefined {
   return typeof command === 'function'
-    ? (Reflect.get(command, placeKey) as CommandAddress)
+    ? (Reflect.get(command, addressKey) as CommandAddress)
     : undefined;
 }
 
@@ -64,16 +64,16 @@ export function checkedAddress(
   input: unknown,
   prefix: string,
 ): ReturnType<typeof addressOf> {
-  const place = placeOf(target);
-  const { service, command } = place ?? (Object(target) as Partial<CommandAddress>);
-  if (place !== undefined && service === undefined)
+  const address = placeOf(target);
+  const { service, command } = address ?? (Object(target) as Partial<CommandAddress>);
+  if (address !== undefined && service === undefined)
     throw new TypeError(`${prefix}the service that has "${command}" needs the option name`);
   if (service === undefined || !isName(service) || !isKey(command))
     throw new TypeError(`${prefix}there is no such command; give one like wallet.commands.receive`);
-  const keyOf = place && (target as Operation).options?.key;
+  const keyOf = address && (target as Operation).options?.key;
   const { key = '' } = target as { readonly key?: unknown };
-  const own = keyOf === undefined ? key : keyOf(input);
-  if (isKey(own)) return { service, command, key: own };
+  const receiverKey = keyOf === undefined ? key : keyOf(input);
+  if (isKey(receiverKey)) return { service, command, key: receiverKey };
   throw new TypeError(
     `${prefix}the key of "${command}" must be a text of at most ${keyLengthMax} characters, and come from the input as it is sent`,
   );

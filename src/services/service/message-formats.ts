@@ -1,5 +1,7 @@
-// A message as the journal of its sender keeps it, and the entries that deliver and forget messages
-// (docs/internals/messages.md#formats). All of them are JSON.
+// A message is a command that another command has sent. The sender's partition stores it in its
+// journal (its list of events and messages) until it has arrived. This file has that stored form,
+// and the entries that deliver and forget messages (docs/internals/messages.md#formats). All of
+// them are JSON.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
@@ -24,7 +26,7 @@ export const failedName = '_messages';
 
 export const messageLimits = {
   /**
-   * Characters of an encoded input. An entry must have room for one copy for each of several
+   * Characters of an encoded input. An entry must fit one copy for each of several
    * versions.
    */
   lengthMax: 65_536,
@@ -50,7 +52,7 @@ export const tooEarly = '_TOO_EARLY';
  */
 export const convertedTwice = 'CONVERTED_TWICE';
 
-/** The code under which a recovery keeps a message whose receipt it has lost. */
+/** The code under which a recovery keeps a message whose delivery may have been lost. */
 export const lostInRecovery = 'LOST_IN_RECOVERY';
 
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
@@ -119,6 +121,7 @@ export interface Parsed extends Message {
   readonly inputs?: readonly (string | Rejection)[] | undefined;
 }
 
+/** A message in a batch. `fromHash` is the hash of the sender's key, `hash` of the receiver's. */
 export interface Relayed extends Parsed {
   readonly fromHash: number;
   readonly hash: number;
@@ -130,7 +133,9 @@ export interface Relayed extends Parsed {
  */
 export interface Batch {
   readonly kind: 'batch';
-  /** The sender's name, and its hash space, which no other service ever has. */
+  /**
+   * The sender's name, and the number of its hash space, which identifies the service permanently.
+   */
   readonly service: string;
   readonly space: number;
   readonly positions: Spans;
@@ -158,7 +163,8 @@ export type Said = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'tag' | 'refu
 
 /**
  * A message that has arrived, so that its sender may forget it. The fields after `from` serve only
- * a recovery. `hash` includes the receiver's space. Release 0.4.0 leaves out `said`.
+ * a recovery. `hash` includes the receiver's hash space, and `said` is the message's content.
+ * Release 0.4.0 leaves out `said`.
  */
 export type Delivered = readonly [
   position: number,
@@ -170,7 +176,7 @@ export type Delivered = readonly [
   said?: Said,
 ];
 
-/** A message that its sender no longer has, and whose receipt may be lost. */
+/** A message that its sender no longer has, and whose delivery may have been lost. */
 export interface LostMessage
   extends Said,
     Pick<Relayed, 'command' | 'key' | 'position' | 'from' | 'hash'>,
@@ -234,11 +240,11 @@ function isDelivered(given: Delivered): boolean {
   return (
     [position, hash, receivedAt].every(isWhole) &&
     [from, command, key].every(isKey) &&
-    (said === undefined || isSaid(said))
+    (said === undefined || isMessageContent(said))
   );
 }
 
-function isSaid(said: Said): boolean {
+function isMessageContent(said: Said): boolean {
   const { input, refusal = '', tag = '', caller, fromHash } = Object(said) as Said;
   return (
     [input, refusal, tag].every((text) => typeof text === 'string') &&
@@ -251,7 +257,7 @@ function isSaid(said: Said): boolean {
 function isLost(message: LostMessage): boolean {
   const { command, key, from, service, position, hash, space } = Object(message) as LostMessage;
   return (
-    isSaid(message) &&
+    isMessageContent(message) &&
     [command, key, from, service].every(isKey) &&
     [position, hash, space].every(isWhole)
   );
@@ -287,8 +293,8 @@ function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
     range.fromHash <= hash &&
     hash < range.endHash &&
     [command, key, from, onRefusal].every(isKey) &&
-    isSaid(message) &&
-    (asked === undefined || (isSaid({ ...asked, fromHash }) && isKey(asked.command))) &&
+    isMessageContent(message) &&
+    (asked === undefined || (isMessageContent({ ...asked, fromHash }) && isKey(asked.command))) &&
     (inputs === undefined ||
       (isListOf(inputs, isInput) && inputs.length === lastVersion - firstVersion + 1))
   );

@@ -1,7 +1,8 @@
-// What the header of a partition keeps about messages, and what splits and merges make of that. For
-// each pair of a sender's hash and a receiver's hash there is a mark: the position up to which all
-// messages have been received. Marks only grow and never expire. They are stored by ranges of
-// hashes, so their number does not grow with the number of messages.
+// Deduplicates the messages that a partition receives from commands of services, with high-water
+// marks in its replicated metadata. For each pair of a sender's key hash and a receiver's key hash,
+// the mark is the sender's position up to which all messages have been received. Marks only grow
+// and never expire. They are stored by ranges of hashes, so their number does not grow with the
+// number of messages.
 
 import { assert } from '../../base/assert.ts';
 import {
@@ -18,57 +19,65 @@ import {
 import { isKey } from './formats.ts';
 import { isListOf } from './journal-watermarks.ts';
 
-/** What some of the partition's own hashes have received from one service. */
-interface Receipt extends SpanRange {
+/**
+ * The watermarks for one sending service and one range of receiver hashes (`fromHash` to
+ * `endHash`).
+ */
+interface WatermarkRange extends SpanRange {
+  /** The sending service, by the number of its hash space. */
   readonly space: number;
-  /** By the sender's hashes. Never changed in place. */
+  /** The watermark for each range of the sender's hashes. Never changed in place. */
   readonly positions: Spans;
 }
 
 export interface MessageMarks {
   /** The commands that have sent a message, ascending. */
   senders: readonly string[];
-  /** Ascending by space and hash, without overlaps. */
-  receipts: readonly Receipt[];
+  /** The watermarks, ascending by sending service and receiver hash, without overlaps. */
+  receipts: readonly WatermarkRange[];
 }
 
+/**
+ * Whether a message is a duplicate. In a message, `fromHash` is the hash of the sender's key (not
+ * the start of a range), and `hash` is that of the receiver's key.
+ */
 export function isReceived(
   marks: MessageMarks,
-  space: number,
+  senderSpace: number,
   message: Readonly<Record<'position' | 'fromHash' | 'hash', number>>,
 ): boolean {
-  const { position, fromHash, hash } = message;
-  const receipt = marks.receipts.find(
-    (each) => each.space === space && each.fromHash <= hash && hash < each.endHash,
+  const { position, fromHash: senderHash, hash: receiverHash } = message;
+  const watermarks = marks.receipts.find(
+    (each) => each.space === senderSpace && each.fromHash <= receiverHash && receiverHash < each.endHash,
   );
-  return receipt !== undefined && position <= spanAt(receipt.positions, fromHash).value;
+  return watermarks !== undefined && position <= spanAt(watermarks.positions, senderHash).value;
 }
 
-/** The receipts after each of their marks has been raised to at least the mark in `added`. */
-export function raised(receipts: readonly Receipt[], added: Receipt): Receipt[] {
+/** A copy of `receipts` in which each watermark is at least that in `added`. */
+export function raised(receipts: readonly WatermarkRange[], added: WatermarkRange): WatermarkRange[] {
   const { space } = added;
-  const own = [...receipts.filter((each) => each.space === space), added];
-  const bounds = [...new Set(own.flatMap((each) => [each.fromHash, each.endHash]))];
+  const ofSender = [...receipts.filter((each) => each.space === space), added];
+  const bounds = [...new Set(ofSender.flatMap((each) => [each.fromHash, each.endHash]))];
   bounds.sort((one, other) => one - other);
-  const next: Receipt[] = [];
+  const mergedRanges: WatermarkRange[] = [];
   for (const [at, endHash] of bounds.slice(1).entries()) {
     const fromHash = bounds[at] as number;
-    const covering = own.filter((each) => each.fromHash <= fromHash && endHash <= each.endHash);
+    const covering = ofSender.filter((each) => each.fromHash <= fromHash && endHash <= each.endHash);
     if (covering.length === 0) continue;
     const positions = evenSpans(0);
     for (const each of covering) overlay(positions, allHashes, each.positions, Math.max);
-    const last = next.at(-1);
+    const last = mergedRanges.at(-1);
     if (last?.endHash === fromHash && JSON.stringify(last.positions) === JSON.stringify(positions))
-      next[next.length - 1] = { ...last, endHash };
-    else next.push({ space, fromHash, endHash, positions });
+      mergedRanges[mergedRanges.length - 1] = { ...last, endHash };
+    else mergedRanges.push({ space, fromHash, endHash, positions });
   }
   const before = receipts.filter((each) => each.space < space);
-  const all = [...before, ...next, ...receipts.filter((each) => each.space > space)];
+  const all = [...before, ...mergedRanges, ...receipts.filter((each) => each.space > space)];
   assert(areAscending(all), 'a hash has one receipt for each service');
   return all;
 }
 
-function areAscending(receipts: readonly Receipt[]): boolean {
+function areAscending(receipts: readonly WatermarkRange[]): boolean {
   return receipts.every(({ space, fromHash }, at) => {
     const before = receipts[at - 1];
     if (before === undefined) return true;
@@ -76,27 +85,27 @@ function areAscending(receipts: readonly Receipt[]): boolean {
   });
 }
 
-/** The marks of the hashes in `range`, or with `isRest` of all others. */
+/** For a split: the marks of the hashes in `range`, or, if `isRest` is set, of those outside it. */
 export function splitMessageMarks(
   { senders, receipts }: MessageMarks,
   { range, isRest }: { readonly range: SpanRange; readonly isRest: boolean },
 ): MessageMarks {
-  const kept = isRest
+  const keptRanges = isRest
     ? [
         { ...allHashes, endHash: range.fromHash },
         { ...allHashes, fromHash: range.endHash },
       ]
     : [range];
-  const cut = (receipt: Receipt): Receipt[] =>
-    kept.flatMap((part) => {
-      const fromHash = Math.max(receipt.fromHash, part.fromHash);
-      const endHash = Math.min(receipt.endHash, part.endHash);
-      return fromHash < endHash ? { ...receipt, fromHash, endHash } : [];
+  const clip = (watermarks: WatermarkRange): WatermarkRange[] =>
+    keptRanges.flatMap((part) => {
+      const fromHash = Math.max(watermarks.fromHash, part.fromHash);
+      const endHash = Math.min(watermarks.endHash, part.endHash);
+      return fromHash < endHash ? { ...watermarks, fromHash, endHash } : [];
     });
-  return { senders, receipts: receipts.flatMap(cut) };
+  return { senders, receipts: receipts.flatMap(clip) };
 }
 
-/** The marks after `target` has taken `range` from `source`. A repetition changes nothing. */
+/** The marks after `target` has taken `range` from `source`. Idempotent. */
 export function mergedMessageMarks(
   [target = noMessageMarks(), source = noMessageMarks()]: readonly (MessageMarks | undefined)[],
   range: SpanRange,
@@ -105,7 +114,7 @@ export function mergedMessageMarks(
   const { receipts } = splitMessageMarks(source, { range, isRest: false });
   return {
     senders: [...new Set([...target.senders, ...source.senders])].sort(),
-    receipts: receipts.reduce<readonly Receipt[]>(raised, rest.receipts),
+    receipts: receipts.reduce<readonly WatermarkRange[]>(raised, rest.receipts),
   };
 }
 
@@ -115,7 +124,7 @@ export function noMessageMarks(): MessageMarks {
 
 export function isMessageMarks(value: unknown): boolean {
   const { senders, receipts } = Object(value) as MessageMarks;
-  const isReceipt = (receipt: Receipt): boolean =>
-    isRange(receipt) && isWhole(receipt.space) && isSpans(receipt.positions);
-  return isListOf(senders, isKey) && isListOf(receipts, isReceipt) && areAscending(receipts);
+  const isWatermarkRange = (watermarks: WatermarkRange): boolean =>
+    isRange(watermarks) && isWhole(watermarks.space) && isSpans(watermarks.positions);
+  return isListOf(senders, isKey) && isListOf(receipts, isWatermarkRange) && areAscending(receipts);
 }

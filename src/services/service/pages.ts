@@ -1,6 +1,7 @@
-// Reads a page of one replica's journal for a subscription, and judges the subscription's position.
-// A state machine does not know the hashes of its keys, so the subscription leaves out the records
-// that it has had.
+// Reads a page of one replica's journal (its stored events and refusals) for a subscription, and
+// validates the subscription's cursor against the journal's watermarks (`marks`). A cursor has a
+// position for each range of key hashes (`Spans`). A state machine does not know the hashes of its
+// keys, so the subscription itself filters out the records that it has already seen.
 
 import {
   isRange,
@@ -25,11 +26,14 @@ import type { JournalRecord, ServiceStore } from './store.ts';
 
 const pageLimits = { countMax: 512, lengthMax: 262_144 } as const;
 
-/** Where hashes begin that have no position yet. */
+/** Where reading starts for the hashes that have no position yet. */
 export const beginnings = ['first', 'oldest', 'now'] as const;
 export type Beginning = (typeof beginnings)[number];
 
-/** Why a position cannot be continued. */
+/**
+ * Why a cursor cannot be resumed: its next records were dropped, it is from another machine or
+ * cluster, or it follows records that a restore or recovery has lost.
+ */
 export type Loss = 'dropped' | 'foreign' | 'lost';
 
 export interface JournalCursor {
@@ -44,7 +48,7 @@ export interface PageRequest extends JournalCursor {
   readonly origins: Spans;
   /** Reads from this consumer's positions instead. */
   readonly consumer: string | undefined;
-  /** Where a consumer's reading goes on if that is further; it may be beyond the last position. */
+  /** Where a consumer's reading resumes if that is further; it may be beyond the last position. */
   readonly ahead?: Spans;
   /** Leaves out the records of other keys. Earlier releases ignore it. */
   readonly key?: string;
@@ -61,7 +65,10 @@ export interface Page {
   readonly records: readonly JournalRecord[];
   readonly through: number;
   readonly isLast: boolean;
-  /** Undefined unless the consumer has a position for the whole range, and is no hold. */
+  /**
+   * The leases of the subscriptions that deliver to the consumer. Undefined unless the consumer has
+   * a position for the whole range, and does more than pin records (`isHold`).
+   */
   readonly claims: readonly DeliveryLease[] | undefined;
   readonly deliveries?: Deliveries | undefined;
   readonly timeMs: number;
@@ -112,7 +119,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   };
 }
 
-/** The positions at which reading goes on, and the lowest of them. */
+/** The positions at which reading resumes, and the lowest of them. */
 export function startOf(
   marks: Marks,
   { range, positions: given, from, refusals }: JournalCursor,

@@ -1,5 +1,5 @@
 // The errors of a query that has reached its replica. Each has the query's name in `details.query`,
-// by which the node tells it from whatever a machine of bytes may throw. None shows any SQL,
+// by which the node tells it from whatever a raw state machine may throw. None shows any SQL,
 // because the caller may be a stranger.
 
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -77,7 +77,7 @@ export function needsCaller(error: unknown): error is KommanderError {
   return isQueryError(error) && error.details.stoppedBy === 'caller';
 }
 
-/** The caller's time was over before the query had its answer. */
+/** The call timed out before the query had its answer. */
 export function queryTimedOut({ partitionId, name }: NamedQuery): KommanderError {
   return new KommanderError(
     `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`,
@@ -93,7 +93,7 @@ export function queryNotBrief({ partitionId, name }: NamedQuery): KommanderError
   );
 }
 
-/** The query's reader has failed, as it would again. */
+/** The query's reader (the child process for slow statements) has failed, and would fail again. */
 export function queryGivenUp({ name }: NamedQuery, reason: string): KommanderError {
   return new KommanderError(`the query ${name} was stopped: ${reason}`, {
     code: 'REQUEST_REFUSED',
@@ -101,7 +101,7 @@ export function queryGivenUp({ name }: NamedQuery, reason: string): KommanderErr
   });
 }
 
-/** The node has no room for the rows of the query, or for the text of its answer. */
+/** The node has no memory for the rows of the query, or for the text of its answer. */
 export function queryTooLarge(
   { name }: Pick<NamedQuery, 'name'>,
   { details }: KommanderError,

@@ -1,6 +1,6 @@
 // Applies an entry a second time, for a store that has lost the entry's changes after the caller
-// was answered. The node already knows the outcome, the bugs and the changed keys, so the
-// repetition reports nothing.
+// was answered. The node already knows the outcome, the bugs and the changed keys, so the second
+// run reports nothing.
 
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { noOutcomes } from '../commands/recent-outcomes.ts';
@@ -13,8 +13,8 @@ export function repeatEntry(replica: Replica, entry: CommittedEntry): unknown {
   const { versions, store } = replica;
   const { machine } = replica.instance;
   const instance = { machine, state: store.state, outcomes: noOutcomes() };
-  const unheard = { versions, store, instance, failedTimers: {}, schemas: new SchemaRunner() };
-  const outcome = applyEntry(unheard, entry);
+  const silentReplica = { versions, store, instance, failedTimers: {}, schemas: new SchemaRunner() };
+  const outcome = applyEntry(silentReplica, entry);
   if (versions.newest.definition._code !== undefined) noteCode(versions, store.header);
   return outcome;
 }

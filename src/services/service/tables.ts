@@ -120,7 +120,7 @@ export interface TableDescription {
     readonly name: string;
     /** As it was declared; empty if it was not. */
     readonly type: string;
-    /** Its place in the primary key, from 1; otherwise 0. */
+    /** Its position in the primary key, from 1; otherwise 0. */
     readonly primaryPosition: number;
     readonly isNotNull: boolean;
     readonly isGenerated: boolean;
@@ -214,7 +214,7 @@ export interface TableTools {
   /** Answers for each partition, whose id is the first column. */
   selectEach(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;
   planChanges(reading: SqlReading, sql: string): Promise<ChangePlan>;
-  /** The lines of one state of a partition, in pieces. The first piece is empty. */
+  /** The lines of one state of a partition, in chunks. The first chunk is empty. */
   exportPartition(
     version: Version,
     partition: SqlPartition,

@@ -1,5 +1,6 @@
-// Takes pending timers through a switch. A timer runs the command of the version that its partition
-// has when it fires, so a version that drops or changes that command must say what becomes of it.
+// Migrates pending timers when a partition switches to a later version of its service. A timer runs
+// the command of the version that its partition has when it fires, so a version that drops or
+// changes that command must say what becomes of it.
 
 import { isDeepStrictEqual, types } from 'node:util';
 import { nextTurn } from '../../base/sleep.ts';
@@ -18,7 +19,7 @@ interface Span {
   readonly to: number;
 }
 
-/** The timers that a dry run checks before other work gets its turn. */
+/** The timers that a dry run checks before it yields to the event loop. */
 const checkedPerTurn = 1_024;
 
 /** Throws what `migrateTimer` throws. */
@@ -27,7 +28,7 @@ export function migrateTimers(versions: Versions, timers: TimerTable, { from, to
   for (const version of steps) {
     if ((version.definition.migrateTimer ?? version.cancelled) !== undefined)
       for (const timer of timers.all()) {
-        const next = migrated(version, timer);
+        const next = migratedTimer(version, timer);
         if (next === undefined) timers.delete(timer.key, timer.id);
         else if (next !== timer) timers.set(next);
       }
@@ -38,13 +39,13 @@ export function migrateTimers(versions: Versions, timers: TimerTable, { from, to
 function addsKeys(version: Version, former: Version): boolean {
   const keyless = ({ commands }: Version): string[] =>
     [...commands].flatMap(([name, { options }]) => (options?.key === undefined ? name : []));
-  const left = new Set(keyless(version));
-  return keyless(former).some((name) => !left.has(name));
+  const stillKeyless = new Set(keyless(version));
+  return keyless(former).some((name) => !stillKeyless.has(name));
 }
 
 /**
  * A timer that was set without a key gets that of the command which it fires. Otherwise no command
- * could cancel it, and a split would part it from its data.
+ * could cancel it, and a split would separate it from its data.
  */
 function giveKeys({ commands }: Version, timers: TimerTable): void {
   for (const timer of timers.all()) {
@@ -79,7 +80,7 @@ export async function checkTimers(
     if (++count % checkedPerTurn === 0) await nextTurn(clock);
     let timer: Timer | undefined = first;
     for (const version of steps) {
-      timer &&= migrated(version, timer);
+      timer &&= migratedTimer(version, timer);
       const problem = timer && problemOf(timer, version, formerOf(versions, version));
       if (problem === undefined) continue;
       const force = version.commands.has(first.command) ? ' --force' : '';
@@ -92,7 +93,7 @@ export async function checkTimers(
   }
 }
 
-function migrated({ definition, cancelled }: Version, timer: Timer): Timer | undefined {
+function migratedTimer({ definition, cancelled }: Version, timer: Timer): Timer | undefined {
   const { key, id, dueMs, command } = timer;
   if (cancelled?.includes(command)) return undefined;
   const next = definition.migrateTimer?.({ key, id, command, input: decodeValue(timer.input) });
@@ -114,14 +115,14 @@ function problemOf(
   // A schema that transforms need not accept its own output, so the application has the last word.
   const earlier = former.commands.get(command)?.options?.input;
   const isTrusted = version.definition.migrateTimer !== undefined || schema === earlier;
-  const misfit = isTrusted ? undefined : misfitOf(schema, input);
+  const mismatch = isTrusted ? undefined : schemaMismatchOf(schema, input);
   // Each bundle has its own copy of a schema, and an earlier build cannot gain a `migrateTimer`.
-  if (version.former !== undefined && isDeepStrictEqual(misfit, misfitOf(earlier, input)))
+  if (version.former !== undefined && isDeepStrictEqual(mismatch, schemaMismatchOf(earlier, input)))
     return undefined;
-  return misfit && `has an input that the new schema of "${command}" ${misfit.text}`;
+  return mismatch && `has an input that the new schema of "${command}" ${mismatch.text}`;
 }
 
-function misfitOf(
+function schemaMismatchOf(
   schema: Schema | undefined,
   input: string,
 ): { readonly text: string; readonly value?: unknown } | undefined {

@@ -1,6 +1,7 @@
 // The versions of a machine. Each definition names the one before it, so that a node has the code
 // of every version that a partition may be in, and an entry runs as it first did. The versions of a
-// service with builds come from the cluster instead (`src/frozen/builds`).
+// service with builds (bundles of its code, which the cluster numbers) come from the cluster
+// instead (`src/frozen/builds`).
 
 import { FreeKommanderError } from '../../base/errors.ts';
 import type { BuildFacts, BuildNews } from '../../ports/builds.ts';
@@ -12,15 +13,15 @@ export interface Version {
   readonly number: number;
   readonly definition: AnyDefinition;
   /**
-   * The first version of a machine with `apply` alone. It has no time, timers or journal, and the
-   * entries and snapshots that earlier releases know.
+   * The first version of a machine with `apply` alone. It has no log time, timers or events, and it
+   * has the entries and snapshots that earlier releases know.
    */
   readonly isPlain: boolean;
   readonly commands: ReadonlyMap<string, Operation>;
   readonly queries: ReadonlyMap<string, Operation>;
   /** The version from which `migrate` leads here, if that is not simply the one before. */
   readonly former?: Version;
-  /** The commands whose timers the switch cancels. */
+  /** The commands whose timers the migration to this version cancels. */
   readonly cancelled?: readonly string[];
 }
 
@@ -59,7 +60,7 @@ export interface Builds {
 export interface BuildsHome {
   /** Whether the node's own build is replaced by the present source. */
   readonly runsSource: boolean;
-  /** Where the node keeps builds: a directory, or else texts by their names. */
+  /** Where the node keeps builds: a directory, or else their sources by their names. */
   readonly store: string | Map<string, string>;
 }
 
@@ -163,8 +164,8 @@ export function otherKind(kind: 'with' | 'without'): Error {
 }
 
 /**
- * The error for a command that its caller's definition of this version had. Passing over it would
- * rewrite history, or part this replica from those that have the command.
+ * The error for a command that its caller's definition of this version had. Skipping it would
+ * rewrite history, or make this replica diverge from those that have the command.
  */
 export function editedVersion({ number }: Version, command: string): Error {
   return new FreeKommanderError(

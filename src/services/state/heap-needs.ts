@@ -1,6 +1,8 @@
 // Estimates the extra heap that a state may need at once: for a snapshot, and for the next growth
 // of its largest collection. The estimate comes from a bounded sample of the state, corrected by
-// what the last complete walk has found.
+// what the last complete walk has found. A snapshot must remember the first `firstCountMax`
+// objects, and after them each look-alike: an object with the same fingerprint as another
+// (`look-alikes.ts`).
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -108,7 +110,7 @@ export function heapNeedsOf(
     sample.growthBytes,
     largest ? growthBytesOf(largest, commandCount) : 0,
   );
-  // Nothing grows during a snapshot, and a collection that has grown frees its old room.
+  // Nothing grows during a snapshot, and a collection that has grown frees its old storage.
   const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes + growthBytes / 2;
   // A restore fills collections of objects last, so they double while the rest is already there.
   const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
@@ -149,8 +151,8 @@ function sampleOf(
     if (looked.length === sampledObjectsMax) continue;
     looked.push(object);
     const { values, count } = valuesOf(object);
-    // A large collection is not taken as typical of its siblings: the first customer may have most
-    // of the orders.
+    // A large collection is not treated as typical of its siblings: the first customer may have
+    // most of the orders.
     const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
     growthBytes = Math.max(growthBytes, growthBytesOf(object, commandCount));
     for (const value of values) {

@@ -1,7 +1,7 @@
 // Finds the first path at which the states of two replicas differ, without sending a state. Each
-// replica gives an outline of one place, the focus, with hashes instead of values. Comparing two
-// outlines gives the next focus, until the path is known. This file has the formats, whose bytes
-// are untrusted, and the comparison. `state-outline.ts` makes an outline from a state.
+// replica gives an outline of one object in its state, the focus, with hashes instead of values.
+// Comparing two outlines gives the next focus, until the path is known. This file has the formats,
+// whose bytes are untrusted, and the comparison. `state-outline.ts` makes an outline from a state.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { jsonIn } from '../data/json-codec.ts';
@@ -55,8 +55,8 @@ export function narrowed(
   one: Uint8Array,
   other: Uint8Array,
 ): { readonly path: string; readonly focus?: Uint8Array } | undefined {
-  const place = decodeFocus(focus);
-  const { path, keys, from, end } = place;
+  const decodedFocus = decodeFocus(focus);
+  const { path, keys, from, end } = decodedFocus;
   const [left, right] = [decodeOutline(one), decodeOutline(other)];
   if (left.hash === right.hash && left.kind === right.kind) return undefined;
   if (left.kind !== right.kind) return { path };
@@ -66,11 +66,11 @@ export function narrowed(
   });
   const group = firstDifference(left.groups, right.groups);
   if (group !== undefined) {
-    const length = groupLengthOf(place);
+    const length = groupLengthOf(decodedFocus);
     return within(from + group * length, from + (group + 1) * length);
   }
   const at = firstDifference(left.parts.map(hashesOf), right.parts.map(hashesOf));
-  if (at !== undefined) return narrowedPart(place, [left.parts, right.parts], at);
+  if (at !== undefined) return narrowedPart(decodedFocus, [left.parts, right.parts], at);
   const count = Math.max(left.count, right.count);
   return end < count ? within(end, count) : { path };
 }

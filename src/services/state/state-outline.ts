@@ -1,6 +1,7 @@
-// Makes the outline of one place of a state, in bounded steps. An outline uses the hashes of the
-// state's digest, so it takes as long as a digest, wherever the focus is. `outline.ts` has the
-// format.
+// Helps to find where the states of two replicas diverge. It makes the outline of one object of a
+// state (the focus): the hashes of the object's parts. It works in bounded steps. An outline uses
+// the hashes of the state's digest, so it takes as long as a digest, wherever the focus is.
+// `outline.ts` has the format.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -11,14 +12,14 @@ import { type FoldedGraph, firstEdgeOf, fold } from '../table/graph.ts';
 import { tableOf } from '../table/writer.ts';
 import { type Focus, groupLengthOf, type Outline, type PartOutline } from './outline.ts';
 
-interface Look {
+interface OutlineWalk {
   readonly graph: FoldedGraph;
   readonly keyLists: KeyLists;
   /** The work since the last pause. */
   work: number;
 }
 
-/** An object with the number of its row. */
+/** An object with the number of its row in the snapshot's table, which has one row per object. */
 interface NumberedObject {
   readonly object: object;
   readonly row: number;
@@ -35,28 +36,28 @@ interface HashedPart {
 /** @throws NotDataError */
 export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
   const { graph, keyLists } = yield* silent(tableOf(state));
-  const look: Look = { graph: yield* fold(graph), keyLists, work: 0 };
+  const walk: OutlineWalk = { graph: yield* fold(graph), keyLists, work: 0 };
   let place: NumberedObject | undefined = { object: state, row: 0 };
-  for (const wanted of focus.keys) {
+  for (const keyHash of focus.keys) {
     const outer: NumberedObject = place;
-    const [high, low] = [0, 8].map((at) => Number.parseInt(wanted.slice(at, at + 8), 16) | 0);
+    const [high, low] = [0, 8].map((at) => Number.parseInt(keyHash.slice(at, at + 8), 16) | 0);
     place = undefined;
-    yield* visitParts(look, outer, (each) => {
+    yield* visitParts(walk, outer, (each) => {
       if (each.key.low === low && each.key.high === high) place = each.place;
       return place === undefined;
     });
     if (place === undefined)
       return { kind: 'absent', hash: String(new Hash()), count: 0, parts: [], groups: [] };
   }
-  return yield* outlineAt(look, place, focus);
+  return yield* outlineAt(walk, place, focus);
 }
 
-function* outlineAt(look: Look, place: NumberedObject, focus: Focus): Steps<Outline> {
+function* outlineAt(walk: OutlineWalk, place: NumberedObject, focus: Focus): Steps<Outline> {
   const groupLength = groupLengthOf(focus);
   const parts: PartOutline[] = [];
   const groups: Hash[] = [];
   let count = 0;
-  const kind = yield* visitParts(look, place, ({ part, key, value, place: inner }) => {
+  const kind = yield* visitParts(walk, place, ({ part, key, value, place: inner }) => {
     const position = count++;
     if (position < focus.from || position >= focus.end) return true;
     if (groupLength === 1)
@@ -67,31 +68,31 @@ function* outlineAt(look: Look, place: NumberedObject, focus: Focus): Steps<Outl
     }
     return true;
   });
-  const hash = new Hash().reset(look.graph.lows.at(place.row), look.graph.highs.at(place.row));
+  const hash = new Hash().reset(walk.graph.lows.at(place.row), walk.graph.highs.at(place.row));
   return { kind, hash: String(hash), count, parts, groups: groups.map(String) };
 }
 
 /** Visits the parts of an object until `visit` returns false. @returns the kind of the object */
 function* visitParts(
-  look: Look,
+  walk: OutlineWalk,
   place: NumberedObject,
   visit: (part: HashedPart) => boolean,
 ): Steps<string> {
-  const { graph } = look;
-  const row = yield* rowInSteps(place.object, look.keyLists);
+  const { graph } = walk;
+  const row = yield* rowInSteps(place.object, walk.keyLists);
   // An array is an array to a program, whether or not it has holes.
   const kind = row.kind === 'Sparse' ? 'Array' : row.kind;
   const [key, value] = [new Hash(), new Hash()];
   let edge = firstEdgeOf(graph, place.row);
   for (const parts of partsOf(row)) {
-    look.work += 256;
+    walk.work += 256;
     for (const part of parts) {
       key.reset().primitive(part.way);
       value.reset();
-      if (!tryHash(look, key, part.key)) yield* hashText(key, part.key as string);
+      if (!tryHash(walk, key, part.key)) yield* hashText(key, part.key as string);
       let inner: NumberedObject | undefined;
       if (!isObject(part.value)) {
-        if (!tryHash(look, value, part.value)) yield* hashText(value, part.value as string);
+        if (!tryHash(walk, value, part.value)) yield* hashText(value, part.value as string);
         // There are more objects than edges only if a read has wrongly added some.
       } else if (edge < graph.edgeEnds.at(place.row)) {
         const target = graph.edges.at(edge++);
@@ -99,16 +100,16 @@ function* visitParts(
           inner = { object: part.value, row: target };
       }
       if (!visit({ part, key, value, place: inner })) return kind;
-      if (isStepOver(look)) yield pause;
+      if (isStepOver(walk)) yield pause;
     }
-    if (isStepOver(look)) yield pause;
+    if (isStepOver(walk)) yield pause;
   }
   return kind;
 }
 
-function isStepOver(look: Look): boolean {
-  if (look.work < 2 * stepWork) return false;
-  look.work = 0;
+function isStepOver(walk: OutlineWalk): boolean {
+  if (walk.work < 2 * stepWork) return false;
+  walk.work = 0;
   return true;
 }
 
@@ -135,10 +136,10 @@ function tryHashRow(
 }
 
 /** Hashes a primitive. Returns false for a long text, which needs `hashText`. */
-function tryHash(look: Look, hash: Hash, value: unknown): boolean {
+function tryHash(walk: OutlineWalk, hash: Hash, value: unknown): boolean {
   const length = typeof value === 'string' ? value.length : 0;
   if (length > sliceLength) return false;
-  look.work += 1 + (length >>> 6);
+  walk.work += 1 + (length >>> 6);
   hash.primitive(value);
   return true;
 }

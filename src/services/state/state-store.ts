@@ -1,5 +1,6 @@
-// Writes, reads, hashes and measures the whole state of a typed machine, either as a table or with
-// the application's `stateCodec`. `memory-store.ts` decides which state is the present one.
+// Writes, reads, hashes and measures the whole state of a typed machine, either in the default
+// encoding (a table with one row per object) or with the application's `stateCodec`.
+// `memory-store.ts` decides which state is the present one.
 
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
@@ -43,12 +44,15 @@ export interface StateStore<State> {
   restore(data: SnapshotData): Promise<State>;
   /** As `restore`, for a state that is not the replica's own. */
   partIn(data: SnapshotData): Promise<State>;
-  /** Yields an empty piece per 64 KiB of state, then the hash. Undefined if it is not compared. */
+  /** Yields an empty chunk per 64 KiB of state, then the hash. Undefined if it is not compared. */
   digest(state: State): Steps | undefined;
   outline(state: State, focus: Focus): Steps;
   /** Whether the next digest comes from the last snapshot, and so takes no step. */
   knowsDigest?(): boolean;
-  /** Takes over a capture of the present state. A store with a codec lacks this method. */
+  /**
+   * Takes over a capture (a quick copy) of the present state. A store with a codec lacks this
+   * method.
+   */
   captured?(state: State, capture: Capture): CapturedState;
   /** Must be called before the state changes. */
   noteChange(): void;
@@ -64,8 +68,8 @@ export interface CapturedState {
   digest(): Steps;
 }
 
-/** The pieces that `tryOut` encodes. */
-const dryRunPiecesMax = 4;
+/** The chunks that `tryOut` encodes. */
+const dryRunChunksMax = 4;
 /**
  * With a `stateCodec`, a larger state has no dry runs, and is compared only with `compare: true`.
  */
@@ -82,23 +86,23 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
   /** The reader of the running restore. */
   let reader: TableReader | undefined;
 
-  function* measured(table: Steps<WrittenTable>, sampledCount: () => number): Steps<Graph> {
-    const { graph, byteLength, rememberedCount, largest } = yield* explained(table);
+  function* measureTable(table: Steps<WrittenTable>, sampledCount: () => number): Steps<Graph> {
+    const { graph, byteLength, rememberedCount, largest } = yield* withCodecAdvice(table);
     const objectCount = graph.edgeEnds.length;
     stateBytes = byteLength;
     measure = measureOf(sampledCount(), { objectCount, rememberedCount, largest });
     return graph;
   }
 
-  const written = (state: State): Steps<Graph> =>
-    measured(tableOf(state), () => sampledCountOf(state));
+  const writeTable = (state: State): Steps<Graph> =>
+    measureTable(tableOf(state), () => sampledCountOf(state));
 
   /** @param held is dropped as soon as its table is written */
   function capturedState(held: Capture | undefined, sampledCount: number): CapturedState {
     let digest: Uint8Array | undefined;
     function* snapshot(): Steps {
       if (held === undefined) return;
-      const graph = yield* measured(capturedTableOf(held), () => sampledCount);
+      const graph = yield* measureTable(capturedTableOf(held), () => sampledCount);
       if (isCompared) digest = yield* digestOf(graph);
       held = undefined;
     }
@@ -113,21 +117,21 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
 
   function* snapshotOf(state: State): Steps {
     snapshotDigest = undefined;
-    const graph = yield* written(state);
+    const graph = yield* writeTable(state);
     if (isCompared) snapshotDigest = yield* digestOf(graph);
   }
 
   return {
     first(initial) {
-      stateBytes = finished<WrittenTable>(explained(tableOf(initial))).byteLength;
+      stateBytes = finished<WrittenTable>(withCodecAdvice(tableOf(initial))).byteLength;
       return copyOf(initial);
     },
     tryOut(state) {
-      const pieces = explained(tableOf(state));
-      for (let count = 0; count < dryRunPiecesMax; count++) if (pieces.next().done === true) return;
+      const pieces = withCodecAdvice(tableOf(state));
+      for (let count = 0; count < dryRunChunksMax; count++) if (pieces.next().done === true) return;
     },
     snapshot: (state) => lettingGo(snapshotOf(state)),
-    partBytes: (part) => explained(tableOf(part)),
+    partBytes: (part) => withCodecAdvice(tableOf(part)),
     async restore(data) {
       measure = undefined;
       stateBytes = data.byteLength;
@@ -143,10 +147,10 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     *digest(state) {
       const known = snapshotDigest;
       snapshotDigest = undefined;
-      yield known ?? (yield* digestOf(yield* silent(written(state))));
+      yield known ?? (yield* digestOf(yield* silent(writeTable(state))));
     },
     *outline(state, focus) {
-      yield jsonBytes(yield* explained(outlineOf(state, focus)));
+      yield jsonBytes(yield* withCodecAdvice(outlineOf(state, focus)));
     },
     knowsDigest: () => snapshotDigest !== undefined,
     captured(state, capture) {
@@ -224,7 +228,7 @@ function* digestOf(graph: Graph): Steps<Uint8Array> {
   return Buffer.from(String(new Hash().reset(lows.at(0), highs.at(0))), 'hex');
 }
 
-function* explained<Result>(steps: Steps<Result>): Steps<Result> {
+function* withCodecAdvice<Result>(steps: Steps<Result>): Steps<Result> {
   try {
     return yield* steps;
   } catch (error) {

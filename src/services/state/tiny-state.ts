@@ -5,7 +5,7 @@ import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { keysOf, wideKeyCounts } from '../data/rows.ts';
 
-/** The values of a tiny state, and the bytes of its texts and buffers. */
+/** The values of a tiny state, and the bytes of its strings and buffers. */
 export const tinyLimits = { valuesMax: 1_024, bytesMax: 1_048_576 } as const;
 
 /** Takes bounded time. */

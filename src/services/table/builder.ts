@@ -1,6 +1,7 @@
-// Builds objects from the rows of a table, cell by cell, and keeps no row. A cell may refer to a
-// later row, so its place is left empty and noted as a link, mostly outside the heap. The links are
-// filled in when all rows have been read.
+// Decodes a snapshot. Its format is a table with one row per object, whose cells are the object's
+// keys and values. This file builds the objects cell by cell, and keeps no row. A cell may refer to
+// a later row, so its slot is left empty and noted as a link, mostly outside the heap. The links
+// are filled in when all rows have been read.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { imminentBytesOf, tableBytesOf } from '../data/growth.ts';
@@ -37,7 +38,7 @@ export function expect(condition: boolean, what: string): asserts condition {
 }
 
 /** Where a link's value goes, unless into an array. A `property` has its name in `#held`. */
-const places = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
+const slots = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
 /** The target of a link whose value is not a row, but the next item of `#held`. */
 const noRow = -1;
 const protections = Object.keys(protectors) as readonly unknown[];
@@ -45,9 +46,10 @@ const protections = Object.keys(protectors) as readonly unknown[];
 /** Its methods throw MalformedBytesError. */
 export class TableBuilder {
   readonly #objects = new Items<object>();
-  /** Three numbers per link: its row, its position or one of `places`, and its target row. */
+  /** Three numbers per link: its row, its position or one of `slots`, and its target row. */
   readonly #links = new Integers();
-  readonly #held = new Items<unknown>();
+  /** The property names and primitive values that the links need, in the order of the links. */
+  readonly #deferred = new Items<unknown>();
   /** Two numbers per protected object: its row, and its position in `protections`. */
   readonly #protected = new Integers();
   readonly #shapes = new Shapes();
@@ -68,9 +70,9 @@ export class TableBuilder {
   /** The number of cells that are already in the object. */
   #count = 0;
   /** The length of a sparse array, or the prototype of a derived object. */
-  #first: unknown;
+  #lengthOrPrototype: unknown;
   /** Set at a collection's first reference. All further entries wait too, to keep their order. */
-  #isHolding = false;
+  #isDeferring = false;
   #byteParts: Uint8Array[] = [];
   /** Up to three digits of Base64 that wait for the rest of their group. */
   #digits = '';
@@ -78,7 +80,7 @@ export class TableBuilder {
   /** The heap needed at once for the growth of the present collection, or by `end`. */
   get imminentHeapBytes(): number {
     const growing =
-      this.#object === undefined || this.#isHolding ? 0 : imminentBytesOf(this.#object);
+      this.#object === undefined || this.#isDeferring ? 0 : imminentBytesOf(this.#object);
     // While a table doubles, the former one is still there.
     return Math.max(growing, this.#waiting.bytes + this.#waiting.largestBytes / 2);
   }
@@ -87,9 +89,9 @@ export class TableBuilder {
   add(cell: unknown): void {
     const kind = this.#kind;
     if (kind === undefined) this.#addWord(cell);
-    else if ((kind === 'Sparse' || kind === 'Derived') && this.#first === undefined) {
+    else if ((kind === 'Sparse' || kind === 'Derived') && this.#lengthOrPrototype === undefined) {
       expect(cell !== undefined, 'a length or a prototype');
-      this.#first = cell;
+      this.#lengthOrPrototype = cell;
     } else if (this.#cells.push(cell) === 2 * batchLength) this.#fill(kind);
   }
 
@@ -117,7 +119,7 @@ export class TableBuilder {
       [this.#largest, this.#largestCount] = [object, this.#count];
     if (this.#count > 2 * batchLength && (kind === 'Object' || kind === 'Derived'))
       wideKeyCounts.set(object, this.#count / 2);
-    if (this.#isHolding) {
+    if (this.#isDeferring) {
       const bytes =
         kind === 'Map' ? tableBytesOf('Map', this.#count / 2) : tableBytesOf('Set', this.#count);
       this.#waiting.bytes += bytes;
@@ -127,10 +129,10 @@ export class TableBuilder {
     this.#kind = undefined;
     this.#protection = undefined;
     this.#object = undefined;
-    this.#first = undefined;
+    this.#lengthOrPrototype = undefined;
     if (this.#cells.length > 0) this.#cells = [];
     this.#count = 0;
-    this.#isHolding = false;
+    this.#isDeferring = false;
   }
 
   /** Completes all objects. @param root the cell of the whole value */
@@ -168,12 +170,12 @@ export class TableBuilder {
     if (kind === 'Uint8Array') return this.#byteArray();
     if (kind === 'Buffer') return Buffer.from(this.#byteArray().buffer);
     const object = this.#fill(kind);
-    const first = this.#first;
+    const first = this.#lengthOrPrototype;
     if (kind === 'Sparse') {
       expect(typeof first === 'number' && first >>> 0 === first, 'a length');
       setLength(object as unknown[], first);
     } else if (kind === 'Derived' && first instanceof Reference)
-      this.#addLink(places.prototype, first.row);
+      this.#addLink(slots.prototype, first.row);
     else if (kind === 'Derived') {
       expect(first === null, 'a prototype');
       Object.setPrototypeOf(object, null);
@@ -228,8 +230,8 @@ export class TableBuilder {
   #withMembers(cells: readonly unknown[]): Set<unknown> {
     const set = (this.#object as Set<unknown> | undefined) ?? new Set();
     for (const cell of cells) {
-      this.#isHolding ||= cell instanceof Reference;
-      if (this.#isHolding) this.#hold(places.member, cell);
+      this.#isDeferring ||= cell instanceof Reference;
+      if (this.#isDeferring) this.#defer(slots.member, cell);
       else set.add(cell);
     }
     return set;
@@ -240,10 +242,10 @@ export class TableBuilder {
     for (let at = 0; at < cells.length; at += 2) {
       const key = cells[at];
       const value = cells[at + 1];
-      this.#isHolding ||= key instanceof Reference || value instanceof Reference;
-      if (this.#isHolding) {
-        this.#hold(places.key, key);
-        this.#hold(places.value, value);
+      this.#isDeferring ||= key instanceof Reference || value instanceof Reference;
+      if (this.#isDeferring) {
+        this.#defer(slots.key, key);
+        this.#defer(slots.value, value);
       } else map.set(key, value);
     }
     return map;
@@ -257,8 +259,8 @@ export class TableBuilder {
       const key = cells[at] as string;
       let value = cells[at + 1];
       if (value instanceof Reference) {
-        this.#addLink(places.property, value.row);
-        this.#held.push(key);
+        this.#addLink(slots.property, value.row);
+        this.#deferred.push(key);
         value = null;
       }
       if (shaped !== undefined) (object as Record<string, unknown>)[key] = value;
@@ -270,14 +272,14 @@ export class TableBuilder {
     return object;
   }
 
-  #hold(place: number, cell: unknown): void {
-    this.#addLink(place, cell instanceof Reference ? cell.row : noRow);
-    if (!(cell instanceof Reference)) this.#held.push(cell);
+  #defer(slot: number, cell: unknown): void {
+    this.#addLink(slot, cell instanceof Reference ? cell.row : noRow);
+    if (!(cell instanceof Reference)) this.#deferred.push(cell);
   }
 
-  #addLink(place: number, target: number): void {
+  #addLink(slot: number, target: number): void {
     this.#links.push(this.#objects.length);
-    this.#links.push(place);
+    this.#links.push(slot);
     this.#links.push(target);
   }
 
@@ -289,11 +291,11 @@ export class TableBuilder {
     let repeatedCount = 0;
     for (let at = 0, work = 0; at < links.length; at += 3) {
       const object = this.#objects.at(links.at(at));
-      const place = links.at(at + 1);
+      const slot = links.at(at + 1);
       const target = links.at(at + 2);
-      const value = target === noRow ? this.#held.take() : this.#objectOf(target);
-      if (place === places.key) key = value;
-      else if (place !== places.value) this.#put(object, place, value);
+      const value = target === noRow ? this.#deferred.take() : this.#objectOf(target);
+      if (slot === slots.key) key = value;
+      else if (slot !== slots.value) this.#put(object, slot, value);
       else {
         (object as Map<unknown, unknown>).set(key, value);
         if (target > lastTarget) work += shareKey(value as object, key);
@@ -307,11 +309,11 @@ export class TableBuilder {
     return repeatedCount;
   }
 
-  #put(object: object, place: number, value: unknown): void {
-    if (place >= 0) (object as unknown[])[place] = value;
-    else if (place === places.property)
-      (object as Record<string, unknown>)[this.#held.take() as string] = value;
-    else if (place === places.member) (object as Set<unknown>).add(value);
+  #put(object: object, slot: number, value: unknown): void {
+    if (slot >= 0) (object as unknown[])[slot] = value;
+    else if (slot === slots.property)
+      (object as Record<string, unknown>)[this.#deferred.take() as string] = value;
+    else if (slot === slots.member) (object as Set<unknown>).add(value);
     else expect(Reflect.setPrototypeOf(object, value as object), 'a prototype');
   }
 

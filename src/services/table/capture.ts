@@ -1,6 +1,7 @@
-// Copies the cells of all rows of a value, many times faster than they are written. Strings are not
-// copied, and nothing is hashed or numbered: `captured-rows.ts` does that later, while the value
-// changes again.
+// Takes a capture: a quick copy of a state, from which its snapshot is written while commands
+// continue. A snapshot is a table with one row per object, whose cells are the object's keys and
+// values. Copying the cells is many times faster than writing them. Strings are not copied, and
+// nothing is hashed or numbered: `captured-rows.ts` does that later, while the value changes again.
 //
 // Every reference gets a row, breadth first, so the nth reference leads to row n + 1. Remembering
 // an object costs three times as much as copying it, so a small shared object may be copied for
@@ -41,7 +42,7 @@ export interface Head {
  * The memory that is counted for each part: its copy, the writing of the table, and a quarter of
  * the part itself, which the capture keeps alive if a command replaces it. Commands seldom replace
  * more while the table is written. If they replace all, it still fits, because a capture gets only
- * half of the room below a limit that is well short of a full heap.
+ * half of the free memory below a limit that is well short of a full heap.
  */
 const countedBytes = { cell: 16, character: 0.5, row: 80 } as const;
 /** The cells that one step copies, in about a millisecond. */
@@ -53,9 +54,9 @@ const repeatedBytesMax = 2_048;
 /** One in 2 to this power of the other objects is remembered, which reveals sharing and cycles. */
 const sampleBits = 5;
 /** Each time a cycle or a shared subtree is met, this many more inner objects are remembered. */
-const waryCount = 64;
+const extraRememberedCount = 64;
 
-/** The records that a capture recognizes by their keys. The oldest gives way to a new one. */
+/** The records that a capture recognizes by their keys. A new one evicts the oldest. */
 const recentHeadsMax = 8;
 const listHead: Head = { kind: 'Array', protection: undefined, keys: undefined };
 
@@ -76,7 +77,7 @@ export class Capture {
   readonly #recentHeads: (Head & { readonly keys: readonly string[] })[] = [];
   /** `for … in` would also list the properties that somebody has added to `Object.prototype`. */
   readonly #recentHeadsMax = Object.keys(Object.prototype).length > 0 ? 0 : recentHeadsMax;
-  #waryCount = 0;
+  #extraToRemember = 0;
   #random = 1;
 
   /**
@@ -112,7 +113,7 @@ export class Capture {
     const row = this.#known.get(object);
     if (row === undefined) return false;
     this.heads.push(row);
-    if (this.firstTargets.at(row + 1) > this.firstTargets.at(row)) this.#waryCount += waryCount;
+    if (this.firstTargets.at(row + 1) > this.firstTargets.at(row)) this.#extraToRemember += extraRememberedCount;
     return true;
   }
 
@@ -192,11 +193,11 @@ export class Capture {
 
   #remember(object: object, rowBytes: number): void {
     const row = this.heads.length - 1;
-    const isWary = this.#waryCount > 0 && this.objects.length > this.firstTargets.at(row);
-    if (isWary) this.#waryCount -= 1;
+    const isExtra = this.#extraToRemember > 0 && this.objects.length > this.firstTargets.at(row);
+    if (isExtra) this.#extraToRemember -= 1;
     // A fixed stride could miss a cycle of the same length forever.
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0;
-    if (isWary || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
+    if (isExtra || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
       this.#known.add(object, row);
   }
 

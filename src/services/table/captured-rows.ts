@@ -1,5 +1,6 @@
-// Gives the writer the rows of a capture, with the numbers that the value itself would have got. As
-// in `row-numbers.ts`, only objects whose fingerprint occurs more than once are remembered. The
+// Lets the snapshot writer read a capture (a quick copy of a state) instead of the live value. It
+// gives the writer one row per object, with the numbers that the value itself would have got. As in
+// `row-numbers.ts`, only objects whose fingerprint occurs more than once are remembered. The
 // fingerprints are those of the captured cells, because the objects change meanwhile.
 
 import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
@@ -25,7 +26,8 @@ import { tableOf, type WrittenTable } from './writer.ts';
 export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   const rows = new CapturedRows(capture);
   const root = capture.objects.at(0);
-  // An object may have got its flaw after it left the value, so the value itself decides.
+  // An object may have stopped being data only after it left the value, so the value itself
+  // decides.
   if (!(yield* rows.counting())) yield* silent(tableOf(root));
   return yield* tableOf(root, rows);
 }
@@ -34,13 +36,13 @@ class CapturedRows implements Rows {
   readonly objects: Items<object> = new Items();
   readonly #capture: Capture;
   /** By row of the table: the row of the capture. */
-  readonly #places = new Integers();
+  readonly #captureRows = new Integers();
   /** By row of the capture. */
   readonly #fingerprints = new Integers();
   readonly #counts = new FingerprintCounts();
   readonly #lookAlikes = new ObjectTable<number>('inSteps');
   /** Rows of the capture: the one that is being written, and the target of its next reference. */
-  #place = 0;
+  #captureRow = 0;
   #target = 0;
 
   constructor(capture: Capture) {
@@ -61,16 +63,16 @@ class CapturedRows implements Rows {
     const { heads, objects } = this.#capture;
     const fingerprints = new Fingerprints(new Map());
     let areData = true;
-    for (let place = 0, work = 0; place < heads.length; place++) {
-      const head = heads.at(place);
+    for (let captureRow = 0, work = 0; captureRow < heads.length; captureRow++) {
+      const head = heads.at(captureRow);
       const isRepeated = typeof head === 'number';
       const fingerprint = isRepeated
         ? this.#fingerprints.at(head)
-        : fingerprints.of(this.#sampleAt(place, head));
+        : fingerprints.of(this.#sampleAt(captureRow, head));
       this.#fingerprints.push(fingerprint);
       this.#counts.add(fingerprint);
       const keys = isRepeated ? undefined : head.keys;
-      if (keys !== undefined) areData &&= isData(objects.at(place));
+      if (keys !== undefined) areData &&= isData(objects.at(captureRow));
       work += 4 + 2 * (keys?.length ?? sampleLength);
       if (work < 2 * stepWork) continue;
       work = 0;
@@ -80,8 +82,8 @@ class CapturedRows implements Rows {
   }
 
   numberOf(object: object): number {
-    const place = this.#target++;
-    const fingerprint = this.#fingerprints.at(place);
+    const captureRow = this.#target++;
+    const fingerprint = this.#fingerprints.at(captureRow);
     const next = this.objects.length;
     if (this.#counts.add(fingerprint) !== 1) {
       const known = this.#lookAlikes.get(object, fingerprint);
@@ -89,24 +91,24 @@ class CapturedRows implements Rows {
       this.#lookAlikes.add(object, next, fingerprint);
     }
     this.objects.push(object);
-    const head = this.#capture.heads.at(place);
-    this.#places.push(typeof head === 'number' ? head : place);
+    const head = this.#capture.heads.at(captureRow);
+    this.#captureRows.push(typeof head === 'number' ? head : captureRow);
     return next;
   }
 
   rowOf(): Row {
     const { firstCells, firstTargets, cells } = this.#capture;
-    const place = this.#places.at(this.objects.takenCount - 1);
-    this.#place = place;
-    this.#target = firstTargets.at(place);
+    const captureRow = this.#captureRows.at(this.objects.takenCount - 1);
+    this.#captureRow = captureRow;
+    this.#target = firstTargets.at(captureRow);
     const { kind, keys } = this.#head;
-    const from = firstCells.at(place);
+    const from = firstCells.at(captureRow);
     if (keys !== undefined) {
       const pairs: unknown[] = [];
       for (let at = 0; at < keys.length; at++) pairs.push(keys[at], cells.at(from + at));
       return { kind, cells: pairs, rest: undefined };
     }
-    const end = isBytes(kind) ? from : firstCells.at(place + 1);
+    const end = isBytes(kind) ? from : firstCells.at(captureRow + 1);
     return end - from > batchLength
       ? { kind, cells: [], rest: batchesOf(cells, from, end) }
       : { kind, cells: cells.slice(from, end), rest: undefined };
@@ -117,19 +119,19 @@ class CapturedRows implements Rows {
   }
 
   bytesOf(): Uint8Array {
-    return this.#capture.cells.at(this.#capture.firstCells.at(this.#place)) as Uint8Array;
+    return this.#capture.cells.at(this.#capture.firstCells.at(this.#captureRow)) as Uint8Array;
   }
 
   get #head(): Head {
-    return this.#capture.heads.at(this.#place) as Head;
+    return this.#capture.heads.at(this.#captureRow) as Head;
   }
 
   /** What stands for an object in its fingerprint. */
-  #sampleAt(place: number, { kind }: Head): object {
+  #sampleAt(captureRow: number, { kind }: Head): object {
     const { cells, firstCells } = this.#capture;
-    const from = firstCells.at(place);
+    const from = firstCells.at(captureRow);
     if (isBytes(kind)) return cells.at(from) as Uint8Array;
-    return cells.slice(from, Math.min(firstCells.at(place + 1), from + sampleLength));
+    return cells.slice(from, Math.min(firstCells.at(captureRow + 1), from + sampleLength));
   }
 }
 

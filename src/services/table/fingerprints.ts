@@ -119,22 +119,22 @@ export class FingerprintCounts {
   /** A measure of the time that the tables have taken to grow. */
   work = 0;
   /** The top 8 bits choose a table, which grows alone. A slot has the other bits and a count. */
-  readonly #shelves = Array.from({ length: 256 }, () => new Int32Array(256));
+  readonly #tables = Array.from({ length: 256 }, () => new Int32Array(256));
   readonly #sizes = new Int32Array(256);
 
   /** Counts a fingerprint. @returns how often it was counted before: 0, 1, or 2 for more */
   add(fingerprint: number): number {
-    const shelf = fingerprint >>> 24;
-    const slots = this.#shelves[shelf] as Int32Array;
+    const tableIndex = fingerprint >>> 24;
+    const slots = this.#tables[tableIndex] as Int32Array;
     const key = fingerprint & 0xff_ffff;
     const at = slotOf(slots, key);
     const count = (slots[at] as number) & 3;
     slots[at] = (key << 2) | Math.min(count + 1, 2);
     if (count > 0) return count;
-    const size = (this.#sizes[shelf] as number) + 1;
-    this.#sizes[shelf] = size;
+    const size = (this.#sizes[tableIndex] as number) + 1;
+    this.#sizes[tableIndex] = size;
     if (3 * size <= 2 * slots.length) return 0;
-    this.#shelves[shelf] = doubled(slots);
+    this.#tables[tableIndex] = doubled(slots);
     this.work += size >>> 2;
     return 0;
   }

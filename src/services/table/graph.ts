@@ -1,8 +1,8 @@
-// Records which row of a table refers to which, with a hash of each row's own cells, outside the
-// heap. Folding this graph gives the digest of a state. The digest is the hash of the tree that a
-// program sees by following references, so it does not tell whether two equal parts are one object.
-// It must not: a constant that `apply` stores is one object before a restore, and two objects after
-// it.
+// Computes the digest of a state, which a snapshot encodes as a table with one row per object. The
+// graph records which row refers to which, with a hash of each row's own cells, outside the heap.
+// Folding this graph gives the digest of a state. The digest is the hash of the tree that a program
+// sees by following references, so it does not tell whether two equal parts are one object. It must
+// not: a constant that `apply` stores is one object before a restore, and two objects after it.
 
 import { Hash, tags } from '../data/hash.ts';
 import { Integers } from '../data/long-lists.ts';

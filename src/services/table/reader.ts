@@ -1,18 +1,21 @@
-// Reads the text of a table as it arrives, in pieces that may end anywhere. The reader keeps at
-// most one unfinished cell, and decodes a long text part by part. `builder.ts` decides what the
-// cells mean. `JSON.parse` is not used, because it needs whole rows, and interns short texts in a
-// table of V8 that blocks the thread when it grows.
+// A streaming parser for snapshots, whose format is a table with one JSON array (row) per object.
+// It reads chunks that may end anywhere. The reader keeps at most one unfinished cell, and decodes
+// a long string part by part. `builder.ts` decides what the cells mean. `JSON.parse` is not used,
+// because it needs whole rows, and interns short strings in a table of V8 that blocks the thread
+// when it grows.
 
 import { constants } from 'node:buffer';
 import { jsonIn } from '../data/json-codec.ts';
 import { pause, type Steps } from '../data/steps.ts';
 import { expect, type ReadTable, Reference, TableBuilder } from './builder.ts';
 
-const signs = { quote: 0x22, comma: 0x2c, open: 0x5b, backslash: 0x5c, close: 0x5d } as const;
+const ascii = { quote: 0x22, comma: 0x2c, open: 0x5b, backslash: 0x5c, close: 0x5d } as const;
 const stepBytes = 65_536;
-/** An unfinished text with more bytes is decoded as far as it has come. */
+/** An unfinished string with more bytes is decoded as far as it has come. */
 const textBytesMax = 4_096;
-/** A longer text stays a chain of its parts until it is used, because V8 joins them in one step. */
+/**
+ * A longer string stays a chain of its parts until it is used, because V8 joins them in one step.
+ */
 const joinedLengthMax = 4_194_304;
 const unfinished = Symbol('unfinished');
 const namedValues = new Map<string, unknown>([
@@ -35,9 +38,12 @@ export class TableReader {
   #last: 'open' | 'comma' | 'item' = 'open';
   /** The version and the value, which precede the rows. */
   readonly #head: unknown[] = [];
-  /** The decoded parts of an unfinished text. */
+  /** The decoded parts of an unfinished string. */
   #parts: string[] = [];
-  /** Recent texts by hash. Equal texts mostly share one string, and should after a restore too. */
+  /**
+   * Recent strings by hash. Equal strings mostly share their memory, and should after a restore
+   * too.
+   */
   readonly #recent: (string | undefined)[];
   readonly #recentHashes: Int32Array;
 
@@ -51,59 +57,59 @@ export class TableReader {
     return this.#builder.imminentHeapBytes;
   }
 
-  /** Reads the next piece, and does not keep it. */
-  *read(piece: Uint8Array): Steps {
-    for (let from = 0; from < piece.byteLength; from += stepBytes) {
+  /** Reads the next chunk, and does not keep it. */
+  *read(chunk: Uint8Array): Steps {
+    for (let from = 0; from < chunk.byteLength; from += stepBytes) {
       if (from > 0) yield pause;
       const rest = this.#bytes.subarray(this.#at);
-      this.#bytes = Buffer.concat([rest, piece.subarray(from, from + stepBytes)]);
+      this.#bytes = Buffer.concat([rest, chunk.subarray(from, from + stepBytes)]);
       this.#at = 0;
-      this.#readSigns();
+      this.#readTokens();
     }
   }
 
-  /** Completes the value after the last piece. */
+  /** Completes the value after the last chunk. */
   *end(): Steps<ReadTable> {
     expect(this.#depth === 0 && this.#head.length === 2, 'a whole table');
     return yield* this.#builder.end(this.#head[1]);
   }
 
-  #readSigns(): void {
-    for (let sign = this.#nextSign(); sign !== undefined; sign = this.#nextSign()) {
-      if (sign === signs.comma) {
+  #readTokens(): void {
+    for (let nextByte = this.#peekByte(); nextByte !== undefined; nextByte = this.#peekByte()) {
+      if (nextByte === ascii.comma) {
         expect(this.#depth > 0 && this.#last === 'item', 'an item before a comma');
         this.#last = 'comma';
-      } else if (sign === signs.close) {
+      } else if (nextByte === ascii.close) {
         expect(this.#depth > 0 && this.#last !== 'comma', 'an item after a comma');
         if (this.#depth-- === 2) this.#builder.endRow();
         this.#last = 'item';
       } else if (this.#depth === 0 || (this.#depth === 1 && this.#head.length === 2)) {
-        expect(sign === signs.open, 'a line or a row');
+        expect(nextByte === ascii.open, 'a line or a row');
         expect(this.#depth++ === 0 || this.#last !== 'item', 'a comma');
         this.#last = 'open';
-      } else if (this.#tryReadCell(sign)) continue;
+      } else if (this.#tryReadCell(nextByte)) continue;
       else return;
       this.#at += 1;
     }
   }
 
   /** Skips white space, and returns the next byte without consuming it. */
-  #nextSign(): number | undefined {
+  #peekByte(): number | undefined {
     for (; this.#at < this.#bytes.length; this.#at++) {
-      const sign = this.#bytes[this.#at] as number;
-      if (sign > 0x20 || (sign !== 0x20 && sign !== 0x0a && sign !== 0x0d && sign !== 0x09))
-        return sign;
+      const nextByte = this.#bytes[this.#at] as number;
+      if (nextByte > 0x20 || (nextByte !== 0x20 && nextByte !== 0x0a && nextByte !== 0x0d && nextByte !== 0x09))
+        return nextByte;
     }
     return undefined;
   }
 
-  #tryReadCell(sign: number): boolean {
+  #tryReadCell(nextByte: number): boolean {
     expect(this.#last !== 'item', 'a comma');
     const start = this.#at;
-    let cell = sign === signs.open ? this.#bracketed() : this.#primitive(sign);
+    let cell = nextByte === ascii.open ? this.#bracketed() : this.#primitive(nextByte);
     if (cell === unfinished) {
       this.#at = start;
-      if (sign === signs.quote && this.#bytes.length - start > textBytesMax) this.#takePart();
+      if (nextByte === ascii.quote && this.#bytes.length - start > textBytesMax) this.#takePart();
       return false;
     }
     if (this.#parts.length > 0) cell = this.#joined(cell as string);
@@ -115,11 +121,11 @@ export class TableReader {
 
   #bracketed(): unknown {
     this.#at += 1;
-    const first = this.#nextSign();
+    const first = this.#peekByte();
     const name = first === undefined ? unfinished : this.#primitive(first);
-    const last = name === unfinished ? undefined : this.#nextSign();
+    const last = name === unfinished ? undefined : this.#peekByte();
     if (last === undefined) return unfinished;
-    expect(last === signs.close, 'a cell');
+    expect(last === ascii.close, 'a cell');
     this.#at += 1;
     if (typeof name === 'number') return new Reference(name);
     expect(typeof name === 'string', 'a cell');
@@ -128,8 +134,8 @@ export class TableReader {
     return BigInt(name.slice(0, -1));
   }
 
-  #primitive(sign: number): unknown {
-    if (sign === signs.quote) return this.#text();
+  #primitive(nextByte: number): unknown {
+    if (nextByte === ascii.quote) return this.#text();
     const bytes = this.#bytes;
     const start = this.#at;
     let end = start;
@@ -137,7 +143,7 @@ export class TableReader {
     let isWhole = true;
     for (; end < bytes.length; end++) {
       const byte = bytes[end] as number;
-      if (byte === signs.comma || byte === signs.close || byte <= 0x20) break;
+      if (byte === ascii.comma || byte === ascii.close || byte <= 0x20) break;
       isWhole &&= byte >= 0x30 && byte <= 0x39;
       whole = isWhole ? 10 * whole + byte - 0x30 : 0;
     }
@@ -145,10 +151,10 @@ export class TableReader {
     expect(length > 0 && length <= textBytesMax, 'a number');
     if (end === bytes.length) return unfinished;
     this.#at = end;
-    if (isWhole && length <= 15 && (length === 1 || sign !== 0x30))
+    if (isWhole && length <= 15 && (length === 1 || nextByte !== 0x30))
       return length <= 9 ? whole | 0 : whole;
     const word =
-      sign < 0x61 ? bytes.toString('latin1', start, end) : this.#shortText(start, end, sign);
+      nextByte < 0x61 ? bytes.toString('latin1', start, end) : this.#shortText(start, end, nextByte);
     if (word === 'true' || word === 'false') return word === 'true';
     if (word === 'null') return null;
     expect(/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/.test(word), 'a number');
@@ -164,16 +170,16 @@ export class TableReader {
     let end = start;
     for (; end < length; end++) {
       const byte = bytes[end] as number;
-      if (byte === signs.quote) break;
+      if (byte === ascii.quote) break;
       hash = (Math.imul(hash, 31) + byte) | 0;
-      if (byte >= 0x20 && byte <= 0x7f && byte !== signs.backslash) continue;
+      if (byte >= 0x20 && byte <= 0x7f && byte !== ascii.backslash) continue;
       isPlain = false;
-      if (byte === signs.backslash) end += 1;
+      if (byte === ascii.backslash) end += 1;
     }
     if (end >= length) return unfinished;
     this.#at = end + 1;
-    if (!isPlain) return this.#shared(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
-    if (end - start > 32) return this.#shared(bytes.toString('latin1', start, end));
+    if (!isPlain) return this.#interned(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
+    if (end - start > 32) return this.#interned(bytes.toString('latin1', start, end));
     return this.#shortText(start, end, hash);
   }
 
@@ -193,7 +199,7 @@ export class TableReader {
     return text;
   }
 
-  #shared(text: string): string {
+  #interned(text: string): string {
     let hash = text.length;
     for (let at = text.length - 1; at >= 0; at -= 1 + (text.length >>> 4))
       hash = (Math.imul(hash, 31) + text.charCodeAt(at)) | 0;
@@ -204,28 +210,30 @@ export class TableReader {
     return text;
   }
 
-  /** Decodes the whole characters of an unfinished text, and leaves a quote and the rest unread. */
+  /**
+   * Decodes the whole characters of an unfinished string, and leaves a quote and the rest unread.
+   */
   #takePart(): void {
     const bytes = this.#bytes;
     let end = bytes.length - 1;
     while (end > bytes.length - 4 && ((bytes[end] as number) & 0xc0) === 0x80) end -= 1;
-    for (let at = bytes.indexOf(signs.backslash, this.#at); at >= 0 && at < end; ) {
+    for (let at = bytes.indexOf(ascii.backslash, this.#at); at >= 0 && at < end; ) {
       const next = at + (bytes[at + 1] === 0x75 ? 6 : 2);
       if (next > end) end = at;
-      at = bytes[next] === signs.backslash ? next : bytes.indexOf(signs.backslash, next);
+      at = bytes[next] === ascii.backslash ? next : bytes.indexOf(ascii.backslash, next);
     }
-    const quoted = Buffer.concat([bytes.subarray(this.#at, end), Uint8Array.of(signs.quote)]);
+    const quoted = Buffer.concat([bytes.subarray(this.#at, end), Uint8Array.of(ascii.quote)]);
     const part = jsonIn(quoted) as string;
     if (!(this.#depth === 2 && this.#builder.tryAddDigits(part))) this.#parts.push(part);
     this.#at = end - 1;
-    bytes[this.#at] = signs.quote;
+    bytes[this.#at] = ascii.quote;
   }
 
   #joined(last: string): string {
     const parts = [...this.#parts, last];
     this.#parts = [];
     const length = parts.reduce((sum, part) => sum + part.length, 0);
-    if (length <= joinedLengthMax) return this.#shared(parts.join(''));
+    if (length <= joinedLengthMax) return this.#interned(parts.join(''));
     expect(length <= constants.MAX_STRING_LENGTH, 'a text that fits into a string');
     return parts.reduce((text, part) => text + part);
   }

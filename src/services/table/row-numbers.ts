@@ -1,7 +1,8 @@
-// Gives each object of a value one number, however often the value refers to it, with little heap.
-// The first objects are remembered by identity. For a larger value, a census first counts all
-// fingerprints. Only objects whose fingerprint occurs more than once can be shared, so only they
-// need to be remembered.
+// For writing a snapshot, gives each object of a value one row number, however often the value
+// refers to it, with little heap. The first objects are remembered by identity. For a larger value,
+// a first pass (the census) counts all fingerprints, which are shallow hashes of the objects. Only
+// objects whose fingerprint occurs more than once can be shared, so only they need to be
+// remembered.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Items, ObjectTable } from '../data/long-lists.ts';

@@ -1,4 +1,5 @@
-// Writes the cells of a table as the bytes that `JSON.stringify` would give, in pieces.
+// The output buffer of the snapshot writer. It writes the cells of a table (the keys and values of
+// objects) as the bytes that `JSON.stringify` would give, and hands them out in chunks ("pieces").
 
 /** A piece ends after the cell that brings it to this many bytes. */
 export const pieceBytes = 65_536;
@@ -36,14 +37,14 @@ export class TableText {
 
   /** Writes a few ASCII characters without escaping them. */
   signs(text: string): void {
-    const bytes = this.#room(text.length);
+    const bytes = this.#reserve(text.length);
     for (let at = 0; at < text.length; at++) bytes[this.length + at] = text.charCodeAt(at);
     this.length += text.length;
   }
 
   /** Writes any text without escaping it. */
   raw(text: string): void {
-    this.length += this.#room(3 * text.length).write(text, this.length);
+    this.length += this.#reserve(3 * text.length).write(text, this.length);
   }
 
   /** Writes a comma and the cell of a primitive. */
@@ -69,7 +70,7 @@ export class TableText {
   #text(text: string): void {
     const { length } = text;
     if (length <= loopLengthMax) {
-      const bytes = this.#room(length + 3);
+      const bytes = this.#reserve(length + 3);
       const start = this.length + 2;
       let at = 0;
       for (; at < length; at++) {
@@ -90,7 +91,7 @@ export class TableText {
   }
 
   #digits(value: number): void {
-    const bytes = this.#room(10);
+    const bytes = this.#reserve(10);
     let end = this.length + 1;
     for (let bound = 10; bound <= value; bound *= 10) end += 1;
     for (let at = end - 1, rest = value | 0; at >= this.length; at--) {
@@ -101,7 +102,7 @@ export class TableText {
     this.length = end;
   }
 
-  #room(count: number): Buffer {
+  #reserve(count: number): Buffer {
     if (this.length + count > this.#bytes.length) {
       const larger = Buffer.allocUnsafe(2 * (this.length + count));
       larger.set(this.#bytes.subarray(0, this.length));

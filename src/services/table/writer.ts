@@ -1,6 +1,7 @@
-// Writes a value as a table, in pieces of bounded size and work, even within one row or cell. Rows
-// are numbered breadth first, so equal values give equal bytes. The writer also records the graph
-// of the rows, which gives the digest, and the path of a part that is not data.
+// Encodes a value for a snapshot, as a table with one row per object, whose cells are the object's
+// keys and values. It writes chunks ("pieces") of bounded size and work, even within one row or
+// cell. Rows are numbered breadth first, so equal values give equal bytes. The writer also records
+// the graph of the rows, which gives the digest, and the path of a part that is not data.
 // docs/internals/stored-formats.md#typed-machines describes the format.
 
 import { isObject } from '../../base/plain-object.ts';

@@ -1,5 +1,9 @@
-// What a child does with the messages of its parent. The name in `flow.child` always stands for the
-// same run of the child: a retry of the parent resumes that run, so that the child repeats nothing.
+// The commands by which a parent run starts, undoes (compensates), cancels and releases a child
+// run. The name in `flow.child` always stands for the same run of the child: a retry of the parent
+// resumes that run, so that the child repeats nothing.
+//
+// A pinned child is exempt from retention limits, because its parent may still undo it. `turn` is
+// the scope of the running command: its shard (a hash bucket of runs), context and service version.
 
 import { ownProblem } from '../problems.ts';
 import { isSameValue } from '../values.ts';
@@ -20,14 +24,14 @@ import { type End, endRun, keep, reopen, setStatus, unkeep } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 
-/** Starts a child, or goes on with the run that an earlier history of the parent has started. */
+/** Starts a child, or resumes the run that an earlier history of the parent has started. */
 export function startChild(turn: Turn, given: ChildStart): void {
-  const known = runAt(turn.shard, keyOf(given));
-  if (known !== undefined && isSameValue(known.input, given.input))
-    return resumeChild(turn, known, given);
-  const obstacle = obstacleToNewRun(known, given);
+  const existing = runAt(turn.shard, keyOf(given));
+  if (existing !== undefined && isSameValue(existing.input, given.input))
+    return resumeChild(turn, existing, given);
+  const obstacle = obstacleToNewRun(existing, given);
   if (obstacle !== undefined) return refuse(turn, given, `cannot run again: ${obstacle}`);
-  if (known !== undefined) remove(turn, known);
+  if (existing !== undefined) remove(turn, existing);
   const run = newRun(turn, given);
   run.parent = given.parent;
   if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${given.retryCount ?? 0}`);
@@ -57,13 +61,13 @@ function obstacleToNewRun(
 
 function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
   const { parent, hasUndo = false, force = false, followsUndone } = given;
-  const how = { version: turn.version, isForced: force, followsUndone };
+  const retryOptions = { version: turn.version, isForced: force, followsUndone };
   const hasStopped = run.status === 'failed' || run.status === 'cancelled';
   const isChecked = !force && (hasStopped || (run.status === 'completed' && followsUndone));
-  const obstacle = isChecked ? obstacleToRetry(run, how) : undefined;
+  const obstacle = isChecked ? obstacleToRetry(run, retryOptions) : undefined;
   if (obstacle !== undefined) return refuse(turn, given, `cannot be retried: ${obstacle}`);
   run.parent = parent;
-  if (hasStopped) resume(turn, run, how);
+  if (hasStopped) resume(turn, run, retryOptions);
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
   if (!run.isStopping) return;
@@ -81,11 +85,11 @@ export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): v
   const { isToGoOn, isPinned = false, isRetryForced = false, followsUndone } = run;
   if (!isToGoOn) return endRun(turn, run, end, resultSize);
   run.isToGoOn = false;
-  const how = { version: turn.version, isForced: isRetryForced, followsUndone };
-  const goesOn = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run, how) === undefined);
-  endRun(turn, run, { ...end, isKeptFromParent: goesOn }, resultSize);
-  if (!goesOn) return;
-  resume(turn, run, how);
+  const retryOptions = { version: turn.version, isForced: isRetryForced, followsUndone };
+  const resumes = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run, retryOptions) === undefined);
+  endRun(turn, run, { ...end, isKeptFromParent: resumes }, resultSize);
+  if (!resumes) return;
+  resume(turn, run, retryOptions);
   setPinned(turn, run, isPinned);
 }
 

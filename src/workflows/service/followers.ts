@@ -1,6 +1,7 @@
-// Finds what has followed an undone step in a history. A retry runs that step again, so whatever
-// followed it may rely on a result that no longer holds, as a signal "paid" relies on the payment
-// that was refunded. Nothing here guesses whether it does: only the order counts.
+// Helps to decide whether a failed run can be retried safely, by finding what has followed an
+// undone (compensated) step in its history. A retry runs that step again, so whatever followed it
+// may rely on a result that no longer holds, as a signal "paid" relies on the payment that was
+// refunded. Nothing here guesses whether it does: only the order counts.
 //
 // - A step, call or child has followed if the function asked for it after it had got the result.
 // - A wait has followed if it ended after the undone step had begun, because a signal can overtake
@@ -19,14 +20,14 @@ export interface Follower {
 }
 
 /** The entries of one name. A round is the number of outcomes that the function had got. */
-interface Span {
+interface NameHistory {
   readonly name: string;
   readonly entries: Entry[];
   /** The earliest round in which any attempt may have begun. */
   beginRound: number;
   /**
-   * The round in which the function has asked for it, by its first entry. A note may be older, and
-   * counts only while there is no entry.
+   * The round in which the function has asked for it, by its first entry. A note (a nameless entry
+   * about it) may be older, and counts only while there is no entry.
    */
   askedRound: number;
   /** The round before its outcome; Infinity without one. */
@@ -86,8 +87,8 @@ export function followersIn(
   return followers;
 }
 
-function spansIn(history: readonly Entry[]): Span[] {
-  const spans = new Map<string, Span>();
+function spansIn(history: readonly Entry[]): NameHistory[] {
+  const spans = new Map<string, NameHistory>();
   const rounds: number[] = [];
   let round = 0;
   for (const entry of history) {
@@ -109,7 +110,7 @@ function spansIn(history: readonly Entry[]): Span[] {
   return [...spans.values()];
 }
 
-function newSpan(name: string): Span {
+function newSpan(name: string): NameHistory {
   return { name, entries: [], beginRound: Infinity, askedRound: Infinity, endRound: Infinity };
 }
 
@@ -119,11 +120,11 @@ function hasLostUnnamed(history: readonly Entry[]): boolean {
   return first?.kind === 'lost';
 }
 
-function firstBegun(spans: readonly Span[]): Threshold {
+function firstBegun(spans: readonly NameHistory[]): Threshold {
   return earliest(spans, ({ beginRound }) => beginRound);
 }
 
-function earliest(spans: readonly Span[], roundOf: (span: Span) => number): Threshold {
+function earliest(spans: readonly NameHistory[], roundOf: (span: NameHistory) => number): Threshold {
   let first: Threshold = { round: Infinity, after: undefined };
   for (const span of spans)
     if (roundOf(span) < first.round) first = { round: roundOf(span), after: span.name };
@@ -134,7 +135,7 @@ function earliest(spans: readonly Span[], roundOf: (span: Span) => number): Thre
  * What has failed runs again. But if it may have taken effect, it has its old idempotency key then,
  * and so the other system would answer with that effect.
  */
-function resultIn({ name, entries }: Span, account: Account): string | undefined {
+function resultIn({ name, entries }: NameHistory, account: Account): string | undefined {
   const { isTaken, isInDoubt, isUndone } = account;
   if (isTaken && !isUndone) return `the result of "${name}"`;
   if (isInDoubt && !isUndone) return `whatever "${name}" may have done`;
@@ -142,7 +143,7 @@ function resultIn({ name, entries }: Span, account: Account): string | undefined
   return inChild && `${inChild} in the child "${name}"`;
 }
 
-function signalIn({ name, entries }: Span): string | undefined {
+function signalIn({ name, entries }: NameHistory): string | undefined {
   const [first, last] = [entries[0], entries.at(-1)];
   if (last?.kind !== 'signal' || last.state !== 'done') return undefined;
   // A wait for several signals that has ended without one has timed out.

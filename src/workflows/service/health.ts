@@ -1,5 +1,7 @@
-// The findings and gauges of the service. The time to compute them grows with the number of
-// workflows and of the runs that workers hold, not with the runs that wait.
+// The health findings and gauges of the workflow service. Its state is divided into shards (hash
+// buckets of runs), each with one `Line` of counts and indexes per workflow. The time to compute
+// them grows with the number of workflows and of the runs that workers hold, not with the runs that
+// wait.
 
 import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';

@@ -1,7 +1,7 @@
 // Remembers the ids of finished runs that are no longer kept, so that they prevent a second start
 // for their whole lifetime. There may be millions, so each is a line of 31 to 87 characters in one
-// of a shard's 1,024 texts, called pages. So an id is no object that the garbage collector must
-// trace, or that a checkpoint must capture.
+// of 1,024 strings, called pages, which each shard (hash bucket of runs) has. So an id is no object
+// that the garbage collector must trace, or that a checkpoint must capture.
 
 import { hash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
@@ -27,7 +27,7 @@ export interface Ids {
   readonly pages: Map<number, string>;
   /** Invariant: equals the number of characters in all pages. */
   size: number;
-  /** The id that `sizeMax` has dropped last: when that was, and when its life would have ended. */
+  /** The id that `sizeMax` has dropped last: when that was, and when it would have expired. */
   dropped?: { readonly atMs: number; readonly untilMs: number };
 }
 
@@ -51,22 +51,21 @@ const partialLetter = 'p';
 
 /**
  * Where the fields of a line begin. A line has a line feed, 96 bits of the key's hash, 36 bits of
- * the input's hash, the last second of the id's life in base 36, a letter for the status, and the
+ * the input's hash, the second at which the id expires in base 36, a letter for the status, and the
  * result.
  */
-const fields = { input: 17, until: 23, status: 30, result: 31 } as const;
+const fieldOffsets = { input: 17, until: 23, status: 30, result: 31 } as const;
 
 export function noIds(): Ids {
   return { pages: new Map(), size: 0 };
 }
 
 /**
- * Remembers an id, which must not be remembered already. Its page drops the ids whose lives have
- * ended.
+ * Remembers an id, which must not be remembered already. Its page drops the ids that have expired.
  */
 export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
   if (run.untilMs <= timeMs) return;
-  const { page, head } = placeOf(run.key);
+  const { page, head } = pageAndPrefixOf(run.key);
   const line = lineOf(head, run);
   const before = ids.pages.get(page) ?? '';
   let from = 0;
@@ -96,11 +95,11 @@ export function recalledId(
   if (found === undefined) return undefined;
   const line = found.text.slice(found.at, endOf(found.text, found.at));
   if (untilMsAt(line, 0) <= timeMs) return undefined;
-  const hasInput = (input: unknown): boolean => line.startsWith(inputHashOf(input), fields.input);
+  const hasInput = (input: unknown): boolean => line.startsWith(inputHashOf(input), fieldOffsets.input);
   return { outcome: outcomeIn(line), hasInput };
 }
 
-/** Also deletes an id whose life has ended. */
+/** Also deletes an id that has expired. */
 export function forgetId(ids: Ids | undefined, key: string): void {
   const found = ids && find(ids, key);
   if (ids === undefined || found === undefined) return;
@@ -109,7 +108,7 @@ export function forgetId(ids: Ids | undefined, key: string): void {
 }
 
 function find(ids: Ids, key: string): { page: number; text: string; at: number } | undefined {
-  const { page, head } = placeOf(key);
+  const { page, head } = pageAndPrefixOf(key);
   const text = ids.pages.get(page) ?? '';
   const at = text.indexOf(head);
   return at === -1 ? undefined : { page, text, at };
@@ -122,22 +121,22 @@ function setPage(ids: Ids, page: number, text: string): void {
   else ids.pages.set(page, text);
 }
 
-function placeOf(key: string): { readonly page: number; readonly head: string } {
+function pageAndPrefixOf(key: string): { readonly page: number; readonly head: string } {
   const digest = hash('sha256', key, 'buffer');
   const page = digest.readUInt16BE(12) % idLimits.pageCount;
   return { page, head: `\n${digest.toString('base64', 0, 12)}` };
 }
 
 function inputHashOf(input: unknown): string {
-  return hash('sha256', canonicalText(input), 'base64').slice(0, fields.until - fields.input);
+  return hash('sha256', canonicalText(input), 'base64').slice(0, fieldOffsets.until - fieldOffsets.input);
 }
 
 function lineOf(head: string, { input, untilMs, status, result }: Remembered): string {
   const until = Math.ceil(untilMs / 1_000).toString(36);
-  assert(until.length <= fields.status - fields.until, 'a life ends before the year 4000');
+  assert(until.length <= fieldOffsets.status - fieldOffsets.until, 'a life ends before the year 4000');
   const text = result === undefined ? '' : shortTextOf(result);
   const outcome = text === undefined ? partialLetter : statusLetters[status] + text;
-  return head + inputHashOf(input) + until.padStart(fields.status - fields.until, '0') + outcome;
+  return head + inputHashOf(input) + until.padStart(fieldOffsets.status - fieldOffsets.until, '0') + outcome;
 }
 
 /**
@@ -156,16 +155,16 @@ function shortTextOf(result: unknown): string | undefined {
 }
 
 function outcomeIn(line: string): RememberedOutcome {
-  const letter = line.charAt(fields.status);
+  const letter = line.charAt(fieldOffsets.status);
   if (letter === partialLetter) return { status: 'completed', isPartial: true };
   if (letter === statusLetters.failed) return { status: 'failed' };
   if (letter === statusLetters.cancelled) return { status: 'cancelled' };
-  const text = line.slice(fields.result);
+  const text = line.slice(fieldOffsets.result);
   return { status: 'completed', result: text === '' ? undefined : valueIn(text) };
 }
 
 function untilMsAt(text: string, at: number): number {
-  return Number.parseInt(text.slice(at + fields.until, at + fields.status), 36) * 1_000;
+  return Number.parseInt(text.slice(at + fieldOffsets.until, at + fieldOffsets.status), 36) * 1_000;
 }
 
 function endOf(text: string, at: number): number {

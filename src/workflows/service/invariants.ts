@@ -1,4 +1,5 @@
-// The rules that hold between the runs of a shard and its indexes after every command. Checking
+// The rules that hold between the workflow runs of a shard (a hash bucket of runs) and its indexes
+// after every command. A line has the counts and indexes of one workflow in the shard. Checking
 // them reads the whole shard, so only tests and the simulator do.
 
 import { assert } from '../../base/assert.ts';
@@ -12,9 +13,9 @@ export function checkShard(shard: Shard): void {
   const running = runs.filter(({ status }) => status === 'running');
   assert(shard.leases.size === running.length, 'only running runs have leases');
   for (const [workflow, line] of shard.lines) {
-    const own = runs.filter(({ key }) => nameOf(key).workflow === workflow);
+    const workflowRuns = runs.filter(({ key }) => nameOf(key).workflow === workflow);
     for (const status of runStatuses) {
-      const count = own.filter((run) => run.status === status).length;
+      const count = workflowRuns.filter((run) => run.status === status).length;
       assert(line.counts[status] === count, 'a line counts the runs of each status');
     }
     assert(line.ready.size === line.counts.ready, 'a line has exactly its ready runs');

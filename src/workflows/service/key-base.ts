@@ -1,6 +1,7 @@
-// What the idempotency keys of a run's steps, and the ids of its children, are made of. Only the
-// first base of a run without a parent is random. All others follow from it and from the history,
-// so the steps that are repeated after a restore have the keys that they had before.
+// The key base is the seed from which the idempotency keys of a run's steps, and the ids of its
+// children, are derived. Only the first base of a run without a parent is random. All others follow
+// from it and from the history, so the steps that are repeated after a restore have the keys that
+// they had before.
 
 import { createHash } from 'node:crypto';
 import type { Run } from './state.ts';

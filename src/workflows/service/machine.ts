@@ -1,5 +1,7 @@
-// The service that keeps the runs. It knows nothing of their code, so that deployments of workflows
-// need no version of it.
+// Defines the replicated service that stores workflow runs. Its keys are shards (hash buckets of
+// runs), and each command gets a `Turn`: its shard, its context and the service's version. The
+// service knows nothing of the workflows' code, so that deployments of workflows need no version of
+// it.
 
 import { command, defineMachine, query, type Refusal } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
@@ -41,11 +43,11 @@ const byShard = { key: ({ shard }: { readonly shard: string }): string => shard 
  * The versions of this service come with releases, so the option `holdGeneration` must also keep it
  * from switching to a new one.
  */
-const releaseMark: object = { [Symbol.for('kommander.workflows')]: true };
+const releaseTag: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
-const recoveryMark: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
+const recoveryTag: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
 
-function commandsOf(version: number, own: typeof inputs) {
+function commandsOf(version: number, versionInputs: typeof inputs) {
   function inShard<Input, Result>(
     work: (turn: Turn, input: Input) => Result,
   ): Handler<Input, Result> {
@@ -77,12 +79,12 @@ function commandsOf(version: number, own: typeof inputs) {
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
     cancel: command({ ...inputs.forcible, frees: true }, withRun<Forcible, boolean>(cancel)),
     retry: command(
-      own.retry,
+      versionInputs.retry,
       withRun((turn, run, given: Retry) => retry(turn, run, given)),
     ),
     remove: command({ ...inputs.named, frees: true }, inShard(free)),
     take: command(inputs.take, withValues(take)),
-    save: command(own.save, withValues(save)),
+    save: command(versionInputs.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
     renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
     review: command(inputs.review, inShard(review)),
@@ -103,10 +105,10 @@ function commandsOf(version: number, own: typeof inputs) {
 }
 
 /** Versions 2 and 3 have the same state, and differ only in their commands. */
-function definitionOf(version: number, own: typeof inputs) {
+function definitionOf(version: number, versionInputs: typeof inputs) {
   return {
-    ...releaseMark,
-    ...recoveryMark,
+    ...releaseTag,
+    ...recoveryTag,
     name: serviceName,
     version,
     initial: (): State => new Map(),
@@ -117,7 +119,7 @@ function definitionOf(version: number, own: typeof inputs) {
     // `backlogs`.
     journal: { keptMs: 5_000 },
     health: healthOf,
-    commands: commandsOf(version, own),
+    commands: commandsOf(version, versionInputs),
     queries: {
       ...queries,
       timeline: timelineQuery(version),

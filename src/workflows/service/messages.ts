@@ -1,5 +1,8 @@
 // What a run sends to other keys: the commands of services, and what concerns its children, its
 // parent and its limit of concurrency. All of it travels as messages, and so happens once.
+//
+// A place is a slot under a limit of concurrency. An undo is a compensation. `turn` is the scope of
+// the running command: its shard (a hash bucket of runs), context and service version.
 
 import { ownProblem, type Problem, problemOf } from '../problems.ts';
 import { remainingOf, worstOf } from './remaining-effects.ts';
@@ -33,8 +36,8 @@ export interface AddressedOutcome extends Address, WaitOutcome {
   /** The child that answers, if it is kept until its parent releases it. */
   readonly pinned?: RunName | undefined;
   /**
-   * The child that answers, as `WORKFLOW/ID`. Unlike the `stamp` of the address, it stays valid
-   * after the parent was retried or has continued as new.
+   * The child that answers, as `WORKFLOW/ID`. Unlike the `stamp` of the address, which identifies
+   * one history of the parent, it stays valid after the parent was retried or has continued as new.
    */
   readonly child?: string | undefined;
 }
@@ -101,7 +104,7 @@ export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined 
     else if (kind === 'place') {
       // A run that has continued as new may have another `concurrencyKey` now.
       if (run.place !== target) leavePlace(turn, run);
-      sendOwn(turn, 'enter', target, { place: target, limit: Number(input), from });
+      sendToWorkflowService(turn, 'enter', target, { place: target, limit: Number(input), from });
       run.place = target;
     }
     return undefined;
@@ -112,12 +115,12 @@ export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined 
 
 function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const child = childOf(wait);
-  if (isUndo(wait.name)) return sendOwn(turn, 'undoChild', keyOf(child), { ...child, parent });
+  if (isUndo(wait.name)) return sendToWorkflowService(turn, 'undoChild', keyOf(child), { ...child, parent });
   const wasRetried = run.stamp !== (run.continuation ?? run).uid;
   const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
   const hasRun = notes.some(({ kind }) => kind === 'lost');
   const retries = notes.filter(({ kind }) => kind === 'reached');
-  sendOwn(turn, 'startChild', keyOf(child), {
+  sendToWorkflowService(turn, 'startChild', keyOf(child), {
     ...child,
     parent,
     input: wait.value,
@@ -135,7 +138,7 @@ export function stopChildren(turn: Turn, run: Run): void {
   for (const wait of run.waits ?? []) {
     if (wait.kind !== 'child' || isUndo(wait.name)) continue;
     const child = childOf(wait);
-    sendOwn(turn, 'abandon', keyOf(child), child);
+    sendToWorkflowService(turn, 'abandon', keyOf(child), child);
     run.hasStoppedChildren = true;
   }
 }
@@ -159,14 +162,14 @@ export function sendRelease(turn: Turn, children: readonly RunName[]): void {
   if (first === undefined) return;
   const ids = children.map(({ id }) => id);
   const key = keyOf(first);
-  sendOwn(turn, 'release', key, { shard: shardOf(key), workflow: first.workflow, ids });
+  sendToWorkflowService(turn, 'release', key, { shard: shardOf(key), workflow: first.workflow, ids });
 }
 
 /** Frees the place that a run holds or awaits, if any. */
 export function leavePlace(turn: Turn, run: Run): void {
   const { key, place } = run;
   if (place === undefined) return;
-  sendOwn(turn, 'leave', place, { place, run: key });
+  sendToWorkflowService(turn, 'leave', place, { place, run: key });
   run.place = undefined;
 }
 
@@ -218,14 +221,14 @@ function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): Wait
 
 /** Sends an outcome to its wait. */
 export function sendAnswer(turn: Turn, answer: AddressedOutcome): void {
-  sendOwn(turn, 'answer', answer.run, answer);
+  sendToWorkflowService(turn, 'answer', answer.run, answer);
 }
 
 function childOf({ target: workflow = '', key: id = '' }: Entry): RunName {
   return { workflow, id };
 }
 
-interface OwnInputs {
+interface InternalInputs {
   startChild: ChildStart;
   undoChild: ChildCall;
   abandon: RunName;
@@ -236,11 +239,11 @@ interface OwnInputs {
 }
 
 /** @param subject the key of a run, or the name of a place */
-function sendOwn<Name extends keyof OwnInputs>(
+function sendToWorkflowService<Name extends keyof InternalInputs>(
   { context }: Turn,
   command: Name,
   subject: string,
-  input: OwnInputs[Name],
+  input: InternalInputs[Name],
 ): void {
   const address: { service: string; command: string; key: string } = {
     service: serviceName,

@@ -1,6 +1,6 @@
-// A run that waits is kept as one text. There may be millions of them, and as objects they would
-// take twice the memory, and ten times as long to capture for a checkpoint. The text is part of the
-// state, so its form changes only with a new version of the service.
+// Packs a waiting workflow run into one string. There may be millions of them, and as objects they
+// would take twice the memory, and ten times as long to capture for a checkpoint. The text is part
+// of the state, so its form changes only with a new version of the service.
 
 import { must } from '../../base/assert.ts';
 import type { Entry, PackedRun, Run } from './state.ts';
@@ -51,15 +51,15 @@ export function packed(run: Run): PackedRun | undefined {
     waits = [],
     ...rest
   } = run;
-  const places = waits.map((wait) => history.indexOf(wait));
-  if (places.includes(-1)) return undefined;
+  const waitPositions = waits.map((wait) => history.indexOf(wait));
+  if (waitPositions.includes(-1)) return undefined;
   const fields: Fields = [
     startedAtMs,
     sinceMs - startedAtMs,
     size,
     inputSize,
     history.map((entry) => packedEntry(entry, startedAtMs)),
-    places,
+    waitPositions,
     definedIn({ ...rest, stamp: stamp === uid ? undefined : stamp }) ?? {},
   ];
   const text = valueText(fields, packLimits.valueCountMax);
@@ -73,7 +73,7 @@ export function unpacked(key: string, text: PackedRun): Run {
   // a timer has the uid in its id.
   const uid = JSON.parse(text.slice(0, text.indexOf('\n'))) as string;
   const fields = valueIn(text.slice(text.lastIndexOf('\n') + 1)) as Fields;
-  const [startedAtMs, sinceMs, size, inputSize, entries, places, rest] = fields;
+  const [startedAtMs, sinceMs, size, inputSize, entries, waitPositions, rest] = fields;
   const history = entries.map(
     ([name, kind, state, size, atMs, more]): Entry => ({
       name,
@@ -84,7 +84,7 @@ export function unpacked(key: string, text: PackedRun): Run {
       ...more,
     }),
   );
-  const waits = places.map((at) => must(history[at], 'the waits of a run are in its history'));
+  const waits = waitPositions.map((at) => must(history[at], 'the waits of a run are in its history'));
   return {
     key,
     uid,

@@ -1,4 +1,5 @@
-// The queries that all versions of the service have. They read the state of version 1 too.
+// The queries that all versions of the workflow service have. The state is a Map of shards (hash
+// buckets of runs). They read the state of version 1 too.
 
 import { query, unchecked } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';

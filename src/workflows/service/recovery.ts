@@ -1,13 +1,13 @@
-// What a shard does after `kommander recover`. The messages that the recovery's plan lists have run
-// again by then. But the plan cannot list a message whose entries survive only as part of a
-// snapshot, and a lost signal leaves no trace. So every wait that may lack its answer causes a
-// finding until it ends, or until an operator retries its run.
+// What a shard (a hash bucket of workflow runs) does after `kommander recover`. The messages that
+// the recovery's plan lists have run again by then. But the plan cannot list a message whose
+// entries survive only as part of a snapshot, and a lost signal leaves no trace. So every wait that
+// may lack its answer causes a finding until it ends, or until an operator retries its run.
 
 import { unpacked } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
 import { type Entry, isEnd, limits, lineOf, serviceName, shardOf, type Turn } from './state.ts';
 
-/** A run that has a place under a limit of concurrency, or awaits one. */
+/** A run that has a slot (`place`) under a limit of concurrency, or awaits one. */
 export interface Holder {
   readonly place: string;
   readonly run: string;
@@ -20,14 +20,17 @@ export interface Recovered {
   readonly hasLostWrites: boolean;
 }
 
-/** Notes the waits that are in doubt. A wait with a timer is not, because it ends by itself. */
+/**
+ * Records in the workflow's index (`line.doubted`) the waits whose answer may be lost. A wait with
+ * a timer is left out, because it ends by itself.
+ */
 export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
   const { shard } = turn;
   const isInDoubt = ({ kind, dueMs }: Entry): boolean =>
     kind === 'call' || (hasLostWrites && dueMs === undefined);
-  for (const [key, kept] of shard.runs) {
+  for (const [key, storedRun] of shard.runs) {
     // There may be millions, so the runs stay packed in the shard, and only a copy is unpacked.
-    const run = typeof kept === 'string' ? unpacked(key, kept) : kept;
+    const run = typeof storedRun === 'string' ? unpacked(key, storedRun) : storedRun;
     const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
     if (names.length === 0) continue;
     const line = lineOf(shard, run);

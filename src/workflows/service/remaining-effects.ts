@@ -1,5 +1,6 @@
-// Reads from a history what a run has done to the world, and which of that remains. It needs no
-// code of the workflow, so it also serves runs that were cancelled with force.
+// Reads from a run's history which side effects it has had, and which of them remain because no
+// undo (compensation) has reverted them. It needs no code of the workflow, so it also serves runs
+// that were cancelled with force.
 
 import { isInDoubt } from '../problems.ts';
 import {
@@ -23,9 +24,10 @@ export interface Account {
   isInDoubt: boolean;
   /** A call or child has been sent, and has not answered. */
   isOpen: boolean;
-  /** The function has done without its result. */
+  /** The function has continued without its result. */
   isUnused: boolean;
   isUndone: boolean;
+  /** What a child has reported of its own remaining effects. */
   left: Change['left'];
 }
 
@@ -41,8 +43,8 @@ export function accountsOf(history: readonly Change[]): Map<string | undefined, 
     const name = subject && stepOf(subject);
     const account = accounts.get(name) ?? newAccount();
     accounts.set(name, account);
-    if (subject !== undefined && isUndo(subject)) bookUndo(account, entry);
-    else book(account, entry);
+    if (subject !== undefined && isUndo(subject)) recordUndo(account, entry);
+    else recordEntry(account, entry);
   }
   return accounts;
 }
@@ -136,7 +138,7 @@ function newAccount(): Account {
   };
 }
 
-function book(account: Account, entry: Change): void {
+function recordEntry(account: Account, entry: Change): void {
   const { kind, state, error } = entry;
   account.hasUndo ||= entry.hasUndo === true;
   account.target ??= targetOf(entry);
@@ -150,10 +152,10 @@ function book(account: Account, entry: Change): void {
     account.isUnused = false;
   } else if (kind === 'step') account.isInDoubt ||= isInDoubt(error);
   if (kind === 'call' || kind === 'child') account.isOpen = !isFinal(entry);
-  if (kind === 'child' && state === 'failed') bookFailedChild(account, entry);
+  if (kind === 'child' && state === 'failed') recordFailedChild(account, entry);
 }
 
-function bookFailedChild(account: Account, { left, error }: Change): void {
+function recordFailedChild(account: Account, { left, error }: Change): void {
   if (left !== undefined) {
     account.left = left;
     account.isInDoubt = false;
@@ -163,7 +165,7 @@ function bookFailedChild(account: Account, { left, error }: Change): void {
   }
 }
 
-function bookUndo(account: Account, { kind, state, left }: Change): void {
+function recordUndo(account: Account, { kind, state, left }: Change): void {
   if (kind === 'lost' || state !== 'done') return;
   account.isUndone = true;
   account.left = left;

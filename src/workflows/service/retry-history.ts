@@ -1,7 +1,8 @@
-// What a retry does to the history of a run, and when that cannot be safe. If an undo has failed,
-// the retry only repeats it. Otherwise the run goes forward again: what has failed or was undone
-// leaves the history, and so do the sleeps and the caught errors that followed something undone.
-// If anything else has followed it, the retry is refused. All other outcomes stay.
+// What a retry does to the history of a run, and when that cannot be safe. An undo is the
+// compensation of a step, and a note is a nameless history entry about a step. If an undo has
+// failed, the retry only repeats it. Otherwise the run goes forward again: what has failed or was
+// undone leaves the history, and so do the sleeps and the caught errors that followed something
+// undone. If anything else has followed it, the retry is refused. All other outcomes stay.
 
 import { assert } from '../../base/assert.ts';
 import { type Follower, followersIn } from './followers.ts';
@@ -22,7 +23,7 @@ import {
 } from './state.ts';
 
 /** How many names a refusal lists. */
-const namedMax = 3;
+const listedNamesMax = 3;
 
 /** The circumstances of a retry. */
 export interface Rewinding {
@@ -46,9 +47,9 @@ export function obstacleToRetry(run: Run, how: Rewinding): string | undefined {
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
   if (hasFailedUndos(run)) return undefined;
-  const sequels = sequelsIn(history).slice(0, namedMax);
-  if (sequels.length > 0)
-    return `on its way to the failure it has done ${sequels.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
+  const reactions = reactionsToFailureIn(history).slice(0, listedNamesMax);
+  if (reactions.length > 0)
+    return `on its way to the failure it has done ${reactions.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
   const dropped = droppedIn(history);
   const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
   if (child !== undefined)
@@ -106,7 +107,7 @@ export function rewind(run: Run, how: Rewinding, timeMs: number): void {
       run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
     }
     if (reasonOf(account, false) === undefined) continue;
-    // The entries that have told of this effect are gone, so a note keeps it on record.
+    // The entries that recorded this effect are gone, so a note keeps it on record.
     // Nor can anybody tell any more when it began, so every signal may have followed it.
     const isCause = how.version > 2 && account.hasUndo && !children.has(name);
     addNote({ ...noteOf('lost', name, account.hasUndo), ...(isCause && { since: 0 }) });
@@ -114,7 +115,7 @@ export function rewind(run: Run, how: Rewinding, timeMs: number): void {
 }
 
 /**
- * Without these notes, `flow.hasPassed` would take a name that has left the history for one that
+ * Without these notes, `flow.hasPassed` would treat a name that has left the history as one that
  * the run has skipped. A child gets one at every retry, because its notes are counted.
  */
 function reachedNotesOf(
@@ -179,7 +180,7 @@ function droppedIn(history: readonly Entry[]): Set<string> {
  * 0.4.0 does not; then every effect counts that lies between the failed step and the failure of the
  * run.
  */
-function sequelsIn(history: readonly Entry[]): string[] {
+function reactionsToFailureIn(history: readonly Entry[]): string[] {
   const stopAt = history.findIndex(isStop);
   const { value, target }: Partial<Change> = history[stopAt] ?? {};
   if (Array.isArray(value)) return value.map(String);

@@ -1,4 +1,6 @@
-// The commands of applications and operators: they start, cancel, retry and remove runs.
+// The commands of applications and operators: they start, cancel, retry and remove workflow runs.
+// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
+// service version. An undo is the compensation of a step.
 
 import type { Refusal } from '../../index.ts';
 import { isSameValue, stored } from '../values.ts';
@@ -24,18 +26,19 @@ import { stopWaits } from './waits.ts';
 
 /** The answer to a start. */
 export interface Started extends Versions {
+  /** Identifies the run's present history. A retry changes it. */
   readonly stamp: string;
-  /** The token of the lease, if the start has claimed the run for the caller's worker. */
+  /** The token of the lease, if the start has leased the run to the caller's worker. */
   readonly token?: number;
   readonly ending?: RunOutcome | undefined;
 }
 
 /** Starts a run. If a run with this id and input exists, it only tells how far that run is. */
 export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
-  const known = runAt(turn.shard, keyOf(given));
-  if (known !== undefined)
-    return isSameValue(known.input, given.input)
-      ? { stamp: known.stamp, ending: endingOf(known) }
+  const existing = runAt(turn.shard, keyOf(given));
+  if (existing !== undefined)
+    return isSameValue(existing.input, given.input)
+      ? { stamp: existing.stamp, ending: endingOf(existing) }
       : turn.context.refuse('OTHER_INPUT');
   const recalled = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
   if (recalled !== undefined)
@@ -108,7 +111,8 @@ function noteForced(turn: Turn, run: Run): void {
 }
 
 /**
- * Lets a failed or stuck run go on. @returns whether it was one, or was in doubt after a recovery
+ * Lets a failed or stuck run continue. @returns whether it was one, or was flagged after a recovery
+ * as waiting for an answer that may be lost
  */
 export function retry(
   turn: Turn,
@@ -123,11 +127,11 @@ export function retry(
   // After a recovery, this is how an operator says that a run is right to wait.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const { version } = turn;
-  const isAlone = version > 2 && hasParentCompleted === true;
-  const refusalOf = isAlone ? obstacleToRetry : refusalOfRetry;
+  const isDetachedFromParent = version > 2 && hasParentCompleted === true;
+  const refusalOf = isDetachedFromParent ? obstacleToRetry : refusalOfRetry;
   const obstacle = force ? undefined : refusalOf(run, { version });
   if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
-  if (isAlone) run.parent = undefined;
+  if (isDetachedFromParent) run.parent = undefined;
   resume(turn, run, { isForced: force });
   return true;
 }
@@ -156,8 +160,8 @@ export function resume(turn: Turn, run: Run, how: Omit<Rewinding, 'version'>): v
 }
 
 /**
- * `lossCount` stays at 1 if it was higher, so that the next worker still knows that steps may have
- * run unseen.
+ * `lossCount` (the run's lost leases) stays at 1 if it was higher, so that the next worker still
+ * knows that steps may have run unseen.
  */
 function forgiveLosses(run: Run): void {
   run.lossCount = Math.min(run.lossCount, 1);

@@ -1,6 +1,7 @@
 // Changes the status of a run, and adds the outcomes of its waits to its history. Runs are spread
-// over shards, and a shard has one `Line` of indexes for each workflow (`state.ts`). Every command
-// changes runs through these functions, which keep those indexes up to date.
+// over shards (hash buckets), and a shard has one `Line` of indexes for each workflow (`state.ts`).
+// Every command changes runs through these functions, which keep those indexes up to date. `turn`
+// is the scope of the running command: its shard, context and service version.
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
@@ -102,8 +103,8 @@ export function lease(turn: Turn, run: Run, leaseMs: number, codeMark = 0): numb
   if (shard.leases.size === 0) planCheck(turn);
   const checkCount = Math.ceil(leaseMs / limits.checkMs);
   shard.lastToken += 1;
-  const held = { token: shard.lastToken, checkCount, missedCount: 0 };
-  shard.leases.set(run.key, codeMark === 0 ? held : { ...held, codeMark });
+  const newLease = { token: shard.lastToken, checkCount, missedCount: 0 };
+  shard.leases.set(run.key, codeMark === 0 ? newLease : { ...newLease, codeMark });
   setStatus(turn, run, 'running');
   return shard.lastToken;
 }
@@ -165,7 +166,7 @@ export function noteUnused(turn: Turn, run: Run, entries: readonly Entry[]): voi
       run.history.push(entryOf(turn, run, noteOf('unused', entry.name)));
 }
 
-/** Moves what has arrived into the history. */
+/** Moves the entries that have arrived while a worker held the run into the history. */
 export function takeArrived(run: Run): void {
   if (run.arrived === undefined) return;
   for (const entry of run.arrived) run.history.push(entry);
@@ -285,7 +286,10 @@ export function reopen(turn: Turn, run: Run): void {
   setStatus(turn, run, 'ready');
 }
 
-/** Puts a run that has ended among those that are kept, and drops the oldest beyond the limits. */
+/**
+ * Retains a run that has ended, and evicts the oldest beyond the retention limits. A pinned run (a
+ * child that its parent may still undo) is exempt.
+ */
 export function keep(turn: Turn, run: Run): void {
   const { shard } = turn;
   if (isUnsettled(run)) {
@@ -294,16 +298,16 @@ export function keep(turn: Turn, run: Run): void {
     line.unsettled.add(run.key);
   }
   if (run.isPinned) return;
-  const kept = keptOf(shard, run);
+  const retained = retainedRunsOf(shard, run);
   // A run that is beyond the limit by itself displaces no other. It stays until the next one ends,
   // so that its caller can ask for the result. If the last run was such a one, it goes now.
-  if (kept.size > limits.keptSizeMax)
-    evict(turn, must([...kept.keys].at(-1), 'a run has that size'));
-  kept.keys.add(run.key);
-  kept.size += run.size;
+  if (retained.size > limits.keptSizeMax)
+    evict(turn, must([...retained.keys].at(-1), 'a run has that size'));
+  retained.keys.add(run.key);
+  retained.size += run.size;
   const sizeMax = limits.keptSizeMax + (run.size > limits.keptSizeMax ? run.size : 0);
-  while (kept.keys.size > limits.keptCountMax || kept.size > sizeMax) {
-    const [oldest] = kept.keys;
+  while (retained.keys.size > limits.keptCountMax || retained.size > sizeMax) {
+    const [oldest] = retained.keys;
     evict(turn, must(oldest, 'the limits have room for one run'));
   }
 }
@@ -324,11 +328,11 @@ function evict({ shard, context }: Turn, key: string): void {
 
 /** The reverse of `keep`. */
 export function unkeep(shard: Shard, run: Run): void {
-  const kept = keptOf(shard, run);
-  if (kept.keys.delete(run.key)) kept.size -= run.size;
+  const retained = retainedRunsOf(shard, run);
+  if (retained.keys.delete(run.key)) retained.size -= run.size;
   lineOf(shard, run).unsettled?.delete(run.key);
 }
 
-function keptOf(shard: Shard, { status }: Run): RetainedRuns {
+function retainedRunsOf(shard: Shard, { status }: Run): RetainedRuns {
   return status === 'failed' ? shard.failed : shard.finished;
 }

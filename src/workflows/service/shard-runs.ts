@@ -1,5 +1,6 @@
-// How commands and queries reach the runs of a shard, which are packed while they wait. A command
-// unpacks those that it asks for, and they are packed again when it ends. A query gets a copy.
+// How commands and queries reach the workflow runs of a shard (a hash bucket of runs). A waiting
+// run is packed into one string. A command unpacks those that it asks for, and they are packed
+// again when it ends. A query gets a copy.
 
 import { must } from '../../base/assert.ts';
 import { packed, unpacked } from './packed-runs.ts';
@@ -12,11 +13,11 @@ const sweepLimits = { countMax: 200, pauseMs: 1_000 } as const;
 
 /** The run with this key, if it is kept. */
 export function runAt(shard: AnyShard, key: string): Run | undefined {
-  const kept = shard.runs.get(key);
-  const run = typeof kept === 'string' ? unpacked(key, kept) : kept;
+  const storedRun = shard.runs.get(key);
+  const run = typeof storedRun === 'string' ? unpacked(key, storedRun) : storedRun;
   if (run === undefined || shard.opened === undefined) return run;
   shard.opened.add(key);
-  if (run !== kept) shard.runs.set(key, run);
+  if (run !== storedRun) shard.runs.set(key, run);
   return run;
 }
 

@@ -1,6 +1,8 @@
-// Signals, and their order. A run has one queue for all names. A signal leaves it only when the
-// function has seen everything before it, and only for a wait that the worker says is listening. So
-// no signal overtakes another, and none goes to a wait that has lost a race.
+// Delivers signals to the waits of a workflow run, in order. A run has one queue for all names. A
+// signal leaves it only when the function has seen everything before it, and only for a wait that
+// the worker says is listening. So no signal overtakes another, and none goes to a wait that has
+// lost a race. `turn` is the scope of the running command: its shard (a hash bucket of runs),
+// context and service version.
 
 import type { Refusal } from '../../index.ts';
 import { ownProblem } from '../problems.ts';
@@ -87,8 +89,9 @@ export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
 }
 
 /**
- * Follows a note `unread`: the signal returns to the queue, and its wait is open again. A copy of
- * the note takes the place of the outcome, so that all other entries keep their positions.
+ * Handles the history entry `unread`, by which a worker reports a signal that the function never
+ * saw: the signal returns to the queue, and its wait is open again. A copy of the note takes the
+ * place of the outcome, so that all other entries keep their positions.
  */
 export function takeBack(turn: Turn, run: Run, note: Entry): void {
   const { history } = run;
@@ -107,7 +110,7 @@ export function takeBack(turn: Turn, run: Run, note: Entry): void {
   if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
 }
 
-/** Gives the open waits for several signals the signals that the worker's code has for them. */
+/** Updates the signal names of each open `waitForAny` to those in the worker's present code. */
 export function followCode({ waits, listening }: Run): void {
   for (const [name, signals] of listening?.changed ?? []) {
     const wait = waits?.find((each) => each.name === name && each.signals !== undefined);
@@ -176,7 +179,7 @@ export function serveBacklog(turn: Turn, run: Run): void {
   const match = nextMatch(run);
   const signalMs = match === undefined ? Infinity : (match.signal.atMs ?? 0);
   const hasEndedTimers = endOverdue(turn, run, signalMs);
-  if (match !== undefined && !hasEndedTimers) give(turn, run, match);
+  if (match !== undefined && !hasEndedTimers) deliverSignal(turn, run, match);
 }
 
 /**
@@ -189,7 +192,7 @@ export function serveOpenWaits(turn: Turn, run: Run): void {
     endOverdue(turn, run, signal.atMs ?? 0);
     // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
     const wait = run.waits?.findLast((each) => isFor(each, signal.name));
-    if (wait !== undefined) give(turn, run, { signal, wait });
+    if (wait !== undefined) deliverSignal(turn, run, { signal, wait });
   }
   endOverdue(turn, run, Infinity);
 }
@@ -202,7 +205,7 @@ function serveNewWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;
   for (const wait of run.waits?.slice() ?? []) {
     const signal = run.signals?.find(({ name }) => isFor(wait, name));
-    if (signal !== undefined) give(turn, run, { signal, wait });
+    if (signal !== undefined) deliverSignal(turn, run, { signal, wait });
   }
 }
 
@@ -217,7 +220,7 @@ function nextMatch(run: Run): Match | undefined {
   return undefined;
 }
 
-function give(turn: Turn, run: Run, { signal, wait }: Match): void {
+function deliverSignal(turn: Turn, run: Run, { signal, wait }: Match): void {
   run.signals?.splice(run.signals.indexOf(signal), 1);
   run.size -= signal.size;
   endWith(turn, run, { signal, wait });

@@ -1,5 +1,7 @@
-// The state of the service. Runs are spread over a fixed number of shards, which are the service's
-// keys. A shard has the indexes of its own runs, so that one command takes or renews many of them.
+// The replicated state of the workflow service. A run is one execution of a workflow, and an undo
+// is the compensation of one of its steps. Runs are spread by hash over a fixed number of shards,
+// which are the service's keys. A shard has the indexes of its own runs, so that one command takes
+// or renews many of them.
 
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
@@ -18,7 +20,7 @@ export {
 } from './v1/keys.ts';
 
 /**
- * The present version of the service. It shares its code with version 2, which must go on computing
+ * The present version of the service. It shares its code with version 2, which must keep computing
  * what release 0.5.0 does. So whatever is new depends on `Turn.version`, or on a field that the
  * inputs of version 2 drop.
  */
@@ -126,7 +128,10 @@ export interface Change {
   readonly target?: string | undefined;
   /** In place of `target`: the wait is for the first of these signals. */
   readonly signals?: readonly string[] | undefined;
-  /** In the outcome of a wait: the `number` of its signal, by which that could return. */
+  /**
+   * In the outcome of a wait: the `number` of its signal, which keeps the order if the signal is
+   * requeued.
+   */
   readonly signalNumber?: number | undefined;
   /**
    * The length of the history that the function had seen when it asked for this step. Absent if no
@@ -152,9 +157,9 @@ export interface Change {
   readonly left?: RemainingEffect['reason'] | 'nothing' | undefined;
   /** Why a child that has failed cannot be retried. */
   readonly obstacle?: string | undefined;
-  /** Names the first thing that a retry of such a child would keep. */
+  /** Names the first thing that a retry of the failed child would keep. */
   readonly kept?: string | undefined;
-  /** Such a child, or a run below it, has undone something. */
+  /** The failed child, or a run below it, has undone something. */
   readonly hasUndone?: boolean | undefined;
   /** In the note `reached` of a child: it had begun after something that was then undone. */
   readonly followsUndone?: boolean | undefined;
@@ -167,7 +172,7 @@ export interface Entry extends Change {
   /**
    * The function need not ask for this entry. It comes after something that a retry has removed, so
    * the function may take another way now. Notes have this flag too, so that workers of release
-   * 0.4.0 pass over them.
+   * 0.4.0 skip them.
    */
   readonly isOptional?: boolean;
 }
@@ -271,7 +276,7 @@ export interface Run {
   earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
   /** How many workers have fallen silent since the run's last progress. */
   lossCount: number;
-  /** What those workers may have begun. */
+  /** The steps that the silent workers may have begun. */
   losses?: Losses | undefined;
   /** How often the run has been stuck since its last progress, review or retry. */
   stuckCount?: number;
@@ -347,7 +352,7 @@ export interface Losses {
   readonly codeMarks: readonly number[];
 }
 
-/** A worker's hold on a run. */
+/** A worker's exclusive right to work on a run. Its writes must carry `token`. */
 export interface Lease {
   readonly token: number;
   /** A hash of the option `removed` in the worker's code; 0 or absent without that option. */
@@ -369,7 +374,9 @@ export interface Lease {
   hasBacklog?: boolean;
 }
 
-/** The indexes of one workflow in one shard. They have the keys of runs, oldest first. */
+/**
+ * The counts and indexes of one workflow in one shard. They have the keys of runs, oldest first.
+ */
 export interface Line {
   readonly counts: Record<RunStatus, number>;
   readonly ready: Set<string>;
@@ -393,7 +400,8 @@ export interface RetainedRuns {
 }
 
 /**
- * One limit of concurrency. It lies in the shard of its name, while its runs may lie in any shard.
+ * One limit of concurrency, as a semaphore whose permits are called places. It lies in the shard of
+ * its name, while its runs may lie in any shard.
  */
 export interface Places {
   limit: number;
@@ -455,7 +463,7 @@ export const events: {
 /** The context of the service's commands. */
 export type Context = CommandContext<typeof events>;
 
-/** One command at work in its shard. It has nothing to do with a turn of the node's loop. */
+/** The scope of one running command. It has nothing to do with a turn of the node's loop. */
 export interface Turn {
   readonly shard: Shard;
   readonly context: Context;

@@ -24,7 +24,7 @@ export interface TimelineQuestion extends RunName {
    * The position of the page's first step. With `isNarrowed`, it counts only the selected steps.
    */
   readonly from?: number | undefined;
-  /** Only undos, and the steps that are not done or have not succeeded at once. */
+  /** Only undos (compensations), and the steps that are not done or have not succeeded at once. */
   readonly isNarrowed?: boolean | undefined;
   /** The one step whose input and result are wanted. */
   readonly opened?: string | undefined;
@@ -71,24 +71,24 @@ export interface Timeline extends RunDetails {
 export function timelineOf(
   run: Run,
   { shard, version }: { readonly shard: AnyShard; readonly version: number },
-  question: TimelineQuestion,
+  request: TimelineQuestion,
 ): Timeline {
   const { stepsMax, phasesMax, namesMax } = timelineLimits;
   const details = detailsOf(run, shard);
-  const narrowed = details.steps.filter(deservesLook);
-  const all = question.isNarrowed ? narrowed : details.steps;
+  const narrowed = details.steps.filter(isNoteworthy);
+  const all = request.isNarrowed ? narrowed : details.steps;
   const lastFrom = Math.max(0, Math.ceil(all.length / stepsMax) - 1) * stepsMax;
-  const from = Math.min(question.from ?? 0, lastFrom);
+  const from = Math.min(request.from ?? 0, lastFrom);
   const page = all.slice(from, from + stepsMax);
   const entries = [...run.history, ...(run.arrived ?? [])];
   const phases = phasesOf(entries, page, run.startedAtMs);
   const steps = page.map((step): TimelineStep => {
-    const own = withRunning(phases.get(step.name) ?? [], step).slice(-phasesMax);
-    if (step.name !== question.opened)
-      return { ...step, result: undefined, phases: own.map(withShortError) };
+    const stepPhases = withRunning(phases.get(step.name) ?? [], step).slice(-phasesMax);
+    if (step.name !== request.opened)
+      return { ...step, result: undefined, phases: stepPhases.map(withShortError) };
     const hasInput = step.kind === 'call' || step.kind === 'child';
     const input = hasInput ? entries.find(({ name }) => name === step.name)?.value : undefined;
-    return { ...step, input, phases: own };
+    return { ...step, input, phases: stepPhases };
   });
   return {
     ...details,
@@ -106,7 +106,7 @@ export function timelineOf(
   };
 }
 
-function deservesLook({ name, status, failureCount, lostCount = 0 }: StepSummary): boolean {
+function isNoteworthy({ name, status, failureCount, lostCount = 0 }: StepSummary): boolean {
   return status !== 'done' || failureCount + lostCount > 0 || isUndo(name);
 }
 
@@ -121,8 +121,8 @@ function phasesOf(
   let [earlierMs, lastMs] = [startedAtMs, startedAtMs];
   for (const entry of entries) {
     if (entry.atMs > lastMs) [earlierMs, lastMs] = [lastMs, entry.atMs];
-    const own = phases.get(isEffectNote(entry) ? (entry.target ?? '') : entry.name);
-    if (own !== undefined) addEntry(own, entry, Math.min(earlierMs, entry.atMs));
+    const stepPhases = phases.get(isEffectNote(entry) ? (entry.target ?? '') : entry.name);
+    if (stepPhases !== undefined) addEntry(stepPhases, entry, Math.min(earlierMs, entry.atMs));
   }
   return phases;
 }

@@ -1,6 +1,6 @@
 // Writes the values of runs as JSON, for packed runs and remembered ids. What JSON lacks becomes
-// `{ "$": [KIND, CONTENT] }`. The texts are part of the state, so their form changes only with a
-// new version of the service.
+// `{ "$": [KIND, CONTENT] }`. These strings are part of the state, so their form changes only with
+// a new version of the service.
 
 import { types } from 'node:util';
 

@@ -1,4 +1,6 @@
-// What the queries of the service, and the answers to workers, show of runs.
+// Builds the read-only views of workflow runs that queries and workers get. Runs are stored in
+// shards (hash buckets), each with one `Line` of indexes per workflow. An undo is the compensation
+// of a step, and a `stamp` identifies one history of a run.
 
 import { must } from '../../base/assert.ts';
 import type { RememberedOutcome } from './ids.ts';
@@ -135,13 +137,13 @@ export interface Script extends HistoryTail {
 
 /** Tells a worker which version of the service it talks to. Version 1 leaves both fields out. */
 export interface Versions {
-  /** Always 2, because a worker of release 0.5.0 takes any other number for version 1. */
+  /** Always 2, because a worker of release 0.5.0 treats any other number as version 1. */
   readonly version?: number | undefined;
   /** From version 3 on. */
   readonly laterVersion?: number | undefined;
 }
 
-/** What a claim says of this version. */
+/** The version fields of a `ClaimedRun`. */
 export function versionsOf(version: number): Versions {
   return version === 2 ? { version } : { version: 2, laterVersion: version };
 }
@@ -160,8 +162,8 @@ export interface ClaimedRun extends Script, Versions {
 }
 
 /**
- * The bytes of history that come with a claim. That is usually enough, because the history is short
- * or the worker has seen the run before. Otherwise the worker asks for the rest.
+ * The bytes of history that come with a `ClaimedRun`. That is usually enough, because the history
+ * is short or the worker has seen the run before. Otherwise the worker asks for the rest.
  */
 const tailSize = 4_096;
 
@@ -294,11 +296,11 @@ function withEntry(before: StepSummary, entry: Entry): StepSummary {
   };
 }
 
-const usualLimit = 100;
+const defaultLimit = 100;
 
 /** The newest runs of one partition that fit a listing. */
 export function listOf(state: Shards, listing: Listing): RunSummary[] {
-  const { workflow, status, unsettled, before, limit = usualLimit } = listing;
+  const { workflow, status, unsettled, before, limit = defaultLimit } = listing;
   const prefix = workflow === undefined ? '' : `${workflow}/`;
   const found = [...state.values()].flatMap((shard) => {
     const fitting: string[] = [];
@@ -324,7 +326,7 @@ export function listOf(state: Shards, listing: Listing): RunSummary[] {
 }
 
 /** Joins the lists of all partitions. */
-export function newest(parts: RunSummary[][], { limit = usualLimit }: Listing): RunSummary[] {
+export function newest(parts: RunSummary[][], { limit = defaultLimit }: Listing): RunSummary[] {
   return parts
     .flat()
     .sort((one, other) => (one.cursor < other.cursor ? 1 : -1))

@@ -1,5 +1,7 @@
 // The waits of a run, from their beginning to the timer or answer that ends them. Signals have a
-// file of their own.
+// file of their own. `turn` is the scope of the running command: its shard (a hash bucket of runs),
+// context and service version. An undo is the compensation of a step, and an entry's `left` says
+// which effects a child has left behind.
 
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
@@ -37,7 +39,10 @@ import {
   type Turn,
 } from './state.ts';
 
-/** A call that has come too early is sent again after a quarter of the time that it has waited. */
+/**
+ * A call whose service lacks the needed version (an early call) is sent again after a quarter of
+ * the time that it has waited.
+ */
 const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
 /** A call that has waited for this long causes a finding. A usual deployment should take less. */
 const reportedAfterMs = 60_000;
@@ -46,7 +51,7 @@ const reportedAfterMs = 60_000;
  * The problem of a call whose command has thrown. It lacks the error's text, which may differ
  * between replicas.
  */
-const thrown = ownProblem(
+const commandThrew = ownProblem(
   'COMMAND_FAILED',
   "the command has thrown; the nodes' log event message-failed has its error",
 );
@@ -128,19 +133,19 @@ export function answer(turn: Turn, given: AddressedOutcome): void {
   const found = waitAt(turn, given);
   const canUndo = found !== undefined && !isEnd(found.run.status);
   if (given.pinned !== undefined && !canUndo) sendRelease(turn, [given.pinned]);
-  if (found === undefined) return correctLeft(turn, given);
+  if (found === undefined) return correctChildEffects(turn, given);
   const { run, wait } = found;
-  const { size, ...kept } = keptOf(given);
+  const { size, ...kept } = storableOutcomeOf(given);
   forgetEarlyCall(turn, run, wait.name);
   endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, size, kept.error) });
 }
 
 /**
- * A child answers again when a late result or a repeated undo has changed which effects it has
- * left. The function never sees that part of an outcome, so the entry is replaced and no worker is
- * needed.
+ * A child answers again when a step that succeeded after it was given up, or a repeated undo, has
+ * changed which effects it has left. The function never sees that part of an outcome, so the entry
+ * is replaced and no worker is needed.
  */
-function correctLeft(turn: Turn, given: AddressedOutcome): void {
+function correctChildEffects(turn: Turn, given: AddressedOutcome): void {
   const run = runAt(turn.shard, given.run);
   if (run === undefined || given.child === undefined) return;
   const isPresent = run.history.some((entry) => targetOf(entry) === given.child);
@@ -150,8 +155,8 @@ function correctLeft(turn: Turn, given: AddressedOutcome): void {
 }
 
 /**
- * The stamp is not compared, because the entry may have outlasted a retry. The answers of one child
- * arrive in their order, so the latest one is right.
+ * The stamp (the id of the history) is not compared, because the entry may have outlasted a retry.
+ * The answers of one child arrive in their order, so the latest one is right.
  */
 function correctEntry({ history, arrived = [] }: Run, { name, left }: AddressedOutcome): void {
   for (const entries of [history, arrived]) {
@@ -179,7 +184,7 @@ function correctCarried(run: Run, { child, left, pinned }: AddressedOutcome): vo
  * What the run can keep of an answer. A value that cannot be stored, such as an error in the
  * details of a refusal, is left out.
  */
-function keptOf(given: AddressedOutcome): WaitOutcome & { size: number } {
+function storableOutcomeOf(given: AddressedOutcome): WaitOutcome & { size: number } {
   const { state, value, error, left, obstacle, hasUndone } = given;
   const forRetry = {
     ...(obstacle && { obstacle }),
@@ -228,7 +233,7 @@ function outcomeIn({ refusal, result }: Context): WaitOutcome {
   if (refusal === undefined) return { state: 'done', value: result };
   const { code, details } = refusal;
   if (code === 'RESULT_UNAVAILABLE') return { state: 'done', error: unavailable };
-  if (code === 'COMMAND_FAILED') return { state: 'failed', error: thrown };
+  if (code === 'COMMAND_FAILED') return { state: 'failed', error: commandThrew };
   const reason = code === 'INVALID_ARGUMENT' && typeof details === 'string' ? `: ${details}` : '';
   const error = ownProblem('COMMAND_REFUSED', `the command was refused: ${code}${reason}`, code);
   return { state: 'failed', error, value: details };

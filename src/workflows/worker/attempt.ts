@@ -74,17 +74,17 @@ export class StepAttempt {
       },
     };
     const fail = (error: Error): void => this.#owner.onMistake(task, error);
-    const present = { task: task as Task | undefined, fail };
+    const stepStore = { task: task as Task | undefined, fail };
     must(task.scope, 'a step has the context of its caller')
-      .runInAsyncScope(() => presentStep.run(present, async () => await task.work?.(context)))
+      .runInAsyncScope(() => presentStep.run(stepStore, async () => await task.work?.(context)))
       .then(
         (value) => {
-          present.task = undefined;
+          stepStore.task = undefined;
           if (this.outcome === undefined) this.#end({ value });
           else this.#owner.onLate(task, value);
         },
         (error: unknown) => {
-          present.task = undefined;
+          stepStore.task = undefined;
           // Whatever an aborted step throws, its request may have been on its way. So the reason of
           // the abort is recorded in place of its error.
           this.#end({ error: this.#aborting?.signal.reason ?? error });
@@ -92,7 +92,7 @@ export class StepAttempt {
       );
   }
 
-  /** Asks the step to stop. The attempt goes on until it does. */
+  /** Asks the step to stop. The attempt continues until it does. */
   abort(reason: Error): void {
     this.#controller().abort(reason);
   }

@@ -1,6 +1,10 @@
-// Decides whether a signal that was only lent (`loans.ts`) returns to the queue. It does not guess
-// what a callback has done with it, but replays the function without that signal. If the function
-// then gets just as far, and waits for the signal or ends in the same way, it has not acted on it.
+// A signal is only lent (a `Loan`, see `loans.ts`) if it has gone to a wait that the workflow's
+// function did not await, as after a lost `Promise.race`. This file decides whether such a signal
+// returns to the run's queue. It does not guess what a callback has done with it, but replays the
+// function without that signal. If the function then gets just as far, and waits for the signal or
+// ends in the same way, it has not acted on it.
+//
+// A round is the function's reaction to one outcome. The history entry `unread` requeues a signal.
 
 import { must } from '../../base/assert.ts';
 import { type Change, noteOf } from '../service/state.ts';
@@ -36,11 +40,11 @@ function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
     !loan.isLost &&
     loan.dueRound === undefined &&
     hasBegunStepSince(replay, loan);
-  const doubtful = loans.find((loan) => loan.answer === 'begun' || mayBeRead(loan));
-  if (doubtful === undefined) return loans.toReversed().map(unreadNoteOf);
-  const next = doubtful.dueRound === undefined ? 'continues as new' : 'waits for it again';
+  const unclearLoan = loans.find((loan) => loan.answer === 'begun' || mayBeRead(loan));
+  if (unclearLoan === undefined) return loans.toReversed().map(unreadNoteOf);
+  const next = unclearLoan.dueRound === undefined ? 'continues as new' : 'waits for it again';
   replay.waits.noteUnclear(
-    `the wait "${doubtful.name}" has given the signal "${doubtful.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Let the function act on the signal first, or pass it on in the input of flow.continueAsNew`,
+    `the wait "${unclearLoan.name}" has given the signal "${unclearLoan.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Let the function act on the signal first, or pass it on in the input of flow.continueAsNew`,
   );
   return [];
 }
@@ -59,30 +63,30 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
   // A run that completes has used its signals, except those that came to nothing in a lost race.
   const isIdle = isLost && answer !== 'begun';
   if (replay.result !== undefined && dueRound === undefined && !isIdle) return false;
-  const other = new Replay(replay.workflow, replay.script);
-  other.version = replay.version;
+  const trialReplay = new Replay(replay.workflow, replay.script);
+  trialReplay.version = replay.version;
   const names = new Set(loans.map(({ name }) => name));
   for (const entry of replay.records.entries)
-    if (!names.has(entry.name) || entry.state !== 'done') other.note(entry);
-  await other.advance();
+    if (!names.has(entry.name) || entry.state !== 'done') trialReplay.note(entry);
+  await trialReplay.advance();
   // What the code that had lost has begun is in the history, and is missed without the signal.
-  if (answer !== 'begun' && other.mismatch() !== undefined) return false;
-  if (changedInputOf(other) !== changedInputOf(replay)) return false;
-  if (dueRound === undefined) return other.hasReturned && endsAlike(replay, other);
+  if (answer !== 'begun' && trialReplay.mismatch() !== undefined) return false;
+  if (changedInputOf(trialReplay) !== changedInputOf(replay)) return false;
+  if (dueRound === undefined) return trialReplay.hasReturned && endsAlike(replay, trialReplay);
   // These steps may be running, although the history lacks them.
   const earlier = [...replay.open.values()].filter(
-    (asked) => asked.round < dueRound && !(answer === 'begun' && hasLost(asked)),
+    (requested) => requested.round < dueRound && !(answer === 'begun' && hasLost(requested)),
   );
-  if (other.isOver || !earlier.every(({ task }) => other.open.has(task.name))) return false;
-  const wants = (asked: RequestedTask): boolean =>
-    signalsOf(asked.task).includes(signal) && !hasLost(asked);
-  return answer === 'declined' || [...other.open.values()].some(wants);
+  if (trialReplay.isOver || !earlier.every(({ task }) => trialReplay.open.has(task.name))) return false;
+  const wants = (requested: RequestedTask): boolean =>
+    signalsOf(requested.task).includes(signal) && !hasLost(requested);
+  return answer === 'declined' || [...trialReplay.open.values()].some(wants);
 }
 
-function endsAlike(one: Replay, other: Replay): boolean {
+function endsAlike(one: Replay, trialReplay: Replay): boolean {
   const endOf = ({ result, nextInput }: Replay): unknown[] => [
     result === undefined,
     (result ?? nextInput)?.value,
   ];
-  return isSameValue(endOf(one), endOf(other));
+  return isSameValue(endOf(one), endOf(trialReplay));
 }

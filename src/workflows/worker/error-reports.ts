@@ -1,4 +1,4 @@
-// What a worker tells of errors. `onError` gets all of them. Without it, those that a developer
+// How a worker reports errors. `onError` gets all of them. Without it, those that a developer
 // must see become warnings of the process, with their stacks.
 
 import type { Clock } from '../../index.ts';
@@ -19,7 +19,7 @@ export interface RunError {
   readonly run: string;
   readonly step?: string | undefined;
   /**
-   * Without `onError`, it becomes a warning, because it tells of a bug, or of work that is repeated
+   * Without `onError`, it becomes a warning, because it indicates a bug, or work that is repeated
    * or left undone.
    */
   readonly isNotable: boolean;
@@ -40,14 +40,14 @@ export class Reporter {
   /** The service cannot be reached, or refuses a call. */
   ofService(error: unknown): void {
     if (isClosed(error)) return;
-    if (this.#onError !== undefined) this.#tell(error, undefined);
+    if (this.#onError !== undefined) this.#callOnError(error, undefined);
     else if (this.#tryWarning(''))
       process.emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
   }
 
   ofRun({ error, run, step, isNotable }: RunError): void {
     const name = nameOf(run);
-    if (this.#onError !== undefined) return this.#tell(error, { ...name, step });
+    if (this.#onError !== undefined) return this.#callOnError(error, { ...name, step });
     if (!isNotable) return;
     const frames = framesOf(error);
     if (!this.#tryWarning(`${name.workflow} ${frames[0]}`)) return;
@@ -56,22 +56,22 @@ export class Reporter {
     process.emitWarning(message, { detail: frames.join('\n') });
   }
 
-  #tell(...told: Parameters<NonNullable<WorkerOptions['onError']>>): void {
+  #callOnError(...reportArguments: Parameters<NonNullable<WorkerOptions['onError']>>): void {
     try {
-      this.#onError?.(...told);
+      this.#onError?.(...reportArguments);
     } catch (thrown) {
       process.emitWarning(`onError of a worker has thrown: ${problemOf(thrown).message}`);
     }
   }
 
-  #tryWarning(place: string): boolean {
+  #tryWarning(location: string): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#warnedSinceMs >= warningLimits.pauseMs) {
       this.#warned.clear();
       this.#warnedSinceMs = nowMs;
     }
-    if (this.#warned.has(place) || this.#warned.size === warningLimits.placesMax) return false;
-    this.#warned.add(place);
+    if (this.#warned.has(location) || this.#warned.size === warningLimits.placesMax) return false;
+    this.#warned.add(location);
     return true;
   }
 }

@@ -1,6 +1,7 @@
-// One run on one worker: the loop that gives the function its outcomes, and writes under the lease.
-// The function gets a step's result before it is durable, so the write can also carry what the
-// function does next, such as its end. But no step begins until all before it is durable.
+// Executes one workflow run on one worker. A claim is the run as the service has handed it out,
+// with its lease. This is the loop that gives the function its outcomes, and writes under the
+// lease. The function gets a step's result before it is durable, so the write can also carry what
+// the function does next, such as its end. But no step begins until all before it is durable.
 
 import { assert } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
@@ -25,7 +26,7 @@ import { Unsaved } from './unsaved.ts';
  * The errors of a write that another worker would get too, after it had run the steps again. So
  * they make the run stuck.
  */
-const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
+const unwritableCodes: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
 
 /** Once this share of a lease has passed, it is renewed before a step begins under it. */
 const staleShare = 0.75;
@@ -42,7 +43,7 @@ export class Execution implements Hold {
   /** When the last write was sent that the service has taken as a renewal. */
   confirmedMs = 0;
   /**
-   * Until this time, the steps may go on without a confirmed lease, because the process was
+   * Until this time, the steps may continue without a confirmed lease, because the process was
    * blocked.
    */
   reprievedUntilMs = 0;
@@ -96,7 +97,7 @@ export class Execution implements Hold {
   }
 
   /**
-   * Aborts the steps, and writes nothing more under the lease. Their results are still handed in.
+   * Aborts the steps, and writes nothing more under the lease. Their results are still submitted.
    *
    * @param isExpected the application has caused the loss, and needs no report
    */
@@ -118,7 +119,7 @@ export class Execution implements Hold {
   /**
    * Works until the worker no longer holds the run.
    *
-   * @returns whether the run waits, so that this execution can go on with a later claim
+   * @returns whether the run waits, so that this execution can continue with a later claim
    * @throws why the service has not answered
    */
   async drive(claim: ClaimedRun, sentMs: number): Promise<boolean> {
@@ -158,7 +159,7 @@ export class Execution implements Hold {
       if (this.#isLost) break;
       const next =
         this.#planner.parting() ?? (this.#mustWrite() ? { status: 'running' } : undefined);
-      if (next === undefined) await this.#woken();
+      if (next === undefined) await this.#untilWoken();
       else if (!(await this.#save(next))) return !this.#isLost && next.status === 'waiting';
     }
     return false;
@@ -190,7 +191,7 @@ export class Execution implements Hold {
     return this.#unsaved.changes.length > 0 || this.#hasNews || hasProgress || hasFreshSteps;
   }
 
-  #woken(): Promise<void> {
+  #untilWoken(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
     });
@@ -200,7 +201,7 @@ export class Execution implements Hold {
     const { replay } = this;
     const { length } = replay.records.entries;
     if (tail.length > length) {
-      const entries = await this.#patiently(() =>
+      const entries = await this.#withRetries(() =>
         this.host.link.entriesOf(this.claim, length, tail),
       );
       if (entries === undefined) return this.lose('it was removed or retried');
@@ -211,7 +212,10 @@ export class Execution implements Hold {
     await this.#advance();
   }
 
-  /** Lets the function go on, and returns the signals that it has borrowed and not used. */
+  /**
+   * Resumes the function, and requeues the signals that went to its waits but that it has not used
+   * (`loans.ts`).
+   */
   async #advance(): Promise<void> {
     const { replay } = this;
     replay.version = this.version;
@@ -264,9 +268,9 @@ export class Execution implements Hold {
     const { service } = this.host.link;
     const write = this.#writeOf(wanted);
     try {
-      return { next: wanted, saved: await this.#patiently(() => service.save(write)) };
+      return { next: wanted, saved: await this.#withRetries(() => service.save(write)) };
     } catch (error) {
-      if (!isKommanderError(error) || !unwritable.has(error.code)) throw error;
+      if (!isKommanderError(error) || !unwritableCodes.has(error.code)) throw error;
       this.#unsaved.clear();
       this.lose('its progress cannot be written');
       const problem = `its progress cannot be written: ${problemOf(error).message}`;
@@ -312,12 +316,12 @@ export class Execution implements Hold {
   }
 
   /**
-   * Repeats a call that is refused for now, while the worker renews the lease. Giving the run up
+   * Retries a call that is refused for now, while the worker renews the lease. Giving the run up
    * would not help: another worker would run the steps again, and be refused too.
    *
    * @returns undefined if the run is lost first
    */
-  async #patiently<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
+  async #withRetries<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
     const { link, reporter, leaseMs } = this.host;
     for (let waitMs = pauseMs; !this.#isLost; waitMs = doubled(waitMs, 1, leaseMs)) {
       try {

@@ -27,8 +27,8 @@ export class FanOut<Item, Result> {
   async run(): Promise<Awaited<Result>[]> {
     if (this.#items.length === 0) return [];
     const loops: Promise<void>[] = [];
-    while (this.#hasNext() && this.#hasRoom()) loops.push(this.#work());
-    // The loops are awaited so that the tracer sees who waits for the items.
+    while (this.#hasNext() && this.#isBelowLimit()) loops.push(this.#work());
+    // The loops are awaited so that the promise tracer (`tracer.ts`) sees who waits for the items.
     await Promise.all([this.#ending.promise, ...loops]);
     return this.#results;
   }
@@ -44,7 +44,7 @@ export class FanOut<Item, Result> {
     return !this.#hasFailed && this.#begunCount < this.#items.length;
   }
 
-  #hasRoom(): boolean {
+  #isBelowLimit(): boolean {
     return this.#begunCount - this.#endedCount < this.#concurrency;
   }
 
@@ -59,7 +59,7 @@ export class FanOut<Item, Result> {
         return this.#ending.reject(error);
       }
       this.#endedCount += 1;
-    } while (this.#hasNext() && this.#hasRoom());
+    } while (this.#hasNext() && this.#isBelowLimit());
     if (this.#endedCount === this.#items.length) this.#ending.resolve();
   }
 }

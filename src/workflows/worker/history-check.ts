@@ -1,5 +1,6 @@
 // Compares what a function has asked for with what its history says was done. The answers go into
-// the history, where the service needs them, or into the report of `check`.
+// the history, where the service needs them, or into the report of `check`. An undo is the
+// compensation of a step. A round is the function's reaction to one outcome; rounds are numbered.
 
 import { isBug, isInDoubt } from '../problems.ts';
 import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
@@ -73,7 +74,7 @@ export function untriedUndosOf({ records }: Replay): string[] {
   });
 }
 
-/** Names a call or child that the code would now send otherwise than it was sent. */
+/** Names a call or child that the code would now send differently from how it was sent. */
 export function changedInputOf({ records, effects }: Replay): string | undefined {
   for (const { task } of effects) {
     const { name, kind, wait } = task;

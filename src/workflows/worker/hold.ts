@@ -1,5 +1,5 @@
-// What the parts of an execution know of their worker, and of its hold on the run. Only
-// `execution.ts` changes the `Hold`.
+// An execution is one workflow run on one worker. Its parts see the worker through `Host`, and the
+// state of the run's lease through `Hold`. Only `execution.ts` changes the `Hold`.
 
 import type { Link } from '../link.ts';
 import type { ClaimedRun } from '../service/views.ts';
@@ -13,10 +13,13 @@ export interface Host {
   readonly isStopping: boolean;
 }
 
-/** A worker's hold on one run. */
+/** A worker's lease on one run. */
 export interface Hold {
   readonly host: Host;
-  /** The newest claim. A run that has waited goes on with a new one. */
+  /**
+   * The run and its lease, as the service has last handed them out. A run that has waited gets a
+   * new claim.
+   */
   readonly claim: ClaimedRun;
   /** The version of the service. Earlier ones lack some notes and features. */
   readonly version: number;

@@ -1,5 +1,6 @@
-// Hands in the result of an attempt that its run no longer waits for. Without the result, the step
-// would run again, or its effect could not be undone.
+// Submits a late result: that of a step's attempt which has succeeded after it was given up, or
+// after the worker had lost the run. Without the result, the step would run again, or its effect
+// could not be undone (compensated).
 
 import { doubled } from '../../base/backoff.ts';
 import { isKommanderError } from '../../index.ts';
@@ -25,8 +26,8 @@ export async function handIn(link: Link, claim: ClaimedRun, change: Change): Pro
     try {
       return await link.service.late({ run, uid, repeat, change });
     } catch (error) {
-      const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
-      if (!mayPass || count === handInsMax) throw error;
+      const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
+      if (!isTransient || count === handInsMax) throw error;
     }
     await link.pause(doubled(pauseMs, count - 1));
   }

@@ -2,7 +2,8 @@
 // else here serves functions that put `waitFor` into a race: a wait that has lost takes no signal
 // until it is awaited again, or only borrows it (`loans.ts`). The service only follows this
 // decision, so the rules may change between releases. A round is the stretch in which the function
-// reacts to one outcome (`tracer.ts`).
+// reacts to one outcome (`tracer.ts`), and a trace is the record of who waits for one promise
+// (`traces.ts`).
 
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
@@ -21,7 +22,10 @@ export const holdLimits = {
   sleepsMax: 100,
 } as const;
 
-/** `yields`: the wait takes a signal only if no unread one is older. */
+/**
+ * Whether a wait takes its signal: always (`listens`), only if no unread one is older (`yields`),
+ * or never (`deaf`).
+ */
 type Stance = 'listens' | 'yields' | 'deaf';
 
 /**
@@ -38,7 +42,7 @@ export interface Activity {
 }
 
 /** A signal that has gone to a wait which had lost, and that has had no visible effect. */
-interface Unheeded {
+interface UnheededSignal {
   readonly outcome: Change;
   readonly round: number;
   /** The promises through which the function could still come to see the signal. */
@@ -63,7 +67,7 @@ export class Listeners {
   /** The newest wait for each signal. */
   readonly #newest = new LazyMap<string, Listener>();
   /** By the name of their signal. */
-  readonly #unheeded = new LazyMap<string, Unheeded>();
+  readonly #unheeded = new LazyMap<string, UnheededSignal>();
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
   #last: { readonly round: number; readonly asked: RequestedTask } | undefined;
@@ -84,8 +88,8 @@ export class Listeners {
   }
 
   /** Whether a wait has lost a race, and no later one has begun for its signal. */
-  isLeftBehind(asked: RequestedTask): boolean {
-    return hasLost(asked) && this.#waits.get(signalOf(asked))?.get(asked)?.isReplaced === false;
+  isLeftBehind(requested: RequestedTask): boolean {
+    return hasLost(requested) && this.#waits.get(signalOf(requested))?.get(requested)?.isReplaced === false;
   }
 
   /**
@@ -94,21 +98,21 @@ export class Listeners {
    * @returns for a signal wait, the outcome of an earlier wait for the same signal that the
    * function has left unheeded. Only version 2 of the service needs that, for lack of loans.
    */
-  add(asked: RequestedTask): Change | undefined {
-    if (this.#last?.round === asked.round) {
-      this.#reactionRound = asked.round;
+  add(requested: RequestedTask): Change | undefined {
+    if (this.#last?.round === requested.round) {
+      this.#reactionRound = requested.round;
       this.#unheeded.delete(signalOf(this.#last.asked));
     }
-    if (asked.task.kind !== 'signal') return undefined;
-    for (const signal of signalsOf(asked.task)) {
+    if (requested.task.kind !== 'signal') return undefined;
+    for (const signal of signalsOf(requested.task)) {
       const before = this.#newest.get(signal);
       const listener = { sleepCount: this.#sleepCount, isReplaced: false, isFirst: !before };
       if (before !== undefined) before.isReplaced = true;
       this.#newest.set(signal, listener);
-      const own = this.#waits.get(signal) ?? new Map<RequestedTask, Listener>();
-      this.#waits.set(signal, own.set(asked, listener));
+      const signalWaits = this.#waits.get(signal) ?? new Map<RequestedTask, Listener>();
+      this.#waits.set(signal, signalWaits.set(requested, listener));
     }
-    const signal = signalOf(asked);
+    const signal = signalOf(requested);
     const unheeded = this.#unheeded.get(signal);
     this.#unheeded.delete(signal);
     return unheeded && isDropped(unheeded) ? unheeded.outcome : undefined;
@@ -125,25 +129,25 @@ export class Listeners {
   }
 
   /** Call it in the round of an outcome of any kind, before the function gets it. */
-  noteOutcome(asked: RequestedTask, outcome: Change): void {
-    if (asked.task.kind === 'sleep') this.#sleepCount += 1;
-    if (asked.task.kind !== 'signal') return;
+  noteOutcome(requested: RequestedTask, outcome: Change): void {
+    if (requested.task.kind === 'sleep') this.#sleepCount += 1;
+    if (requested.task.kind !== 'signal') return;
     const { round } = this.#tracer;
-    const { attention, traces } = standingOf(asked.answer.trace);
-    for (const signal of signalsOf(asked.task)) this.#waits.get(signal)?.delete(asked);
-    this.#last = { round, asked };
+    const { attention, traces } = standingOf(requested.answer.trace);
+    for (const signal of signalsOf(requested.task)) this.#waits.get(signal)?.delete(requested);
+    this.#last = { round, asked: requested };
     if (attention === 'lost' && outcome.state === 'done')
-      this.#unheeded.set(signalOf(asked), { outcome, round, traces });
+      this.#unheeded.set(signalOf(requested), { outcome, round, traces });
   }
 
   /** For each signal, the wait that is to get it. */
   listening(activity: Activity): Listening {
     const waits = new Set<string>();
     const yielding = new Set<string>();
-    for (const own of this.#waits.values()) {
-      const stances = Array.from(own, ([asked, listener]) => ({
-        asked,
-        stance: this.#stanceOf(asked, listener, activity),
+    for (const signalWaits of this.#waits.values()) {
+      const stances = Array.from(signalWaits, ([requested, listener]) => ({
+        asked: requested,
+        stance: this.#stanceOf(requested, listener, activity),
       }));
       // A wait that has lost is deaf unless it is the newest, so one that has not lost comes first.
       const chosen = stances.find(({ stance }) => stance !== 'deaf');
@@ -153,10 +157,10 @@ export class Listeners {
     return { waits: [...waits], ...(yielding.size > 0 && { yielding: [...yielding] }) };
   }
 
-  #stanceOf(asked: RequestedTask, listener: Listener, activity: Activity): Stance {
-    const { task, answer } = asked;
+  #stanceOf(requested: RequestedTask, listener: Listener, activity: Activity): Stance {
+    const { task, answer } = requested;
     const { attention, traces } = standingOf(answer.trace);
-    if (attention === 'lost') return this.#stanceOfLoser(asked, listener, activity);
+    if (attention === 'lost') return this.#stanceOfLoser(requested, listener, activity);
     listener.sleepCount = this.#sleepCount;
     if (task.wait?.signals !== undefined) return 'listens';
     // Nothing uses this wait yet, so older signals go first. Not so if it has a timeout, which it
@@ -178,21 +182,21 @@ export class Listeners {
    * reads without awaiting the wait again.
    */
   #stanceOfLoser(
-    asked: RequestedTask,
+    requested: RequestedTask,
     listener: Listener,
     { isIdle, mayBorrow }: Activity,
   ): Stance {
     const { isReplaced, isFirst, sleepCount } = listener;
-    if (isReplaced || !hasCodeBehind(asked.answer.trace)) return 'deaf';
+    if (isReplaced || !hasCodeBehind(requested.answer.trace)) return 'deaf';
     if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';
-    const { name } = asked.task;
+    const { name } = requested.task;
     // A function that has waited for a signal twice, as in a loop, leaves it to its next wait.
-    return name === signalOf(asked) || (isFirst && mayBorrow?.(name)) ? 'yields' : 'deaf';
+    return name === signalOf(requested) || (isFirst && mayBorrow?.(name)) ? 'yields' : 'deaf';
   }
 }
 
 /** Whether the code behind the wait has returned something, and only to a race that was over. */
-function isDropped({ traces, round }: Unheeded): boolean {
+function isDropped({ traces, round }: UnheededSignal): boolean {
   return lastUseOf(traces) < round && traces.some(({ hasValueDropped }) => hasValueDropped);
 }
 

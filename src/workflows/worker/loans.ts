@@ -1,7 +1,9 @@
-// The signals that have gone to waits which the function did not await, as after a lost race. Such
-// a wait gets its signal because a callback on it may set a flag. But nobody can see whether the
-// function ever reads that flag, so the signal is only lent. `borrowed-signals.ts` decides what
-// becomes of a loan once this file reports it as due.
+// Tracks loans: the signals that have gone to waits which the workflow's function did not await, as
+// after a lost race. Such a wait gets its signal because a callback on it may set a flag. But
+// nobody can see whether the function ever reads that flag, so the signal is only lent.
+// `borrowed-signals.ts` decides what becomes of a loan once this file reports it as due.
+//
+// A round is the function's reaction to one outcome, and a trace records who waits for one promise.
 
 import { isLost } from './listeners.ts';
 import type { Records } from './records.ts';

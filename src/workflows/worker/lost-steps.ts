@@ -1,10 +1,10 @@
-// Finds the steps that a lost worker may have begun. A step begins without a write, so these steps
-// must be derived from the history and the code. But a call of `flow.hasPassed` (a guard) may have
-// led that worker another way, in two cases. If its code was older and lacked the guarded step, it
-// may have begun what follows that step. And it may have begun a guarded step that now looks
-// passed, only because a parallel branch has an entry. So the function is also replayed with other
-// answers of the guards. Steps that this code cannot reach at all are known only from the lapsed
-// lease.
+// Finds the steps that a run's previous worker may have begun before its lease expired. A step
+// begins without a write, so these steps must be derived from the history and the code. But a call
+// of `flow.hasPassed` (a guard) may have led that worker another way, in two cases. If its code was
+// older and lacked the guarded step, it may have begun what follows that step. And it may have
+// begun a guarded step that now looks passed, only because a parallel branch has an entry. So the
+// function is also replayed with other answers of the guards. Steps that this code cannot reach at
+// all are known only from the lapsed lease.
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
@@ -60,8 +60,8 @@ export function otherLostStepsOf(
   const lacksOutcome = (name: string): boolean =>
     (records.get(name)?.entry.state ?? 'due') === 'due' && !records.lost.has(name);
   const listed = steps.filter((name) => !isUndo(name) && lacksOutcome(name));
-  const ownMark = codeMarkOf(workflow);
-  return codeMarks.every((mark) => mark === ownMark) ? listed : [...listed, undefined];
+  const localCodeMark = codeMarkOf(workflow);
+  return codeMarks.every((mark) => mark === localCodeMark) ? listed : [...listed, undefined];
 }
 
 function guardsOf({ guards }: Replay, hasPassed: boolean): string[] {

@@ -1,7 +1,8 @@
 // Follows which asynchronous function is running within one microtask of a workflow. Such a
 // function runs from its call until it awaits, settles, or returns a promise. V8 has an event for
 // all but the last, which can be told only from the fact that the `then` of the returned promise is
-// read but not called.
+// read but not called. A `Trace` is the node of one promise in the graph of who waits for whom
+// (`traces.ts`).
 
 import { type Caller, isSameFunction } from './promise-hooks.ts';
 import { newTrace, type Trace } from './traces.ts';

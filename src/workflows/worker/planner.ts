@@ -1,5 +1,7 @@
 // Decides what a run does next: which waits and steps begin, what becomes of the steps that still
-// run when it returns or stops, when its undos begin, and how it ends. Nothing here waits.
+// run when it returns or stops, when its undos (compensations) begin, and how it ends. Nothing here
+// waits. `replay.fresh` has the steps and waits that are yet to begin, `hold` is the worker's lease
+// on the run, and a note is a history entry that the function never sees.
 
 import { KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
@@ -91,7 +93,7 @@ export class Planner {
   }
 
   /**
-   * A replay takes a name without an entry for one that the run has skipped, if anything follows in
+   * A replay treats a name without an entry as one that the run has skipped, if anything follows in
    * the history. So each `false` of `flow.hasPassed` is noted before anything else is written.
    */
   #recordGuards(): void {
@@ -169,7 +171,7 @@ export class Planner {
   #endByReturn(): Next | undefined {
     const { replay } = this.#parts;
     const { result, nextInput } = replay;
-    // The notes that had no room need a further write.
+    // The notes that did not fit need a further write.
     if (this.#unnoted?.length) return { status: 'running' };
     if (nextInput !== undefined)
       return { status: 'ready', next: { input: nextInput.value, unread: replay.waits.dropped() } };

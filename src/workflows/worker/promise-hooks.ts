@@ -1,6 +1,6 @@
-// What V8 tells about promises: when one is made, when its callback runs, and when it settles. The
-// hooks serve the whole process, so they are on only while the function of some run is executing,
-// in one of its rounds (`tracer.ts`). Bun lacks them.
+// Wraps V8's promise hooks, which report when a promise is made, when its callback runs, and when
+// it settles. The hooks serve the whole process, so they are on only while the function of some run
+// is executing, in one of its rounds (`tracer.ts`). Bun lacks them.
 
 import v8 from 'node:v8';
 
@@ -72,9 +72,9 @@ export function callerOf(callee: (...given: never[]) => unknown): Caller {
 
 /** Whether two frames are of one function. Deno does not tell where a function begins. */
 export function isSameFunction({ site: one }: Caller, { site: other }: Caller): boolean {
-  const placeOf = (site: NodeJS.CallSite): string =>
+  const locationOf = (site: NodeJS.CallSite): string =>
     `${site.getFunctionName()} ${site.getEnclosingLineNumber?.()}:${site.getEnclosingColumnNumber?.()}`;
-  return one !== undefined && other !== undefined && placeOf(one) === placeOf(other);
+  return one !== undefined && other !== undefined && locationOf(one) === locationOf(other);
 }
 
 /** The two frames below a function that is running. */

@@ -1,4 +1,6 @@
-// The history of a run as its worker looks things up in it: by name. It knows nothing of the code.
+// A workflow run's history on its worker, indexed by the names of steps and waits. It knows nothing
+// of the code. A note is a nameless entry about the step in its `target` (`noteKinds` in
+// `service/state.ts`).
 
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import { type Change, isFinal, isNote, isStop, isUndo } from '../service/state.ts';
@@ -30,7 +32,7 @@ export class Records {
    * time.
    */
   readonly late = new LazyMap<string, Pick<Recorded, 'entry' | 'position'>>();
-  /** The calls and children that have not answered, without the undos. */
+  /** The calls and children that have not answered, without the undos (compensations). */
   readonly unanswered = new LazyMap<string, Change>();
   /** The names that have a note `reached`. */
   readonly reached = new LazySet<string>();

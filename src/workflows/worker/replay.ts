@@ -1,6 +1,10 @@
 // Runs a workflow's function against its history. The function gets one outcome at a time, in the
 // order of the history, and runs until it waits again; so races end as they first did. Nothing here
 // runs a step or writes.
+//
+// A round is the function's reaction to one outcome. A task is a step or wait. A guard is a call of
+// `flow.hasPassed`. A note is a history entry that the function never sees, and an undo is the
+// compensation of a step.
 
 import { types } from 'node:util';
 import * as v from 'valibot';
@@ -114,7 +118,7 @@ export class Replay {
   /** The tasks that nothing awaited when their outcomes came. */
   readonly #unawaited: RequestedTask[] = [];
   #lastFailed: string | undefined;
-  #otherKind: string | undefined;
+  #kindMismatch: string | undefined;
   /** The guards that answer false only for their note `reached`. */
   readonly #reachedGuards = new Set<string>();
   /** Those of them that have been tried with true, and whether that has fitted the history. */
@@ -207,12 +211,12 @@ export class Replay {
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
   }
 
-  /** Why this code cannot go on with the history. Call it after `advance`. */
+  /** Why this code cannot continue with the history. Call it after `advance`. */
   mismatch(): string | undefined {
-    if (this.#unasked.size === 0 && this.#otherKind === undefined) return undefined;
+    if (this.#unasked.size === 0 && this.#kindMismatch === undefined) return undefined;
     const [missing] = this.#unasked;
     const problem =
-      this.#otherKind ?? `the run has "${missing}" in its history, but the code ${this.#instead()}`;
+      this.#kindMismatch ?? `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
     return `${problem}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
@@ -238,9 +242,9 @@ export class Replay {
     this.open.set(task.name, asked);
     if (entry === undefined || entry.state === 'due') this.fresh.add(task);
     else if (entry.kind !== task.kind)
-      this.#otherKind = `"${task.name}" is a ${entry.kind} in the history, but a ${task.kind} in the code`;
+      this.#kindMismatch = `"${task.name}" is a ${entry.kind} in the history, but a ${task.kind} in the code`;
     else if ((first?.signals === undefined) !== (task.wait?.signals === undefined))
-      this.#otherKind = `"${task.name}" has changed between flow.waitFor and flow.waitForAny, and needs a new name`;
+      this.#kindMismatch = `"${task.name}" has changed between flow.waitFor and flow.waitForAny, and needs a new name`;
     return asked;
   }
 
@@ -273,7 +277,7 @@ export class Replay {
     for (const each of [this.effects, this.unnotedGuards, this.#fanOuts, this.#unawaited])
       each.length = 0;
     this.result = this.nextInput = this.thrown = this.newFeature = undefined;
-    this.#lastFailed = this.#otherKind = undefined;
+    this.#lastFailed = this.#kindMismatch = undefined;
     this.#seenLength = 0;
     this.#tracer = this.#newTracer();
     this.#waits = new SignalWaits(this, this.#tracer);
@@ -304,7 +308,7 @@ export class Replay {
     );
   }
 
-  #instead(): string {
+  #describeCodeAction(): string {
     const failure = this.mistake ?? this.thrown;
     if (failure !== undefined) return `fails (${failure.error.message})`;
     const asked = [...this.open.keys()].find((name) => !this.records.has(name));
@@ -315,22 +319,22 @@ export class Replay {
     const { workflow, script } = this;
     const flow = flowOf({
       script,
-      ask: (name, make) => this.#guarded(name, () => this.#ask(name, make)),
+      ask: (name, make) => this.#runFlowMethod(name, () => this.#ask(name, make)),
       map: (make) =>
-        this.#guarded('flow.map', () => {
+        this.#runFlowMethod('flow.map', () => {
           const fanOut = make();
           this.#fanOuts.push(fanOut);
           return fanOut.run();
         }),
       continueAsNew: (input) =>
-        this.#guarded('flow.continueAsNew', () => this.#continueAsNew(input)),
+        this.#runFlowMethod('flow.continueAsNew', () => this.#continueAsNew(input)),
       publish: (value) => this.#publish(value),
       hasPassed: (name) => this.#hasPassed(name),
     });
     try {
       const { value: input } = stored('the input', script.input);
       if (workflow.concurrency !== undefined && !flow.hasPassed(placeName))
-        await this.#guarded(placeName, () => this.#ask(placeName, () => placeOf(workflow, input)));
+        await this.#runFlowMethod(placeName, () => this.#ask(placeName, () => placeOf(workflow, input)));
       const call = (): unknown => workflow.body(flow, input as never);
       const result = await (types.isAsyncFunction(workflow.body)
         ? this.#tracer.enter(call)
@@ -338,14 +342,14 @@ export class Replay {
       this.#checkAwaited();
       this.result = stored('the result of the workflow', result);
     } catch (error) {
-      const own = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
+      const failedName = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
       const cause = this.#errors.has(error) ? undefined : error;
-      this.thrown = { error: problemOf(error), target: own ?? this.#lastFailed, cause };
+      this.thrown = { error: problemOf(error), target: failedName ?? this.#lastFailed, cause };
     }
   }
 
   /** Runs a method of `flow`. A mistake in it fails the run, and its promise stays pending. */
-  #guarded(name: string, method: () => Promise<unknown>): Promise<never> {
+  #runFlowMethod(name: string, method: () => Promise<unknown>): Promise<never> {
     const outer = presentStep.getStore()?.task;
     try {
       checkName(name);
@@ -367,7 +371,7 @@ export class Replay {
   }
 
   #ask(name: string, make: () => Task): Promise<unknown> {
-    this.#checkRoom(name);
+    this.#checkTaskLimits(name);
     const task = make();
     if (!this.records.has(name)) this.#checkNew(task);
     this.#names.add(name);
@@ -393,7 +397,7 @@ export class Replay {
     return hasPassed;
   }
 
-  #checkRoom(name: string): void {
+  #checkTaskLimits(name: string): void {
     const { countMax, openMax } = taskLimits;
     if (this.#names.has(name))
       throw invalid(
@@ -469,7 +473,7 @@ export class Replay {
   #isListed({ name, kind, target }: Change): boolean {
     const signals = kind === 'signal' ? this.open.get(name)?.task.wait?.signals : undefined;
     if (target === undefined || signals === undefined || signals.includes(target)) return true;
-    this.#otherKind = `"${name}" has got the signal "${target}", which the code no longer lists there`;
+    this.#kindMismatch = `"${name}" has got the signal "${target}", which the code no longer lists there`;
     return false;
   }
 

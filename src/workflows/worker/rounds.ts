@@ -1,5 +1,5 @@
-// Lets a function run until it waits again, and keeps a rejection that it leaves unhandled from
-// ending the process.
+// Lets a workflow's function run until it waits again, and keeps a rejection that it leaves
+// unhandled from ending the process.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { systemClock } from '../../index.ts';
@@ -17,7 +17,7 @@ export function drained(): Promise<void> {
 /**
  * One listener serves all runs of the process, because Node.js warns of more than ten listeners.
  */
-const caught = new Map<unknown, (reason: unknown) => void>();
+const handlers = new Map<unknown, (reason: unknown) => void>();
 const presentOwner = new AsyncLocalStorage<object>();
 
 /** Runs `call` so that `catchUnhandled` can tell its rejections by `owner`. */
@@ -36,20 +36,20 @@ export function catchUnhandled(
   source: object,
   onCaught: (reason: unknown) => void,
 ): () => Promise<void> {
-  if (caught.size === 0) process.on('unhandledRejection', onUnhandled);
-  caught.set(source, onCaught);
+  if (handlers.size === 0) process.on('unhandledRejection', onUnhandled);
+  handlers.set(source, onCaught);
   return async () => {
     await new Promise<void>((resolve) => systemClock.defer(resolve));
-    caught.delete(source);
-    if (caught.size === 0) process.off('unhandledRejection', onUnhandled);
+    handlers.delete(source);
+    if (handlers.size === 0) process.off('unhandledRejection', onUnhandled);
   };
 }
 
 function onUnhandled(reason: unknown): void {
-  const own =
-    caught.get(reason) ??
-    caught.get((reason as Error | undefined)?.cause) ??
-    caught.get(presentOwner.getStore());
-  if (own !== undefined) own(reason);
+  const handler =
+    handlers.get(reason) ??
+    handlers.get((reason as Error | undefined)?.cause) ??
+    handlers.get(presentOwner.getStore());
+  if (handler !== undefined) handler(reason);
   else if (process.listenerCount('unhandledRejection') === 1) throw reason;
 }

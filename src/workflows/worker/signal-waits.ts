@@ -1,6 +1,8 @@
 // What one call of a workflow's function does with signals: which of its waits listen
-// (`listeners.ts`), which signals it has only borrowed (`loans.ts`), and where nobody can tell
-// which wait a signal is meant for. The run must not go on then, but nothing is undone.
+// (`listeners.ts`), which signals went to waits that it did not await (`loans.ts`), and where
+// nobody can tell which wait a signal is meant for. In that last case the run gets stuck, but none
+// of its steps is compensated. A wait "has lost" if a `Promise.race` was decided without it. A
+// round is the function's reaction to one outcome.
 
 import { type Change, type Listening, sizeOf } from '../service/state.ts';
 import { invalid, isSameValue, stored } from '../values.ts';
@@ -50,15 +52,15 @@ export class SignalWaits {
     const { records, version } = this.#replay;
     if (this.unclear() !== undefined) return { waits: [] };
     const open = [...this.#replay.open.values()];
-    const isBusy = (asked: RequestedTask): boolean =>
-      (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
+    const isBusy = (requested: RequestedTask): boolean =>
+      (requested.task.kind === 'step' || requested.task.kind === 'call') && !hasLost(requested);
     const changed = open.flatMap(({ task: { name, wait } }) => {
-      const [now, then] = [wait?.signals, records.get(name)?.first.signals];
-      return now && then && !isSameValue(now, then) ? [[name, now] as const] : [];
+      const [inCode, inHistory] = [wait?.signals, records.get(name)?.first.signals];
+      return inCode && inHistory && !isSameValue(inCode, inHistory) ? [[name, inCode] as const] : [];
     });
     const listening = this.#listeners.listening({
       busyRound: open.findLast(isBusy)?.round,
-      isIdle: open.findLast((asked) => !hasLost(asked)) === undefined,
+      isIdle: open.findLast((requested) => !hasLost(requested)) === undefined,
       mayBorrow: (name) => version > 2 && !records.declined.has(name),
     });
     return changed.length === 0 ? listening : { ...listening, changed };
@@ -78,10 +80,10 @@ export class SignalWaits {
   checkNew(task: Task): boolean {
     const signals = signalsOf(task);
     const earlier = this.#listeners.earlierFor(signals);
-    const wanted = earlier.find((each) => !hasLost(each));
-    if (wanted === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
-    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${wanted.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
-    if (this.#tracer.isSurelyAwaited(wanted.answer.trace)) throw invalid(problem);
+    const stillAwaited = earlier.find((each) => !hasLost(each));
+    if (stillAwaited === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
+    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${stillAwaited.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
+    if (this.#tracer.isSurelyAwaited(stillAwaited.answer.trace)) throw invalid(problem);
     this.noteUnclear(problem);
     return true;
   }
@@ -91,10 +93,10 @@ export class SignalWaits {
    *
    * @returns under version 2, the outcome of a new wait that gets the signal of an earlier one
    */
-  noteAsked(asked: RequestedTask): Change | undefined {
-    const { name, kind } = asked.task;
-    const unheeded = this.#listeners.add(asked);
-    if (!this.loans.isEmpty) this.loans.noteAsked(asked);
+  noteAsked(requested: RequestedTask): Change | undefined {
+    const { name, kind } = requested.task;
+    const unheeded = this.#listeners.add(requested);
+    if (!this.loans.isEmpty) this.loans.noteAsked(requested);
     if (unheeded === undefined || this.#replay.version > 2 || this.#replay.records.has(name))
       return undefined;
     const { value, size } = stored('the data of the signal', unheeded.value);
@@ -106,13 +108,13 @@ export class SignalWaits {
    *
    * @returns what the function gets, if it is no error
    */
-  noteOutcome(asked: RequestedTask, outcome: Change): unknown {
-    this.#listeners.noteOutcome(asked, outcome);
+  noteOutcome(requested: RequestedTask, outcome: Change): unknown {
+    this.#listeners.noteOutcome(requested, outcome);
     if (outcome.state !== 'done') return undefined;
     const { value: data } = stored('the result', outcome.value);
-    const isOfAny = asked.task.wait?.signals !== undefined;
-    const signal = isOfAny ? outcome.target : signalsOf(asked.task)[0];
-    if (signal !== undefined) this.loans.noteSignal(asked, signal);
+    const isOfAny = requested.task.wait?.signals !== undefined;
+    const signal = isOfAny ? outcome.target : signalsOf(requested.task)[0];
+    if (signal !== undefined) this.loans.noteSignal(requested, signal);
     if (!isOfAny) return data;
     return signal === undefined ? undefined : { signal, data };
   }

@@ -1,6 +1,7 @@
 // The steps of one run on one worker: it begins their attempts, reports ("shows") the running ones
 // to the service, and queues their outcomes for the function. Which steps may begin is decided in
-// `planner.ts`.
+// `planner.ts`. A fresh step is one that is yet to begin, and `hold` is the worker's lease on the
+// run.
 
 import { assert } from '../../base/assert.ts';
 import { LazyMap } from '../../base/lazy-collections.ts';
@@ -27,9 +28,9 @@ export class Steps {
    */
   readonly #ended: (StepAttempt | Change)[] = [];
   /** The steps that the service was last told of. */
-  #shown: readonly Running[] = [];
+  #reported: readonly Running[] = [];
   /** The steps under `flow.hasPassed` that were about to begin at the last write. */
-  #toldGuarded: readonly Task[] = [];
+  #reportedGuarded: readonly Task[] = [];
 
   constructor(hold: Hold, replay: Replay) {
     this.#hold = hold;
@@ -60,7 +61,7 @@ export class Steps {
   /** Begins all fresh steps. All that the function has seen must be durable. */
   beginFresh(): void {
     const { fresh, records } = this.#replay;
-    if (this.#freshGuarded().some((task) => !this.#toldGuarded.includes(task))) return;
+    if (this.#freshGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
     for (const task of fresh) {
       assert(task.work !== undefined, 'every wait is recorded before a step begins');
       const late = records.late.get(task.name);
@@ -92,7 +93,7 @@ export class Steps {
     const [oldest] = this.#running;
     if (oldest === undefined || this.#owner.clock.monotonicMs() - oldest.beganMs < ageMs)
       return false;
-    return !this.#shown.some(([name]) => name === oldest.task.name);
+    return !this.#reported.some(([name]) => name === oldest.task.name);
   }
 
   /** The oldest steps that run, and those that are about to, for a renewal or a write. */
@@ -105,7 +106,7 @@ export class Steps {
       if (shown.length < limits.shownStepsMax) show(task, nowMs - beganMs);
     for (const task of this.#replay.fresh)
       if (shown.length < limits.shownStepsMax && task.work !== undefined) show(task, 0);
-    this.#shown = shown;
+    this.#reported = shown;
     return shown;
   }
 
@@ -114,24 +115,27 @@ export class Steps {
    * guarded step begin.
    */
   showInWrite(): readonly Running[] {
-    this.#toldGuarded = this.#freshGuarded();
+    this.#reportedGuarded = this.#freshGuarded();
     return this.show();
   }
 
   /** A new lease lists no step. */
   forgetShown(): void {
-    this.#shown = [];
-    this.#toldGuarded = [];
+    this.#reported = [];
+    this.#reportedGuarded = [];
   }
 
-  /** Once the run is lost: hands in the results among these changes, and those that are queued. */
+  /**
+   * Once the run is lost: submits to the service the results among these changes, and those that
+   * are queued.
+   */
   handInResults(unsaved: readonly Change[] = []): void {
     assert(this.#hold.isLost, 'a worker that holds its run writes the results');
     for (const change of unsaved)
-      if (change.kind === 'step' && change.state === 'done') this.#handIn(change);
+      if (change.kind === 'step' && change.state === 'done') this.#submitLateResult(change);
     for (const ended of this.#ended.splice(0))
       if (ended instanceof StepAttempt && ended.outcome !== undefined && 'value' in ended.outcome)
-        this.#handIn(successOf(ended.task, ended.outcome.value));
+        this.#submitLateResult(successOf(ended.task, ended.outcome.value));
   }
 
   /**
@@ -179,7 +183,7 @@ export class Steps {
 
   #onLate(task: Task, value: unknown): void {
     const { host, claim } = this.#hold;
-    this.#handIn(successOf(task, value));
+    this.#submitLateResult(successOf(task, value));
     if (task.undo === undefined) return;
     const error = new Error(
       `the step "${task.name}" has succeeded after it was given up; inspect shows whether its effect remains`,
@@ -187,7 +191,7 @@ export class Steps {
     host.reporter.ofRun({ error, run: claim.run, step: task.name, isNotable: true });
   }
 
-  #handIn(change: Change): void {
+  #submitLateResult(change: Change): void {
     const { host, claim } = this.#hold;
     // The caller may be within a step, where commands are refused.
     presentStep

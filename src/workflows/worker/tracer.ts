@@ -1,5 +1,6 @@
 // Records which promises of a workflow's function wait for which others. That tells a forgotten
-// `await` from an awaited step, and a wait that has lost a race from one that goes on.
+// `await` from an awaited step, and a wait that has lost a race from one that is still awaited. A
+// `Trace` is the record of one promise (`traces.ts`).
 //
 // Nothing global is replaced. The promises that the function makes get a prototype that sees how
 // they are used: by the standard, `await` reads the `constructor` of a promise and calls nothing,
@@ -25,8 +26,8 @@ export interface PendingResult {
 type Callback = ((given: unknown) => unknown) | null | undefined;
 
 /**
- * The key of a traced promise's mark. On the hidden promise of an `await`, the mark has the
- * function that will resume.
+ * The key of the property (the mark) that links a promise to its tracer and trace. On the hidden
+ * promise of an `await`, the mark has the function that will resume.
  */
 const markKey = Symbol('kommander.trace');
 
@@ -40,7 +41,7 @@ type Marked = Promise<unknown> & { [markKey]?: Mark };
 /**
  * The hooks are shared by the whole process, and so is what they must remember between two events.
  */
-const now: {
+const hookState: {
   /** Set while a microtask of some workflow's function runs. */
   work: { readonly tracer: Tracer; readonly microtask: Microtask } | undefined;
   /** The promise whose `constructor` was just read, by an `await` or by a contest. */
@@ -70,7 +71,7 @@ export class Tracer {
   called: WeakSet<object> | undefined;
 
   /** The runtime lacks the hooks, so a race of `async` functions goes unseen. */
-  #isBlind = false;
+  #lacksHooks = false;
   /** The promises that have been rejected while nothing used them, oldest first. */
   readonly #rejected: { readonly trace: Trace; readonly error: unknown }[] = [];
   /** The promises that the function has made in this round, without those of steps and waits. */
@@ -93,19 +94,19 @@ export class Tracer {
     await drained();
     this.round += 1;
     this.isInRound = true;
-    this.#isBlind = !hooks.hold();
+    this.#lacksHooks = !hooks.hold();
     // Without the hooks, most promises are not traced, so the runtime must report their rejections.
-    const release = this.#isBlind
+    const release = this.#lacksHooks
       ? catchUnhandled(this, (error) => this.#rejected.push({ trace: newTrace('other'), error }))
       : undefined;
     try {
-      if (!this.#isBlind) now.work = { tracer: this, microtask: new Microtask(this.root) };
+      if (!this.#lacksHooks) hookState.work = { tracer: this, microtask: new Microtask(this.root) };
       begin();
-      now.work = undefined;
+      hookState.work = undefined;
       await drained();
       if (this.#tryWatchingUnused()) await drained();
     } finally {
-      now.work = undefined;
+      hookState.work = undefined;
       this.isInRound = false;
       hooks.release();
       if (release !== undefined) await release();
@@ -114,7 +115,7 @@ export class Tracer {
 
   /** Whether the function is known to wait for a promise that has not settled. */
   isSurelyAwaited(trace: Trace): boolean {
-    return !this.#isBlind && standingOf(trace).attention === 'awaited';
+    return !this.#lacksHooks && standingOf(trace).attention === 'awaited';
   }
 
   /** The oldest error with which a promise was rejected that nothing has used since. */
@@ -122,7 +123,7 @@ export class Tracer {
     return this.#rejected.find(({ trace }) => isUnused(trace));
   }
 
-  /** Runs `call`, which only calls an `async` function. That spares reading the stack. */
+  /** Runs `call`, which only calls an `async` function. That avoids reading the stack. */
   enter<Result>(call: () => Result): Result {
     const microtask = microtaskOf(this);
     return microtask === undefined ? call() : microtask.enter(call);
@@ -130,13 +131,13 @@ export class Tracer {
 
   /** Calls the `async` function that runs the workflow, and for which the worker itself waits. */
   start(call: () => Promise<unknown>): void {
-    const promise: Marked = this.#isBlind ? owning(this, call) : this.enter(call);
+    const promise: Marked = this.#lacksHooks ? owning(this, call) : this.enter(call);
     promise[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
   }
 
   /** Makes the promise of a step or wait. */
   answer(): PendingResult {
-    const { promise, resolve, reject } = quietly(() => Promise.withResolvers<unknown>());
+    const { promise, resolve, reject } = untraced(() => Promise.withResolvers<unknown>());
     const trace = this.follow(promise, newTrace('answer', this.caller));
     const fail = (error: unknown): void => {
       void plainThen(promise, undefined, () => {});
@@ -181,10 +182,10 @@ const tracedPrototype = Object.create(Promise.prototype, {
 
 function onConstructorRead(this: Marked): PromiseConstructor {
   const mark = this[markKey];
-  if (mark === undefined || now.isQuiet) return Promise;
+  if (mark === undefined || hookState.isQuiet) return Promise;
   const { tracer, trace } = mark;
   trace.lastRound = tracer.round;
-  now.read = this;
+  hookState.read = this;
   // No hook will tell who awaits it: either a step does, or the runtime lacks the hooks. So it
   // counts as awaited.
   if (tracer.caller === undefined) trace.uses.push({ kind: 'await', by: tracer.root });
@@ -192,22 +193,22 @@ function onConstructorRead(this: Marked): PromiseConstructor {
 }
 
 function onThenRead(): typeof tracedThen {
-  now.work?.microtask.noteThenRead(() => callerOf(onThenRead));
+  hookState.work?.microtask.noteThenRead(() => callerOf(onThenRead));
   return tracedThen;
 }
 
 /** `finally` reads `constructor` and then calls `then`, as a contest does, so it runs untraced. */
 function tracedFinally(this: Marked, onEnd: () => void): Promise<unknown> {
-  return quietly(() => Promise.prototype.finally.call(this, onEnd));
+  return untraced(() => Promise.prototype.finally.call(this, onEnd));
 }
 
 function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise<unknown> {
   const mark = must(this[markKey], 'a promise with this prototype is traced');
   const { tracer, trace } = mark;
   const microtask = microtaskOf(tracer);
-  const wasRead = now.read === this;
-  now.read = undefined;
-  now.work?.microtask.noteThen(trace);
+  const wasRead = hookState.read === this;
+  hookState.read = undefined;
+  hookState.work?.microtask.noteThen(trace);
   trace.lastRound = tracer.round;
   const isResolvedFirst = typeof onValue === 'function' && typeof onError === 'function' && wasRead;
   // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
@@ -263,10 +264,10 @@ function isBuiltIn(callback: NonNullable<Callback>): boolean {
 }
 
 function onInit(promise: Marked, parent: Marked | undefined): void {
-  const { work, read, isQuiet } = now;
+  const { work, read, isQuiet } = hookState;
   if (work === undefined || isQuiet) return;
   const { tracer, microtask } = work;
-  now.read = undefined;
+  hookState.read = undefined;
   if (parent === undefined) return void tracer.follow(promise, microtask.noteMade(callerOfInit));
   const awaited = parent[markKey];
   // The `await` of a plain value first wraps it in a promise, whose parent is the function's own.
@@ -282,14 +283,14 @@ function callerOfInit(): Caller {
 
 function onBefore(promise: Marked): void {
   const mark = promise[markKey];
-  now.read = undefined;
-  now.work = mark?.tracer.isInRound
+  hookState.read = undefined;
+  hookState.work = mark?.tracer.isInRound
     ? { tracer: mark.tracer, microtask: new Microtask(mark.trace) }
     : undefined;
 }
 
 function onAfter(): void {
-  now.work = undefined;
+  hookState.work = undefined;
 }
 
 function onSettled(promise: Marked): void {
@@ -301,7 +302,7 @@ function onSettled(promise: Marked): void {
 }
 
 function microtaskOf(tracer: Tracer): Microtask | undefined {
-  return now.work?.tracer === tracer ? now.work.microtask : undefined;
+  return hookState.work?.tracer === tracer ? hookState.work.microtask : undefined;
 }
 
 function plainThen(
@@ -309,15 +310,15 @@ function plainThen(
   onValue?: Callback,
   onError?: Callback,
 ): Promise<unknown> {
-  return quietly(() => Promise.prototype.then.call(promise, onValue, onError));
+  return untraced(() => Promise.prototype.then.call(promise, onValue, onError));
 }
 
-function quietly<Result>(work: () => Result): Result {
-  const wasQuiet = now.isQuiet;
-  now.isQuiet = true;
+function untraced<Result>(work: () => Result): Result {
+  const wasQuiet = hookState.isQuiet;
+  hookState.isQuiet = true;
   try {
     return work();
   } finally {
-    now.isQuiet = wasQuiet;
+    hookState.isQuiet = wasQuiet;
   }
 }

@@ -1,10 +1,12 @@
 // The promises of a workflow's function as a graph, which `tracer.ts` records. An edge leads from a
 // promise to the one that waits for it. The paths from a step or wait tell whether the function
-// still waits for it, or has left it behind in a race.
+// still waits for it, or has left it behind in a race. A contest is a call of `Promise.race` or its
+// like, and a round is the function's reaction to one outcome.
 
 /** What is known of one promise. */
 export interface Trace {
   /**
+   * - `answer`: the promise of a step or wait.
    * - `function`: the promise of an asynchronous function.
    * - `callback`: what `then` has returned.
    * - `contest`: a race that is written by hand, with `new Promise`, and has been decided.
@@ -51,7 +53,7 @@ const attentions = ['unused', 'lost', 'detached', 'awaited'] as const;
 /** One of `attentions`. */
 export type Attention = (typeof attentions)[number];
 
-/** How a promise that has not settled stands. */
+/** Whether, and through which promises, the function still waits for a pending promise. */
 export interface Standing {
   readonly attention: Attention;
   /** The promise, and all that wait for it. */

@@ -1,5 +1,5 @@
-// The undos of a run that has failed or was cancelled: one at a time, last first, and each with
-// what the history says was done.
+// Runs the undos (the compensations of steps, as in a saga) of a run that has failed or was
+// cancelled: one at a time, last first, and each with what the history says was done.
 
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
@@ -16,7 +16,9 @@ export class Undos {
   readonly #unstored: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
-  /** How many late results `#pending` includes. */
+  /**
+   * How many late results (of steps that succeeded after they were given up) `#pending` includes.
+   */
   #lateCount = 0;
 
   /** @param unstored the results of steps that could not be stored, and that this worker has */
@@ -87,17 +89,17 @@ export class Undos {
   }
 
   /** An undo that cannot be made is recorded as failed, so that a retry can make it. */
-  #tryOpening({ name: own, kind, undo }: Task): boolean {
+  #tryOpening({ name: taskName, kind, undo }: Task): boolean {
     const { records } = this.#replay;
-    const { entry } = must(records.successOf(own), 'only what has succeeded is undone');
-    const kept = this.#unstored.has(own) ? { value: this.#unstored.get(own) } : undefined;
+    const { entry } = must(records.successOf(taskName), 'only what has succeeded is undone');
+    const localResult = this.#unstored.has(taskName) ? { value: this.#unstored.get(taskName) } : undefined;
     try {
-      const result = lacksResult(entry) ? kept : stored('the result', entry.value);
-      const sent = records.get(own)?.first ?? entry;
+      const result = lacksResult(entry) ? localResult : stored('the result', entry.value);
+      const sent = records.get(taskName)?.first ?? entry;
       this.#replay.add(must(undo, 'it was listed for its undo')({ sent, result }));
       return true;
     } catch (thrown) {
-      const [name, error] = [undoPrefix + own, problemOf(thrown)];
+      const [name, error] = [undoPrefix + taskName, problemOf(thrown)];
       this.#unsaved.record({ name, kind, state: 'failed', error, size: sizeOf(name, 0, error) });
       return false;
     }

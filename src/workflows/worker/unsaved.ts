@@ -1,5 +1,5 @@
-// The changes of a run that its function knows of, and the service does not. They make up the next
-// write, so their size is bounded.
+// A worker's write buffer for one run: the history entries that the workflow's function has seen,
+// and that the service has not stored yet. They make up the next write, so their size is bounded.
 
 import { type Change, isUndo, limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';

@@ -28,8 +28,8 @@ interface Conversion {
 const conversionsMax = 64;
 
 /** Throws what `parsed` throws. */
-export function* outputOf(schema: Schema | undefined, given: unknown): Parsing<unknown> {
-  const outcome = parsed(schema, given);
+export function* outputOf(schema: Schema | undefined, senderInput: unknown): Parsing<unknown> {
+  const outcome = parsed(schema, senderInput);
   return (isThenable(outcome) ? yield outcome : outcome).value;
 }
 
@@ -46,15 +46,15 @@ export function* secondConversion(
 ): Parsing<readonly string[] | undefined> {
   const conversions = yield* unrepeatableConversions(schema, texts);
   if (conversions.length === 0) return undefined;
-  const [sent, given] = [decodeValue(texts.input), inputOf(origin)];
-  const own = origin.version.commands.get(origin.command)?.options?.input;
-  const ofSender = conversionsBetween(given, yield* outputIfValid(own, encodeValue(given)));
+  const [sent, senderInput] = [decodeValue(texts.input), inputOf(origin)];
+  const senderSchema = origin.version.commands.get(origin.command)?.options?.input;
+  const senderConversions = conversionsBetween(senderInput, yield* outputIfValid(senderSchema, encodeValue(senderInput)));
   for (const { path, input, output } of conversions) {
     const isSame = (other: Conversion): boolean =>
       other.path.at(-1) === path.at(-1) &&
       isDeepStrictEqual([other.input, other.output], [input, output]) &&
-      agree(valueAt(sent, path.slice(0, -1)), valueAt(given, other.path.slice(0, -1)));
-    if (ofSender.some(isSame)) return path;
+      agreeInSharedFields(valueAt(sent, path.slice(0, -1)), valueAt(senderInput, other.path.slice(0, -1)));
+    if (senderConversions.some(isSame)) return path;
   }
   return undefined;
 }
@@ -77,8 +77,8 @@ function* unrepeatableConversions(
   const found: Conversion[] = [];
   for (const conversion of [...byField.values()].slice(0, conversionsMax)) {
     // Each conversion is tried alone, because a schema may reject other parts of its own output.
-    const again = yield* outputIfValid(schema, withConversion(texts.input, conversion));
-    if (!isDeepStrictEqual(valueAt(again, conversion.path), conversion.output))
+    const secondOutput = yield* outputIfValid(schema, withConversion(texts.input, conversion));
+    if (!isDeepStrictEqual(valueAt(secondOutput, conversion.path), conversion.output))
       found.push(conversion);
   }
   return found;
@@ -88,7 +88,7 @@ function* unrepeatableConversions(
  * Whether two objects are equal in all fields that they share. This guards against a constant that
  * equals the sender's value by chance.
  */
-function agree(one: unknown, other: unknown): boolean {
+function agreeInSharedFields(one: unknown, other: unknown): boolean {
   if (!isObject(one) || !isObject(other)) return true;
   return Object.entries(one).every(
     ([name, value]) => !Object.hasOwn(other, name) || isDeepStrictEqual(value, other[name]),

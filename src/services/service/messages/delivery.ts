@@ -1,7 +1,11 @@
-// Applies the entries that deliver messages. A batch runs the messages that are above their marks
-// (`../message-watermarks.ts`) and then raises the marks, so a repeated batch does no harm. A
-// message that cannot run yet holds back only the later ones from the same hash. A message that
-// fails is answered, or kept as failed, in the same entry.
+// Applies the entries that deliver messages (commands sent by other commands). A batch runs the
+// messages that are above their watermarks (`../message-watermarks.ts`) and then raises the
+// watermarks, so a duplicate batch does no harm. A message that cannot run yet holds back only the
+// later ones from the same hash. A message that fails is answered, or kept as failed, in the same
+// entry.
+//
+// Unsent and failed messages are records of the partition's journal. `space` identifies the sending
+// service, and a message's `fromHash` is the hash of the sender's key.
 
 import { assert } from '../../../base/assert.ts';
 import { type Spans, update } from '../../../base/hash-spans.ts';
@@ -39,7 +43,7 @@ export interface Arrival extends EntryContext {
   readonly instance: Instance<object>;
   /** Runs a command as a timer is run. */
   readonly run: (
-    occasion: Invocation & { readonly entry: CommittedEntry },
+    invocation: Invocation & { readonly entry: CommittedEntry },
     cause: Timer,
   ) => unknown;
 }
@@ -68,8 +72,8 @@ export function applyMessageStep(
 }
 
 /**
- * The outcome of a `MessageStep` while the journal is not upgraded yet: all its messages are held
- * back.
+ * The outcome of a `MessageStep` while the journal still has the format of earlier releases: all
+ * its messages are held back.
  */
 export function allHeld({ messages }: MessageStep): Failure {
   const reason = 'its journal is not upgraded yet';
@@ -104,7 +108,7 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
       report.reason ||= obstacle ?? '';
       continue;
     }
-    const fault = batch.skipped?.includes(at) ? skipped : faultOf(arrival, message, at);
+    const fault = batch.skipped?.includes(at) ? skippedFault : faultOf(arrival, message, at);
     if (message.answers !== undefined)
       store.journal.deleteMessages([{ position: message.answers, key: message.key }]);
     if (fault === undefined) continue;
@@ -138,8 +142,8 @@ function unsentAnswers({ store }: Arrival, { service }: Batch): Set<string> {
 }
 
 /**
- * Why a message must wait, if it must. An answer needs no room, because it replaces the message
- * that it answers.
+ * Why a message must wait, if it must. An answer needs no free space, because it replaces the
+ * message that it answers.
  */
 function obstacleTo(
   { store, version }: Arrival,
@@ -156,7 +160,7 @@ function obstacleTo(
   return isCrowded && maySend ? 'it has too many unsent messages of its own' : undefined;
 }
 
-const skipped: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
+const skippedFault: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
 
 /** Runs a message, unless the version does not take it. */
 export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
@@ -208,7 +212,7 @@ function answer(
 ): void {
   const { command, key, from, position, input, tag, caller, onRefusal, hops = 0 } = relayed;
   // Messages have a version only once all replicas run a release that knows the field `asked`.
-  const isAskedKept = relayed.version !== undefined && hasTakenEffect(code);
+  const includesRequest = relayed.version !== undefined && hasTakenEffect(code);
   const refusal = encodeValue(details === undefined ? [code] : [code, details]);
   const message = {
     command: onRefusal,
@@ -218,7 +222,7 @@ function answer(
     refusal,
     answers: position,
     hops: hops + 1,
-    asked: isAskedKept ? { command, input, caller } : undefined,
+    asked: includesRequest ? { command, input, caller } : undefined,
   };
   addMessage(arrival, key, { service, message });
 }

@@ -1,4 +1,5 @@
-// What a replica reports of its unsent and its failed messages, for findings and metrics.
+// What a replica reports of its unsent and its failed messages, for findings and metrics. A message
+// is a command that another command has sent; both kinds are records of the partition's journal.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';

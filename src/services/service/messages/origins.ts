@@ -1,7 +1,8 @@
 // Remembers, for each unsent message of a replica, the parsed input of the command that sent it.
 // `conversions.ts` needs that input to notice a message that passes a converted value on. The
-// journal cannot hold the input, because replicas of earlier releases must store the same bytes. So
-// it is taken from the entries as they are applied, and a message from a snapshot has no origin.
+// journal, which stores the unsent messages, cannot hold the input, because replicas of earlier
+// releases must store the same bytes. So it is taken from the entries as they are applied, and a
+// message from a snapshot has no origin.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { decodeCall, decodeValue, inputAt } from '../formats.ts';
@@ -50,8 +51,8 @@ export class Origins {
     if (given.length > input.length + originLimits.surplusMax) return;
     // An entry's bytes are a view into a larger buffer of the log. A copy lets that buffer be
     // freed.
-    const own = typeof given === 'string' ? given : new Uint8Array(given);
-    this.#all.set(position, { ...origin, given: own });
+    const copy = typeof given === 'string' ? given : new Uint8Array(given);
+    this.#all.set(position, { ...origin, given: copy });
     if (this.#all.size >= this.#sweptCount) this.#sweep(journal);
   }
 

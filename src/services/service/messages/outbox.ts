@@ -1,5 +1,5 @@
-// Reads a replica's unsent messages for its leader's relay, with what the receivers' schemas make
-// of them.
+// Reads pages of a replica's unsent messages from its journal, and validates each with its
+// receiver's schemas. The relay (the leader's task that delivers messages) asks for these pages.
 
 import { assert } from '../../../base/assert.ts';
 import { isWhole } from '../../../base/hash-spans.ts';
@@ -71,15 +71,15 @@ export interface OutboxSource {
  */
 export async function outboxOf(source: OutboxSource, given: unknown): Promise<string> {
   const { after, watched, pending } = Object(given) as OutboxRequest & Partial<PendingRequest>;
-  if (pending !== undefined && isPlace(pending))
+  if (pending !== undefined && isRecordPosition(pending))
     return JSON.stringify((await pendingAt(source, pending)) ?? null);
-  if (isWhole(after) && isListOf(watched, isPlace))
+  if (isWhole(after) && isListOf(watched, isRecordPosition))
     return JSON.stringify(pageAfter(source, { after, watched }));
   throw new TypeError('the request for messages is not valid');
 }
 
-function isPlace(place: RecordPosition): boolean {
-  return isWhole(place?.position) && isKey(place.key);
+function isRecordPosition(value: RecordPosition): boolean {
+  return isWhole(value?.position) && isKey(value.key);
 }
 
 function pageAfter(source: OutboxSource, { after, watched }: OutboxRequest): OutboxPage {
@@ -99,7 +99,7 @@ function pageAfter(source: OutboxSource, { after, watched }: OutboxRequest): Out
     through: isLast ? store.header.marks.lastPosition : (records.at(-1)?.position ?? after),
     isLast,
     unsentBytes: store.journal.tally.bytes.message,
-    gone: watched.flatMap((place, at) => (recordAt(store, place) === undefined ? at : [])),
+    gone: watched.flatMap((recordPosition, at) => (recordAt(store, recordPosition) === undefined ? at : [])),
   };
 }
 
@@ -120,9 +120,9 @@ function messagesIn(
   });
 }
 
-async function pendingAt(source: OutboxSource, place: RecordPosition): Promise<Parsed | undefined> {
+async function pendingAt(source: OutboxSource, recordPosition: RecordPosition): Promise<Parsed | undefined> {
   const { store, schemas, instance } = source;
-  const record = recordAt(store, place);
+  const record = recordAt(store, recordPosition);
   if (record?.kind !== 'message') return undefined;
   const versions = serviceNamed(source, record.name)?.versions;
   if (versions === undefined) return undefined;
@@ -138,20 +138,20 @@ function messageIn({ name, position, key, data }: JournalRecord): Omit<Unparsed,
 }
 
 export function serviceNamed(
-  { versions: own, instance }: OutboxSource,
+  { versions: senderVersions, instance }: OutboxSource,
   name: string,
 ): { readonly receiver: Receiver; readonly versions: Versions } | undefined {
-  const found = (versions: Versions, place: Pick<Receiver, 'machine'>) => {
+  const receiverOf = (versions: Versions, location: Pick<Receiver, 'machine'>) => {
     const [first, last] = [versions.all[0], versions.all.at(-1)];
-    // The messages wait for the map in which a build of this node has a number.
+    // The messages wait for the partition map in which a build of this node has a number.
     if (first === undefined || last === undefined) return undefined;
     const numbers = { oldestVersion: first.number, newestVersion: last.number };
-    return { receiver: { ...place, ...numbers }, versions };
+    return { receiver: { ...location, ...numbers }, versions };
   };
-  if (name === '' || name === own.newest.definition.name) return found(own, {});
+  if (name === '' || name === senderVersions.newest.definition.name) return receiverOf(senderVersions, {});
   for (const [machine, factory] of instance.machines ?? []) {
     const { definition } = Object(factory) as { readonly definition?: AnyDefinition };
-    if (definition?.name === name) return found(versionsOf(definition), { machine });
+    if (definition?.name === name) return receiverOf(versionsOf(definition), { machine });
   }
   return undefined;
 }

@@ -1,6 +1,6 @@
-// Records the messages that a partition sends, and bounds them. They are records of the journal,
-// but are never dropped to keep it within its bounds. Like all records, they move with their
-// sender's key, and their positions only grow.
+// Records the messages that a partition sends, and applies backpressure when too many are unsent.
+// They are records of the journal, like events, but are never dropped to keep it within its bounds.
+// Like all records, they move with their sender's key, and their positions only grow.
 
 import { Failure } from '../../commands/outcome.ts';
 import type { EntryContext } from '../deliveries.ts';
@@ -11,14 +11,15 @@ import type { ServiceStore } from '../store.ts';
 import type { Version } from '../versions.ts';
 
 export function addMessage(
-  scene: EntryContext,
+  context: EntryContext,
   key: string,
   { service, message }: SentMessage,
 ): void {
-  const data = JSON.stringify({ ...message, timestamp: scene.entry.timestamp });
-  addRecord(scene.store, scene, { key, kind: 'message', name: service, data });
+  const data = JSON.stringify({ ...message, timestamp: context.entry.timestamp });
+  addRecord(context.store, context, { key, kind: 'message', name: service, data });
 }
 
+/** Records in the partition's metadata that this command sends messages. */
 export function noteSender({ header }: ServiceStore, command: string): void {
   header.messages ??= noMessageMarks();
   const { senders } = header.messages;
@@ -27,8 +28,8 @@ export function noteSender({ header }: ServiceStore, command: string): void {
 
 /**
  * Whether a command must not run, because the unsent messages have reached their bound and it may
- * send more. A command in memory cannot be undone, so this is decided before it runs, by whether it
- * has ever sent a message.
+ * send more. A command in memory cannot be rolled back, so this is decided before it runs, by
+ * whether it has ever sent a message.
  */
 export function lacksRoom(store: ServiceStore, version: Version, command: string): boolean {
   return store.header.messages?.senders.includes(command) === true && isFull(store, version);

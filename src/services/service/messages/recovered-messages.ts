@@ -1,7 +1,7 @@
 // Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The marks of `../message-watermarks.ts` tell
-// which ones it has really lost. Those are kept as failed messages, because only an operator knows
-// what was done about them meanwhile.
+// forgotten, and that this partition may have lost. The deduplication watermarks of
+// `../message-watermarks.ts` tell which ones it has really lost. Those are kept as failed messages,
+// because only an operator knows what was done about them meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
@@ -20,24 +20,24 @@ import { type Arrival, type Fault, faultOf, keep } from './delivery.ts';
  */
 const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
 
-const lost: Fault = { code: lostInRecovery, details: undefined, text: undefined };
+const lostFault: Fault = { code: lostInRecovery, details: undefined, text: undefined };
 
 export function applyRecovery(arrival: Arrival, versions: Versions, step: RecoveryStep): undefined {
   const { store, version, entry } = arrival;
   const command = afterRecoveryOf(versions.newest.definition);
   if (step.messages.length > 0) upgradeMarks(store.header.marks);
-  for (const [at, given] of step.messages.entries()) {
+  for (const [at, lostMessage] of step.messages.entries()) {
     store.header.messages ??= noMessageMarks();
-    if (isReceived(store.header.messages, given.space, given)) continue;
-    const message = { ...given, timestamp: entry.timestamp, firstVersion: version.number };
-    const runs = command !== undefined && canRunUnparsed(arrival, given);
-    const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lost;
-    // Half of the room for failed messages stays free, or later messages would have to wait. The
+    if (isReceived(store.header.messages, lostMessage.space, lostMessage)) continue;
+    const message = { ...lostMessage, timestamp: entry.timestamp, firstVersion: version.number };
+    const runs = command !== undefined && canRunUnparsed(arrival, lostMessage);
+    const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lostFault;
+    // Half of the space for failed messages stays free, or later messages would have to wait. The
     // recovery's plan lists the messages that are left out.
     const hasRoom = store.journal.tally.bytes.failed < boundsOf(version).bytesMax / 2;
-    if (fault !== undefined && hasRoom) keep(arrival, given, message, fault);
+    if (fault !== undefined && hasRoom) keep(arrival, lostMessage, message, fault);
   }
-  if (command !== undefined && step.hasLostWrites !== undefined) tellKeys(arrival, command, step);
+  if (command !== undefined && step.hasLostWrites !== undefined) runForEachKey(arrival, command, step);
 }
 
 function afterRecoveryOf(definition: AnyDefinition): string | undefined {
@@ -53,7 +53,7 @@ function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage)
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);
 }
 
-function tellKeys(arrival: Arrival, command: string, step: RecoveryStep): void {
+function runForEachKey(arrival: Arrival, command: string, step: RecoveryStep): void {
   const { store, version, entry } = arrival;
   if (!version.commands.has(command)) return;
   const { timeMs } = store.header;
