@@ -16,7 +16,7 @@ import {
   storedMap,
   storedRoster,
 } from '../node/shared/formats/genesis-record.ts';
-import { type LedgerEntry, ledgerEntryCodec } from '../node/shared/formats/ledger-entries.ts';
+import { type SessionEntry, sessionEntryCodec } from '../node/shared/formats/session-entries.ts';
 import {
   checkRestored,
   decodeMetadata,
@@ -172,7 +172,7 @@ type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
 
 function contentOf(type: string, data: Uint8Array): Content {
   if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
-  if (type === systemTypes.ledger) return { data: ledgerText(decode(ledgerEntryCodec, data)) };
+  if (type === systemTypes.sessionTable) return { data: sessionTableText(decode(sessionEntryCodec, data)) };
   if (type === systemTypes.service) return { data: serviceText(decode(serviceStepCodec, data)) };
   if (type !== systemTypes.map) return { data: callText(type, data) ?? data };
   const { kind, ...fields } = decode(mapCommandCodec, data);
@@ -223,7 +223,7 @@ function versionsText({ firstVersion: first, lastVersion: last }: Call): string 
   return first < aliasMin ? `version ${first} or ${build}` : build;
 }
 
-function ledgerText(entry: LedgerEntry): string {
+function sessionTableText(entry: SessionEntry): string {
   const shown = (bytes: Uint8Array): string =>
     Buffer.from(bytes.subarray(0, shownBytesMax)).toString();
   const commands =

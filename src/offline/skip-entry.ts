@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { encode } from '../base/codec.ts';
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import { readNotes } from '../node/shared/apply-notes.ts';
-import { hasPayload } from '../node/shared/formats/ledger-entries.ts';
+import { hasPayload } from '../node/shared/formats/session-entries.ts';
 import { checkRestored, metaKeys } from '../node/shared/formats/meta.ts';
 import {
   entryName,

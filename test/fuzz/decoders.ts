@@ -6,7 +6,7 @@ import { hostDecoders } from './host-decoders.ts';
 import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { serviceDecoders } from './service-decoders.ts';
-import { ledgerDecoders } from './session-decoders.ts';
+import { sessionTableDecoders } from './session-decoders.ts';
 import { typedDecoders } from './state-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
 import { streamDecoders } from './stream-decoders.ts';
@@ -19,7 +19,7 @@ export const decoders: readonly Decoder[] = [
   ...backupStoreDecoders,
   ...hostDecoders,
   ...mapDecoders,
-  ...ledgerDecoders,
+  ...sessionTableDecoders,
   ...serverDecoders,
   ...serviceDecoders,
   ...streamDecoders,

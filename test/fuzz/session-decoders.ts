@@ -1,14 +1,14 @@
 // The decoders of sessions and tickets.
 
-import { decodeLedger, encodeLedger } from '../../src/node/replica/sessions/table-format.ts';
+import { decodeSessionTable, encodeSessionTable } from '../../src/node/replica/sessions/table-format.ts';
 import { enter } from '../../src/node/replica/sessions/table-updates.ts';
-import { newLedger } from '../../src/node/replica/state/sessions.ts';
+import { newSessionTable } from '../../src/node/replica/state/sessions.ts';
 import {
-  decodeLedgerRequest,
-  type LedgerRequest,
-  ledgerPayload,
+  decodeSessionRequest,
+  type SessionRequest,
+  sessionPayload,
   noCommands,
-} from '../../src/node/shared/formats/ledger-entries.ts';
+} from '../../src/node/shared/formats/session-entries.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const data = Uint8Array.of(1, 2, 3);
@@ -17,15 +17,15 @@ const write = {
   isBatch: true,
   commands: [{ type: 'put', data }],
 };
-const requests: readonly LedgerRequest[] = [
+const requests: readonly SessionRequest[] = [
   { kind: 'write', ...write },
   { kind: 'prepare', ...write, ticketMs: 500, hash: 70_000, isKeyed: true },
   { kind: 'decide', ticket: 't1-2-3', decision: 'committed', ...noCommands },
 ];
-const ledger = newLedger();
+const sessionTable = newSessionTable();
 for (const request of requests) {
-  const place = { partitionId: 1, index: ledger.index + 1, term: 2, timestamp: 901 };
-  enter(ledger, request, { place, results: [data, '7'] });
+  const place = { partitionId: 1, index: sessionTable.index + 1, term: 2, timestamp: 901 };
+  enter(sessionTable, request, { place, results: [data, '7'] });
 }
 const shared = {
   form: 'bytes',
@@ -34,21 +34,21 @@ const shared = {
   weight: 0.5,
 } as const;
 
-export const ledgerDecoders: readonly Decoder[] = [
+export const sessionTableDecoders: readonly Decoder[] = [
   decoderOf({
     ...shared,
     name: 'ledger-request',
-    covers: ['node/shared/formats/ledger-entries.ts#decodeLedgerRequest'],
-    samples: requests.map((request) => ledgerPayload(request).data),
-    decode: decodeLedgerRequest,
-    encode: (request) => ledgerPayload(request).data,
+    covers: ['node/shared/formats/session-entries.ts#decodeSessionRequest'],
+    samples: requests.map((request) => sessionPayload(request).data),
+    decode: decodeSessionRequest,
+    encode: (request) => sessionPayload(request).data,
   }),
   decoderOf({
     ...shared,
     name: 'ledger',
-    covers: ['node/replica/sessions/table-format.ts#decodeLedger'],
-    samples: [Buffer.concat([...encodeLedger(ledger)])],
-    decode: (bytes) => [...decodeLedger(bytes)].at(-1) ?? newLedger(),
-    encode: (value) => Buffer.concat([...encodeLedger(value)]),
+    covers: ['node/replica/sessions/table-format.ts#decodeSessionTable'],
+    samples: [Buffer.concat([...encodeSessionTable(sessionTable)])],
+    decode: (bytes) => [...decodeSessionTable(bytes)].at(-1) ?? newSessionTable(),
+    encode: (value) => Buffer.concat([...encodeSessionTable(value)]),
   }),
 ];

@@ -86,7 +86,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'snapshots',
     model: 'sessions',
     seed: 1,
-    places: [{ function: 'decodeLedger', change: { without: 'keep' } }],
+    places: [{ function: 'decodeSessionTable', change: { without: 'keep' } }],
   },
   {
     id: 'split-drops-sessions',

@@ -8,7 +8,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { type Entry, EntryKind } from '../../raft/types.ts';
 import {
   decodePayload,
-  isLedgerEntry,
+  isSessionEntry,
   isSystemType,
   payloadType,
   systemTypes,
@@ -34,7 +34,7 @@ export function isAtVersion(
 export function stepIn(entry: Entry): RangeStep | undefined {
   if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
     return undefined;
-  if (isLedgerEntry(entry) || payloadType(entry) !== systemTypes.range) return undefined;
+  if (isSessionEntry(entry) || payloadType(entry) !== systemTypes.range) return undefined;
   return decode(rangeStepCodec, decodePayload(entry).data);
 }
 

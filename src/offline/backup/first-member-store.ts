@@ -22,7 +22,7 @@ import {
   encodeGenesis,
   restoredGenesis,
 } from '../../node/shared/formats/genesis-record.ts';
-import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
 import { payloadType } from '../../node/shared/formats/payload.ts';
 import {

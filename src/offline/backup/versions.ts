@@ -3,7 +3,7 @@
 
 import { decode } from '../../base/codec.ts';
 import { machineField } from '../../cluster/partition-map.ts';
-import { isWrite } from '../../node/shared/formats/ledger-entries.ts';
+import { isWrite } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import { serviceStepCodec } from '../../ports/service-steps.ts';

@@ -15,7 +15,7 @@ import {
   originalIndex,
   withGap,
 } from '../../node/shared/formats/gaps.ts';
-import { isWrite, ledgerEntryCodec } from '../../node/shared/formats/ledger-entries.ts';
+import { isWrite, sessionEntryCodec } from '../../node/shared/formats/session-entries.ts';
 import {
   type DecodedPayload,
   decodePayload,
@@ -25,7 +25,7 @@ import {
 } from '../../node/shared/formats/payload.ts';
 import {
   encodeDescriptor,
-  ledgerPart,
+  sessionTablePart,
   machinePart,
   type SnapshotDescriptor,
 } from '../../node/shared/formats/snapshot-descriptor.ts';
@@ -170,14 +170,14 @@ function stateOf(
     old.range?.sealedFor === undefined ? old : { ...old, range: { ...old.range, sealedFor } };
   if (old.stored === undefined) return { descriptor, pieces: [] };
   const name = old.stored.name.replace(/^p\d+/, `p${partitionId}`);
-  const { store, systemLedger } = first.survivor;
+  const { store, systemSessionTable } = first.survivor;
   if (partitionId !== 0)
     return {
       descriptor: { ...descriptor, stored: { ...old.stored, name } },
       pieces: snapshotPieces(store, old.stored),
     };
   const own = new Map([[machinePart, encodeSystemState(system)]]);
-  if (systemLedger !== undefined) own.set(ledgerPart, systemLedger);
+  if (systemSessionTable !== undefined) own.set(sessionTablePart, systemSessionTable);
   const bytes = Buffer.concat([...own.values()]);
   const parts = [...own].map(([part, { byteLength }]) => ({ name: part, byteLength }));
   const stored = { name, byteLength: bytes.byteLength, checksum: crc32(bytes) };
@@ -233,8 +233,8 @@ function ownEntry(
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
   const payload = decodePayload(entry);
-  if (payload.type !== systemTypes.ledger) return entry;
-  const content = decode(ledgerEntryCodec, payload.data);
+  if (payload.type !== systemTypes.sessionTable) return entry;
+  const content = decode(sessionEntryCodec, payload.data);
   if (!('ticket' in content)) return entry;
   const [owner, index, ...rest] = content.ticket.split('-');
   const isApplied = parts.some(
@@ -244,7 +244,7 @@ function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   );
   if (!isApplied) return entry;
   const ticket = [`t${partitionId}`, index, ...rest].join('-');
-  return entryOf(entry, { ...payload, data: encode(ledgerEntryCodec, { ...content, ticket }) });
+  return entryOf(entry, { ...payload, data: encode(sessionEntryCodec, { ...content, ticket }) });
 }
 
 function entryOf({ index, term }: Position, { type, timestamp, data }: DecodedPayload): Entry {

@@ -1,6 +1,6 @@
 // Reads the entries that send and receive messages from the logs that a recovery keeps.
 
-import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
 import type { Entry } from '../../raft/types.ts';
 import { decodeValue } from '../../services/service/formats.ts';

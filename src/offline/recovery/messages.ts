@@ -3,7 +3,7 @@
 // (docs/internals/messages.md#backups-and-recovery).
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
-import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';

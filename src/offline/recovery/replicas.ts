@@ -5,7 +5,7 @@
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { stepIn } from '../../node/replica/range-versions.ts';
 import { baseDescriptor } from '../../node/replica/snapshots/stored.ts';
-import { hasPayload, isWrite } from '../../node/shared/formats/ledger-entries.ts';
+import { hasPayload, isWrite } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { SnapshotDescriptor } from '../../node/shared/formats/snapshot-descriptor.ts';
 import type { Timestamp } from '../../ports/clock.ts';

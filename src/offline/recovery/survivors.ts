@@ -17,7 +17,7 @@ import {
 } from '../../node/shared/formats/genesis-record.ts';
 import { metaKeys } from '../../node/shared/formats/meta.ts';
 import {
-  ledgerPart,
+  sessionTablePart,
   machinePart,
   type NamedSnapshot,
   partOf,
@@ -61,7 +61,7 @@ export interface Survivor extends Identity {
   readonly replicas: ReadonlyMap<PartitionId, Replica>;
   /** The two parts of the state at the base of partition 0. */
   readonly system: SystemState;
-  readonly systemLedger: Uint8Array | undefined;
+  readonly systemSessionTable: Uint8Array | undefined;
 }
 
 /**
@@ -125,9 +125,9 @@ async function survivorIn(store: OldStore): Promise<Survivor> {
     replica.isSuspect ||= isSuspect;
     replica.hasState &&= await isIntact(store, replica.descriptor?.stored);
   }
-  const [state, systemLedger] = await systemParts(store, replicas.get(0));
+  const [state, systemSessionTable] = await systemParts(store, replicas.get(0));
   const system = state === undefined ? identity.genesis.record : decodeSystemState(state);
-  return { ...identity, store, replicas, system, systemLedger };
+  return { ...identity, store, replicas, system, systemSessionTable };
 }
 
 function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): Identity {
@@ -174,7 +174,7 @@ async function systemParts(
   const pieces: Uint8Array[] = [];
   for await (const piece of snapshotPieces(store, replica.descriptor.stored)) pieces.push(piece);
   const bytes = Buffer.concat(pieces);
-  return [machinePart, ledgerPart].map((name) => {
+  return [machinePart, sessionTablePart].map((name) => {
     const part = partOf(replica.descriptor, name);
     return part && bytes.subarray(part.offset, part.offset + part.byteLength);
   });

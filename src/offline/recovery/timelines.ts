@@ -2,7 +2,7 @@
 // the entries that have sent and received it.
 
 import { must } from '../../base/assert.ts';
-import { isWrite, ledgerEntryIn, visitCommands } from '../../node/shared/formats/ledger-entries.ts';
+import { isWrite, sessionEntryIn, visitCommands } from '../../node/shared/formats/session-entries.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -46,7 +46,7 @@ export async function timelinesOf(
       if (entry.index <= commitIndex) timeline.committedAt = payloadTimestamp(entry);
       else {
         timeline.unconfirmed.add(payloadTimestamp(entry));
-        visitCommands(entry, ledgerEntryIn(entry), (_index, at) => timeline.unconfirmed.add(at));
+        visitCommands(entry, sessionEntryIn(entry), (_index, at) => timeline.unconfirmed.add(at));
       }
     }
   }

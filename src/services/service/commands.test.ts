@@ -31,8 +31,8 @@ function errorOf(outcome: unknown): KommanderError {
 }
 
 /**
- * The first answer, and the one from the bytes that the ledger keeps and that nodes and threads
- * send.
+ * The first answer, and the one from the bytes that the session table keeps and that nodes and
+ * threads send.
  */
 function run(apply: () => unknown, decode = (): unknown => 0) {
   const bugs: ApplyBug[] = [];

@@ -9,8 +9,8 @@ import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
 import {
   applicationEntries,
-  ledgerPayload,
-} from '../../../src/node/shared/formats/ledger-entries.ts';
+  sessionPayload,
+} from '../../../src/node/shared/formats/session-entries.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
 import { skipsCodec, skipsMax, withoutSkipped } from '../../../src/node/shared/formats/skips.ts';
@@ -313,7 +313,7 @@ test('a node keeps a bounded number of skips', async () => {
 test('a command is skipped although the placeholder with its index was read earlier', () => {
   const id = { session: 's', sequence: 1, stamp: 1, fingerprint: 0 };
   const commands = ['one', 'bad', 'two'].map((type) => ({ type, data: text('') }));
-  const bytes = encodePayload(ledgerPayload({ kind: 'write', id, isBatch: true, commands }));
+  const bytes = encodePayload(sessionPayload({ kind: 'write', id, isBatch: true, commands }));
   const entry = new LogEntry(9, 2, EntryKind.normal, bytes, 0, bytes.byteLength);
   const left = (term: number): string[] =>
     withoutSkipped([{ partitionId: 1, index: 8, term, what: '' }], [], [entry])

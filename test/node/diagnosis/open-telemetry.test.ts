@@ -19,7 +19,7 @@ import {
 import { must } from '../../../src/base/assert.ts';
 import { heldDurationsMax } from '../../../src/node/api/metrics/instruments.ts';
 import { rootSpansPerSecondMax } from '../../../src/node/api/metrics/write-spans.ts';
-import { ledCluster } from '../../support/ledger-cluster.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 import { electionMs, testSettings, text } from '../../support/node-cluster.ts';
 import { PulledMetrics } from '../../support/pulled-metrics.ts';
 

@@ -6,7 +6,7 @@ import { utf8Text } from '../../../src/base/bytes.ts';
 import { clientKeyPrefix } from '../../../src/base/client-keys.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { CommitResult, WriteOptions } from '../../../src/node/shared/api/calls.ts';
-import { commandsMax } from '../../../src/node/shared/formats/ledger-entries.ts';
+import { commandsMax } from '../../../src/node/shared/formats/session-entries.ts';
 import { backedUp, restored, textsOf } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { withoutLevel } from '../../support/earlier-version.ts';
@@ -16,7 +16,7 @@ import {
   ledCluster,
   machineKinds,
   ownStores,
-} from '../../support/ledger-cluster.ts';
+} from '../../support/session-cluster.ts';
 import { type NodeCluster, text } from '../../support/node-cluster.ts';
 
 function put(

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { ticketLimits } from '../../../src/node/replica/sessions/deduplication.ts';
 import type { WriteOptions } from '../../../src/node/shared/api/calls.ts';
-import { ledgerPayload } from '../../../src/node/shared/formats/ledger-entries.ts';
+import { sessionPayload } from '../../../src/node/shared/formats/session-entries.ts';
 import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
 import { describeEntry } from '../../../src/offline/inspection.ts';
 import { EntryKind, proposedEntry } from '../../../src/raft/types.ts';
@@ -18,7 +18,7 @@ import {
   compactAndRestart,
   ledCluster,
   machineKinds,
-} from '../../support/ledger-cluster.ts';
+} from '../../support/session-cluster.ts';
 import { type NodeCluster, text } from '../../support/node-cluster.ts';
 
 const later = { autoCommit: false } as const;
@@ -189,7 +189,7 @@ test('the inspection of a log says what became of a ticket', () => {
     isBatch: true,
     commands: pair,
   } as const;
-  const entry = proposedEntry(EntryKind.normal, encodePayload(ledgerPayload(content)));
+  const entry = proposedEntry(EntryKind.normal, encodePayload(sessionPayload(content)));
   assert.equal(
     describeEntry({ ...entry, index: 4, term: 1 }).data,
     'decide t1-2-3 committed: put p, put q',

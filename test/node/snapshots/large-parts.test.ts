@@ -1,4 +1,4 @@
-// A large ledger and a large backup pass through a node in pieces.
+// A large session table and a large backup pass through a node in pieces.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

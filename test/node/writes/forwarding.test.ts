@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sharedEntriesMax } from '../../../src/node/replica/proposals/forwarding.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
-import { ledCluster } from '../../support/ledger-cluster.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 import { codeOf, type NodeCluster, text } from '../../support/node-cluster.ts';
 
 /** The entries in each message that forwards writes from now on. */

@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
 import type { OpenTicket } from '../../../src/node/shared/api/tickets.ts';
-import { type Decision, ticketMsMax } from '../../../src/node/shared/formats/ledger-entries.ts';
+import { type Decision, ticketMsMax } from '../../../src/node/shared/formats/session-entries.ts';
 import type { CommittedEntry, StateMachine } from '../../../src/ports/state-machine.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { timestampWallMs } from '../../../src/time/timestamp.ts';

@@ -106,7 +106,7 @@ function listHere(
     partition,
     { ...checkedRead(api.replicas, undefined), ...read },
     () =>
-      [...(partition.ledger?.open.values() ?? [])]
+      [...(partition.sessionTable?.open.values() ?? [])]
         .map(({ ticket, timestamp, deadline, commands, bytes }) => ({
           ticket,
           timestamp,

@@ -32,9 +32,9 @@ export function checkAppendable(
 }
 
 /** A write that took effect before the range changed still gets its result. */
-function isRecallable({ ledger, ranging }: Partition, { request }: Proposal): boolean {
+function isRecallable({ sessionTable, ranging }: Partition, { request }: Proposal): boolean {
   if (request === undefined || ranging.applied.sealedFor !== undefined) return false;
-  return 'id' in request && hasReceipt(ledger, request.id);
+  return 'id' in request && hasReceipt(sessionTable, request.id);
 }
 
 /** Whether the replica is a member, also once a joint configuration is left. */

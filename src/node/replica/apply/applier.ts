@@ -54,7 +54,7 @@ import { dropUnits, putBack, takeUnit, withBacklog } from '../units/queue.ts';
 import { enterStage, resumeAfter } from '../units/stages.ts';
 import { noteSwitch, reviewVersion } from '../versions/own-version.ts';
 import { batchCount } from './batch-size.ts';
-import { deliverPlain, deliverWithLedger } from './delivery.ts';
+import { deliverPlain, deliverWithSessionTable } from './delivery.ts';
 import { trimCache } from './tail-cache.ts';
 import { skipUnit, usesStore } from './unusable-store.ts';
 
@@ -175,7 +175,7 @@ function applyEntries(
   const entries = hasLedger
     ? committedEntries
     : skipAlreadyApplied(replicas, partition, committedEntries);
-  const deliver = hasLedger ? deliverWithLedger : deliverPlain;
+  const deliver = hasLedger ? deliverWithSessionTable : deliverPlain;
   const original = partition.gaps.length > 0 ? originalEntries(partition.gaps, entries) : entries;
   return deliver(replicas, partition, original, (results) =>
     finish(replicas, partition, entries, results),

@@ -54,9 +54,9 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
 /**
  * Whether the write has taken effect already, so that its caller only wants to learn the outcome.
  */
-function isRepeated({ ledger }: Partition, { once }: Write): boolean {
+function isRepeated({ sessionTable }: Partition, { once }: Write): boolean {
   if (once?.idempotencyKey === undefined) return false;
-  return hasReceipt(ledger, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
+  return hasReceipt(sessionTable, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
 }
 
 /**

@@ -10,9 +10,9 @@ import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { LedgerRequest, OutgoingPayload } from '../../shared/index.ts';
+import type { SessionRequest, OutgoingPayload } from '../../shared/index.ts';
 import {
-  decodeLedgerRequest,
+  decodeSessionRequest,
   isReserved,
   limitsIn,
   outgoingPayloadFrom,
@@ -43,7 +43,7 @@ export function handlePropose(
   const payloads = item.payloads.map(outgoingPayloadFrom);
   const isBatch = payloads.length > 1;
   const { rangeVersion } = item;
-  const request = isBatch ? undefined : ledgerRequestIn(payloads[0]);
+  const request = isBatch ? undefined : sessionRequestIn(payloads[0]);
   const proposal = new Proposal(payloads, {
     isBatch,
     mayForward: false,
@@ -95,11 +95,11 @@ function answerMembers(
 }
 
 /** @throws MalformedBytesError */
-function ledgerRequestIn(payload: OutgoingPayload | undefined): LedgerRequest | undefined {
+function sessionRequestIn(payload: OutgoingPayload | undefined): SessionRequest | undefined {
   if (payload === undefined || !isReserved(payload)) return undefined;
   const { type, data } = payload;
-  return typeText(type, 0, type.byteLength) === systemTypes.ledger
-    ? decodeLedgerRequest(data)
+  return typeText(type, 0, type.byteLength) === systemTypes.sessionTable
+    ? decodeSessionRequest(data)
     : undefined;
 }
 

@@ -12,7 +12,7 @@ import { moveOf } from '../feed/moves.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleApplied } from '../proposals/proposals.ts';
 import { stepIn } from '../range-versions.ts';
-import { splitLedger } from '../sessions/replica.ts';
+import { splitSessionTable } from '../sessions/replica.ts';
 import { stepNaming } from '../skips/failing-entry.ts';
 import { missingMethods, replaceRange } from '../snapshots/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
@@ -73,13 +73,13 @@ export async function tryApplyStep(
       return false;
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
-    // The machine's own store has the merge, but the ledger is not in that store.
+    // The machine's own store has the merge, but the session table is not in that store.
     await takeSource(replicas, partition, { step, index: entry.index, timestamp });
   } else if (step.kind === 'seal' && canCopy(partition) && applying.isRestored) {
     // With the commit index stored, the log stands in for a snapshot of the final state.
     await enqueueCommit(replicas, partition);
   }
-  if (step.kind === 'split') splitLedger(replicas, partition, partition, { entry, step });
+  if (step.kind === 'split') splitSessionTable(replicas, partition, partition, { entry, step });
   noteRange(
     ranging,
     { version: step.version, sealedFor: sealedFor(step), isEmptied: false },

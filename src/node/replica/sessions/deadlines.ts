@@ -16,7 +16,7 @@ const ageMargin = 1.25;
 
 /** When this node first saw the ticket; now, if it has not. */
 export function sightingOf(replicas: Replicas, ticket: Ticket): TicketSighting {
-  const { sightings } = replicas.ledgerWork;
+  const { sightings } = replicas.sessionWork;
   let sighting = sightings.get(ticket);
   if (sighting === undefined) {
     sighting = { atMs: nowMs(replicas), stepCount: replicas.time.stepCount };

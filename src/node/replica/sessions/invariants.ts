@@ -1,35 +1,35 @@
-// The invariants of a ledger. The simulator checks them after every step, with those of the node in
-// `../invariants.ts`. These checks visit every receipt. The cheap ones are also asserted in
-// production, by the code that changes the ledger.
+// The invariants of a session table. The simulator checks them after every step, with those of the
+// node in `../invariants.ts`. These checks visit every receipt. The cheap ones are also asserted in
+// production, by the code that changes the session table.
 
 import { assert } from '../../../base/assert.ts';
-import { type Ledger, ownerOf } from '../state/sessions.ts';
+import { type SessionTable, ownerOf } from '../state/sessions.ts';
 import { decidedMax, receiptsOf, resultBytesMax, resultBytesOf } from './table-updates.ts';
 
 /** @throws AssertionError naming the broken invariant */
-export function checkLedgerInvariants(ledger: Ledger): void {
-  checkReceipts(ledger);
-  checkTickets(ledger);
-  checkClaims(ledger);
-  const { placeholders, index, marks } = ledger;
-  assert(placeholders.throughIndex <= index, 'Invariant: the ledger includes its placeholders');
+export function checkSessionTableInvariants(sessionTable: SessionTable): void {
+  checkReceipts(sessionTable);
+  checkTickets(sessionTable);
+  checkClaims(sessionTable);
+  const { placeholders, index, marks } = sessionTable;
+  assert(placeholders.throughIndex <= index, 'Invariant: the session table includes its placeholders');
   for (let at = 1; at < marks.length; at++)
     assert((marks[at - 1]?.atMs ?? 0) <= (marks[at]?.atMs ?? 0), 'Invariant: marks are in order');
 }
 
-function checkReceipts(ledger: Ledger): void {
-  ledger.writes.checkInvariants();
+function checkReceipts(sessionTable: SessionTable): void {
+  sessionTable.writes.checkInvariants();
   let bytes = 0;
-  for (const receipt of receiptsOf(ledger)) {
-    assert(receipt.sinceIndex <= ledger.index, 'Invariant: the ledger includes its receipts');
-    assert(receipt.sinceIndex > ledger.expiredIndex, 'Invariant: expired receipts are forgotten');
+  for (const receipt of receiptsOf(sessionTable)) {
+    assert(receipt.sinceIndex <= sessionTable.index, 'Invariant: the session table includes its receipts');
+    assert(receipt.sinceIndex > sessionTable.expiredIndex, 'Invariant: expired receipts are forgotten');
     bytes += resultBytesOf(receipt);
   }
-  assert(bytes === ledger.resultBytes, 'Invariant: the ledger counts the bytes of its results');
+  assert(bytes === sessionTable.resultBytes, 'Invariant: the session table counts the bytes of its results');
   assert(bytes <= resultBytesMax, 'Invariant: resultBytes <= resultBytesMax');
 }
 
-function checkTickets({ open, decided }: Ledger): void {
+function checkTickets({ open, decided }: SessionTable): void {
   assert(decided.size <= decidedMax, 'Invariant: decided.size <= decidedMax');
   for (const [name, { ticket, decision }] of decided) {
     assert(ticket === name, 'Invariant: a decision is kept under its ticket');
@@ -42,7 +42,7 @@ function checkTickets({ open, decided }: Ledger): void {
   }
 }
 
-function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: Ledger): void {
+function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: SessionTable): void {
   for (const session of [...arriving, ...opening.keys()])
     assert(claimed.has(session), 'Invariant: a write that is not applied yet claims its session');
   const counts = new Map<string, number>();
@@ -52,5 +52,5 @@ function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: Ledg
   const isCounted =
     counts.size === sessionCounts.size &&
     [...counts].every(([owner, count]) => sessionCounts.get(owner) === count);
-  assert(isCounted, 'Invariant: the ledger counts the sessions of each owner');
+  assert(isCounted, 'Invariant: the session table counts the sessions of each owner');
 }

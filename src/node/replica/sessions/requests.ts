@@ -1,9 +1,9 @@
-// Submits a request to the ledger through this node's replica.
+// Submits a request to the session table through this node's replica.
 
 import type {
   CommitResult,
   Expiry,
-  LedgerRequest,
+  SessionRequest,
   OutgoingPayload,
   WaitLimits,
 } from '../../shared/index.ts';
@@ -14,8 +14,8 @@ import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 import type { SessionOutcome } from '../state/sessions.ts';
 
-export interface LedgerAttempt {
-  readonly request: LedgerRequest | Expiry;
+export interface SessionAttempt {
+  readonly request: SessionRequest | Expiry;
   /** The request, encoded. */
   readonly payload: OutgoingPayload;
   readonly rangeVersion: number;
@@ -27,7 +27,7 @@ export interface LedgerAttempt {
 export function submitAttempt(
   replicas: Replicas,
   partition: Partition,
-  { request, payload, rangeVersion, mayForward, limits }: LedgerAttempt,
+  { request, payload, rangeVersion, mayForward, limits }: SessionAttempt,
 ): Promise<SessionOutcome> {
   const { promise, resolve, reject } = Promise.withResolvers<SessionOutcome>();
   const wait = new Wait<CommitResult>(

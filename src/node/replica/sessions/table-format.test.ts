@@ -1,23 +1,23 @@
-// A ledger is written and read in slices of a bounded size, whatever fills it.
+// A session table is written and read in slices of a bounded size, whatever fills it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { compactResult, type PackedResult } from '../../shared/formats/results.ts';
-import { type Ledger, newLedger } from '../state/sessions.ts';
-import { decodeLedger, encodeLedger, sliceBytesMin } from './table-format.ts';
+import { type SessionTable, newSessionTable } from '../state/sessions.ts';
+import { decodeSessionTable, encodeSessionTable, sliceBytesMin } from './table-format.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
 /** `count` tickets and as many receipts, each of about `bytes`. */
-function ledgerWith(count: number, bytes: number): Ledger {
-  const ledger = { ...newLedger(), index: count, forgottenStamp: 3 };
+function sessionTableWith(count: number, bytes: number): SessionTable {
+  const sessionTable = { ...newSessionTable(), index: count, forgottenStamp: 3 };
   for (let index = 1; index <= count; index++) {
     const data = new Uint8Array(bytes).fill(index);
     const ticket = `t${index}`;
     const terms = { timestamp: 1, deadline: 2, hash: undefined, isKeyed: false, isBatch: false };
-    ledger.open.set(ticket, { ticket, ...terms, bytes, commands: [{ type: 'note', data }] });
+    sessionTable.open.set(ticket, { ticket, ...terms, bytes, commands: [{ type: 'note', data }] });
     const result: PackedResult = index % 2 === 0 ? data : 'é'.repeat(bytes / 2);
-    keep(ledger, {
+    keep(sessionTable, {
       place: { partitionId: 1, index, term: 1, timestamp: index },
       sinceIndex: index,
       id: { session: `k${index}`, sequence: 0, stamp: index, fingerprint: 0 },
@@ -27,37 +27,38 @@ function ledgerWith(count: number, bytes: number): Ledger {
       results: [compactResult(result)],
     });
   }
-  return ledger;
+  return sessionTable;
 }
 
-function bytesOf(ledger: Ledger): Uint8Array {
-  return new Uint8Array(Buffer.concat([...encodeLedger(ledger)]));
+function bytesOf(sessionTable: SessionTable): Uint8Array {
+  return new Uint8Array(Buffer.concat([...encodeSessionTable(sessionTable)]));
 }
 
 /**
- * @returns the ledger, and for each pause the records that it had and the bytes that it had been
+ * @returns the session table, and for each pause the records that it had and the bytes that it had
+ * been
  *   given
  */
 function decoded(bytes: Uint8Array, pieceBytes: number, byteLength = bytes.length) {
-  const decoding = decodeLedger(bytes.subarray(0, pieceBytes), byteLength);
+  const decoding = decodeSessionTable(bytes.subarray(0, pieceBytes), byteLength);
   const pauses: { readonly count: number; readonly end: number }[] = [];
-  let ledger = newLedger();
+  let sessionTable = newSessionTable();
   for (let step = decoding.next(), end = pieceBytes; step.done !== true; end += pieceBytes) {
-    ledger = step.value;
-    pauses.push({ count: ledger.open.size + ledger.writes.size, end: Math.min(end, bytes.length) });
+    sessionTable = step.value;
+    pauses.push({ count: sessionTable.open.size + sessionTable.writes.size, end: Math.min(end, bytes.length) });
     step = decoding.next(end < bytes.length ? bytes.subarray(end, end + pieceBytes) : undefined);
   }
-  return { ledger, pauses };
+  return { sessionTable, pauses };
 }
 
 test('tickets and results are encoded in slices of a bounded size', () => {
-  const sizes = [...encodeLedger(ledgerWith(100, 20_000))].map(({ length }) => length);
+  const sizes = [...encodeSessionTable(sessionTableWith(100, 20_000))].map(({ length }) => length);
   assert.ok(sizes.length >= 14);
   assert.ok(Math.max(...sizes) < sliceBytesMin + 20_100);
 });
 
-test('a ledger is decoded a slice at a time, and holds few bytes that it has not decoded', () => {
-  const bytes = bytesOf(ledgerWith(100, 20_000));
+test('a session table is decoded a slice at a time, and holds few bytes that it has not decoded', () => {
+  const bytes = bytesOf(sessionTableWith(100, 20_000));
   for (const pieceBytes of [sliceBytesMin, bytes.length]) {
     let lastCount = 0;
     for (const { count, end } of decoded(bytes, pieceBytes).pauses) {
@@ -69,19 +70,19 @@ test('a ledger is decoded a slice at a time, and holds few bytes that it has not
   }
 });
 
-test('a ledger comes back equal wherever its pieces end', () => {
-  const original = ledgerWith(3, 40);
+test('a session table comes back equal wherever its pieces end', () => {
+  const original = sessionTableWith(3, 40);
   const bytes = bytesOf(original);
   for (let pieceBytes = 1; pieceBytes <= bytes.length; pieceBytes++) {
-    const { ledger } = decoded(bytes, pieceBytes);
-    assert.deepEqual([...ledger.open], [...original.open]);
-    assert.deepEqual([...receiptsOf(ledger)], [...receiptsOf(original)]);
-    assert.deepEqual(bytesOf(ledger), bytes);
+    const { sessionTable } = decoded(bytes, pieceBytes);
+    assert.deepEqual([...sessionTable.open], [...original.open]);
+    assert.deepEqual([...receiptsOf(sessionTable)], [...receiptsOf(original)]);
+    assert.deepEqual(bytesOf(sessionTable), bytes);
   }
 });
 
-test('a ledger that is cut short is malformed', () => {
-  const bytes = bytesOf(ledgerWith(3, 40));
+test('a session table that is cut short is malformed', () => {
+  const bytes = bytesOf(sessionTableWith(3, 40));
   for (const byteLength of [bytes.length, bytes.length - 1])
     assert.throws(() => decoded(bytes.subarray(0, -1), 16, byteLength), MalformedBytesError);
 });

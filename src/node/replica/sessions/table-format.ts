@@ -1,4 +1,5 @@
-// A ledger as bytes: the part `ledger` of a snapshot (docs/internals/stored-formats.md#the-ledger).
+// A session table as bytes: the part `ledger` of a snapshot
+// (docs/internals/stored-formats.md#the-session-table).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import {
@@ -21,11 +22,11 @@ import {
   writeIdCodec,
 } from '../../shared/index.ts';
 import type { EntryLocation, Receipt } from '../state/cached-responses.ts';
-import { type Ledger, newLedger, type Ticket } from '../state/sessions.ts';
+import { type SessionTable, newSessionTable, type Ticket } from '../state/sessions.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
 /** The head of the part. The tickets follow, and then the receipts, up to the end of the part. */
-interface Head extends Pick<Ledger, 'index' | 'forgottenStamp' | 'placeholders'> {
+interface Head extends Pick<SessionTable, 'index' | 'forgottenStamp' | 'placeholders'> {
   readonly ticketCount: number;
 }
 
@@ -41,14 +42,14 @@ interface Input {
 }
 
 /**
- * Yields the growing ledger at each pause, and takes the next piece of the part then, if there is
- * one left.
+ * Yields the growing session table at each pause, and takes the next piece of the part then, if
+ * there is one left.
  */
-type Decoding<Result> = Generator<Ledger, Result, Uint8Array | undefined>;
+type Decoding<Result> = Generator<SessionTable, Result, Uint8Array | undefined>;
 
 /**
- * The most entries that a `Map` can hold. The limits of a ledger are far lower, but a merge adds
- * two ledgers.
+ * The most entries that a `Map` can hold. The limits of a session table are far lower, but a merge
+ * adds two session tables.
  */
 export const tableSizeMax = 16_777_216;
 
@@ -78,7 +79,7 @@ const headCodec = versioned(
   record<Head>({
     index: whole,
     forgottenStamp: whole,
-    placeholders: record<Ledger['placeholders']>({ fromIndex: whole, throughIndex: whole }),
+    placeholders: record<SessionTable['placeholders']>({ fromIndex: whole, throughIndex: whole }),
     ticketCount: whole,
   }),
 );
@@ -89,11 +90,11 @@ const headCodec = versioned(
  */
 export const sliceBytesMin = 262_144;
 
-/** The ledger as it is now, in pieces that are encoded when they are asked for. */
-export function encodeLedger(ledger: Ledger): Iterable<Uint8Array> {
-  const tickets = [...ledger.open.values()];
-  const head = { ...ledger, ticketCount: tickets.length };
-  const receipts = receiptsOf(ledger);
+/** The session table as it is now, in pieces that are encoded when they are asked for. */
+export function encodeSessionTable(sessionTable: SessionTable): Iterable<Uint8Array> {
+  const tickets = [...sessionTable.open.values()];
+  const head = { ...sessionTable, ticketCount: tickets.length };
+  const receipts = receiptsOf(sessionTable);
   return {
     *[Symbol.iterator]() {
       const writer = new ByteWriter();
@@ -112,24 +113,24 @@ export function encodeLedger(ledger: Ledger): Iterable<Uint8Array> {
  * @param byteLength of the whole part
  * @throws MalformedBytesError
  */
-export function* decodeLedger(
+export function* decodeSessionTable(
   first: Uint8Array,
   byteLength: number = first.byteLength,
 ): Decoding<void> {
   const laterBytes = byteLength - first.byteLength;
   const input: Input = { reader: new ByteReader(first), pieces: [], laterBytes, sliceBytes: 0 };
-  const ledger = newLedger();
-  const { ticketCount, ...head } = yield* nextValue(input, headCodec, ledger);
-  Object.assign(ledger, head);
+  const sessionTable = newSessionTable();
+  const { ticketCount, ...head } = yield* nextValue(input, headCodec, sessionTable);
+  Object.assign(sessionTable, head);
   for (let count = 0; count < ticketCount; count++) {
-    const open = yield* nextValue(input, ticketCodec, ledger);
-    ledger.open.set(open.ticket, open);
+    const open = yield* nextValue(input, ticketCodec, sessionTable);
+    sessionTable.open.set(open.ticket, open);
   }
   while (input.reader.remaining + input.laterBytes > 0) {
-    const receipt = yield* nextValue(input, receiptCodec, ledger);
-    keep(ledger, { ...receipt, results: receipt.results?.map(compactResult) });
+    const receipt = yield* nextValue(input, receiptCodec, sessionTable);
+    keep(sessionTable, { ...receipt, results: receipt.results?.map(compactResult) });
   }
-  yield ledger;
+  yield sessionTable;
 }
 
 function* slicesOf<Value>(
@@ -147,8 +148,8 @@ function* slicesOf<Value>(
  * The format has no lengths of records, so a value that the end of a piece has cut is read again
  * with more bytes.
  */
-function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): Decoding<Value> {
-  if (input.sliceBytes >= sliceBytesMin) yield* pause(input, ledger);
+function* nextValue<Value>(input: Input, codec: Codec<Value>, sessionTable: SessionTable): Decoding<Value> {
+  if (input.sliceBytes >= sliceBytesMin) yield* pause(input, sessionTable);
   for (;;) {
     const { reader } = input;
     const start = reader.at;
@@ -164,7 +165,7 @@ function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): D
     // twice the last one.
     const wantedBytes = Math.min(Math.max(1, rest.byteLength), input.laterBytes);
     while (input.pieces.reduce((sum, { length }) => sum + length, 0) < wantedBytes) {
-      const hasPiece = yield* pause(input, ledger);
+      const hasPiece = yield* pause(input, sessionTable);
       if (!hasPiece) throw new MalformedBytesError('the part is shorter than its length');
     }
     input.reader = new ByteReader(joined([rest, ...input.pieces.splice(0)]));
@@ -173,9 +174,9 @@ function* nextValue<Value>(input: Input, codec: Codec<Value>, ledger: Ledger): D
 }
 
 /** @returns whether a piece has arrived */
-function* pause(input: Input, ledger: Ledger): Decoding<boolean> {
+function* pause(input: Input, sessionTable: SessionTable): Decoding<boolean> {
   input.sliceBytes = 0;
-  const piece = yield ledger;
+  const piece = yield sessionTable;
   if (piece !== undefined) input.pieces.push(piece);
   return piece !== undefined;
 }

@@ -17,7 +17,7 @@ import {
 } from '../../shared/index.ts';
 import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
 import { restorePacing } from '../memory/restore-limit.ts';
-import { restoreLedger } from '../sessions/replica.ts';
+import { restoreSessionTable } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { closeForReads } from '../state/ranges.ts';
@@ -28,7 +28,7 @@ import { durableIndexOf } from './bases.ts';
 import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
-import { storedLedger } from './stored-ledger.ts';
+import { storedSessionTable } from './stored-sessions.ts';
 
 /**
  * Queues a snapshot from the leader, which has replaced the log, behind everything that already
@@ -44,7 +44,7 @@ export function enqueueRestore(replicas: Replicas, partition: Partition, snapsho
 }
 
 /**
- * Brings the ledger and the state machine to a snapshot that has replaced the log.
+ * Brings the session table and the state machine to a snapshot that has replaced the log.
  * @throws WAL_CORRUPT, APPLY_FAILED
  */
 export async function restoreState(
@@ -53,9 +53,9 @@ export async function restoreState(
   snapshot: Snapshot,
 ): Promise<void> {
   const descriptor = descriptorOf(snapshot.data);
-  // The split has already copied the ledger and the machine's state.
+  // The split has already copied the session table and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
-  await restoreLedger(replicas, partition, () => storedLedger(replicas, partition, descriptor));
+  await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
   await restoreMachine(replicas, partition, snapshot);
 }
 
@@ -143,7 +143,7 @@ export async function restoreBase(
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined)
-    await restoreLedger(replicas, partition, () => storedLedger(replicas, partition, descriptor));
+    await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
   const isBlank = partition.raft.log.lastIndex === 0;
   const neededIndex = descriptor?.machineIndex ?? 0;
   let durableIndex: LogIndex | undefined;

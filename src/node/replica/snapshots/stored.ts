@@ -11,7 +11,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { NamedSnapshot, SnapshotDescriptor } from '../../shared/index.ts';
 import {
   descriptorOf,
-  ledgerPart,
+  sessionTablePart,
   partOf,
   receivedPosition,
   storedName,
@@ -94,10 +94,13 @@ export function lastSnapshotBytes({ snapshots, storage }: Partition): number {
   return last?.stored?.byteLength ?? 0;
 }
 
-/** About the bytes that a checkpoint writes. Beside a machine's own store, that is the ledger. */
+/**
+ * About the bytes that a checkpoint writes. Beside a machine's own store, that is the session
+ * table.
+ */
 export function checkpointBytesOf(partition: Partition): number {
   if (partition.machine?.appliedIndex === undefined) return lastSnapshotBytes(partition);
-  return partOf(partition.storage.durableBase, ledgerPart)?.byteLength ?? 0;
+  return partOf(partition.storage.durableBase, sessionTablePart)?.byteLength ?? 0;
 }
 
 /** Removes the snapshots that are no longer needed. */

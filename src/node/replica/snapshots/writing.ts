@@ -3,7 +3,7 @@
 
 import { nextTurn } from '../../../base/sleep.ts';
 import type { NamedSnapshot, SnapshotPart, StateStream } from '../../shared/index.ts';
-import { appendAll, ledgerPart, machinePart, slicingSink } from '../../shared/index.ts';
+import { appendAll, sessionTablePart, machinePart, slicingSink } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { takingTurns } from '../turns.ts';
 import { discarded } from './stored.ts';
@@ -18,7 +18,7 @@ const writesMax = 4;
 export const turnMsMax = 2;
 
 export interface SnapshotSource {
-  readonly ledger: Iterable<Uint8Array> | undefined;
+  readonly sessionTable: Iterable<Uint8Array> | undefined;
   readonly stream: StateStream | undefined;
   /**
    * Whether entries are applied while the snapshot is written. Otherwise they wait, and the
@@ -43,18 +43,18 @@ interface Writing {
  */
 export async function writeState(
   replicas: Replicas,
-  { ledger, stream, isInBackground }: SnapshotSource,
+  { sessionTable, stream, isInBackground }: SnapshotSource,
   { name, isOver }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
   const writer = await replicas.wal.snapshots.create(name);
   try {
     const parts: SnapshotPart[] = [];
-    if (ledger !== undefined) {
-      for (const piece of ledger) {
+    if (sessionTable !== undefined) {
+      for (const piece of sessionTable) {
         if (writer.byteLength > 0) await nextTurn(replicas.settings.clock);
         await writer.append(piece);
       }
-      parts.push({ name: ledgerPart, byteLength: writer.byteLength });
+      parts.push({ name: sessionTablePart, byteLength: writer.byteLength });
     }
     const sink = slicingSink(writer, takingTurns(replicas, isInBackground ? turnMsMax : undefined));
     const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);

@@ -21,7 +21,7 @@ import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
 import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
-import { type LedgerWork, newLedgerWork } from './sessions.ts';
+import { type SessionWork, newSessionWork } from './sessions.ts';
 import { newSkips, type Skips } from './skips.ts';
 import type { Batches } from './ticks/batching.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
@@ -108,7 +108,7 @@ export interface Replicas extends Shared {
   readonly snapshots: NodeSnapshots;
   readonly checkpoints: CheckpointSchedule;
   readonly ranges: NodeRanges<Partition>;
-  readonly ledgerWork: LedgerWork;
+  readonly sessionWork: SessionWork;
   readonly serviceSteps: ServiceSteps<Partition>;
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
@@ -144,7 +144,7 @@ export function newReplicas(
     snapshots: newNodeSnapshots(nowMs(shared)),
     checkpoints: newCheckpointSchedule(),
     ranges: newNodeRanges(spaces),
-    ledgerWork: newLedgerWork(),
+    sessionWork: newSessionWork(),
     serviceSteps: newServiceSteps(),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),

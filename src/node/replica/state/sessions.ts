@@ -1,6 +1,6 @@
-// The ledger: the state that the library replicates beside a partition's state machine. It has the
-// last write of every session (dissertation 6.3) and the tickets. A partition gets one when it
-// first needs it.
+// The session table: the state that the library replicates beside a partition's state machine. It
+// has the last write of every session (dissertation 6.3) and the tickets. A partition gets one when
+// it first needs it.
 
 import { assert } from '../../../base/assert.ts';
 import { clientKeyPrefix } from '../../../base/client-keys.ts';
@@ -44,10 +44,10 @@ export interface IndexRun {
   readonly throughIndex: LogIndex;
 }
 
-export interface Ledger {
+export interface SessionTable {
   /**
-   * The last entry that the ledger includes; 0 if there was none. After a start, the ledger may be
-   * ahead of a machine with its own store.
+   * The last entry that the session table includes; 0 if there was none. After a start, the session
+   * table may be ahead of a machine with its own store.
    */
   index: LogIndex;
   /**
@@ -90,7 +90,7 @@ export interface Ledger {
   isExpiring: boolean;
 }
 
-export function newLedger(): Ledger {
+export function newSessionTable(): SessionTable {
   return {
     index: 0,
     forgottenStamp: 0,
@@ -112,11 +112,11 @@ export function newLedger(): Ledger {
 }
 
 /**
- * Whether the partition's log has had an entry of the ledger. Until then, earlier releases can read
- * its data.
+ * Whether the partition's log has had an entry of the session table. Until then, earlier releases
+ * can read its data.
  */
-export function isInUse(ledger: Ledger | undefined): ledger is Ledger {
-  return ledger !== undefined && ledger.index > 0;
+export function isInUse(sessionTable: SessionTable | undefined): sessionTable is SessionTable {
+  return sessionTable !== undefined && sessionTable.index > 0;
 }
 
 /**
@@ -125,10 +125,10 @@ export function isInUse(ledger: Ledger | undefined): ledger is Ledger {
  */
 export function deliveredIndex(partition: {
   readonly applying: Applying;
-  readonly ledger: Ledger | undefined;
+  readonly sessionTable: SessionTable | undefined;
 }): LogIndex {
   const { lastApplied } = partition.applying;
-  const run = partition.ledger?.placeholders;
+  const run = partition.sessionTable?.placeholders;
   return run?.throughIndex === lastApplied ? run.fromIndex - 1 : lastApplied;
 }
 
@@ -150,7 +150,7 @@ export function ownerOf(session: string): string {
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
 }
 
-export function countSession({ sessionCounts }: Ledger, session: string, change: 1 | -1): void {
+export function countSession({ sessionCounts }: SessionTable, session: string, change: 1 | -1): void {
   const owner = ownerOf(session);
   const count = (sessionCounts.get(owner) ?? 0) + change;
   assert(count >= 0, 'Invariant: only counted sessions end');
@@ -158,14 +158,14 @@ export function countSession({ sessionCounts }: Ledger, session: string, change:
   else sessionCounts.set(owner, count);
 }
 
-/** What a node keeps for the ledgers of all its partitions. */
-export interface LedgerWork {
-  /** The partitions whose ledger has something that will expire. */
+/** What a node keeps for the session tables of all its partitions. */
+export interface SessionWork {
+  /** The partitions whose session table has something that will expire. */
   readonly expiring: Set<PartitionId>;
   readonly sightings: WeakMap<Ticket, TicketSighting>;
 }
 
-export function newLedgerWork(): LedgerWork {
+export function newSessionWork(): SessionWork {
   return {
     expiring: new Set(),
     sightings: new WeakMap(),
@@ -174,9 +174,9 @@ export function newLedgerWork(): LedgerWork {
 
 /** Whether this write, or a later one of its session, has taken effect. */
 export function hasReceipt(
-  ledger: Ledger | undefined,
+  sessionTable: SessionTable | undefined,
   { session, sequence }: Pick<WriteId, 'session' | 'sequence'>,
 ): boolean {
-  const last = ledger?.writes.get(session)?.id;
+  const last = sessionTable?.writes.get(session)?.id;
   return last !== undefined && last.sequence >= sequence;
 }

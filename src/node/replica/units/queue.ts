@@ -5,7 +5,7 @@ import { assert } from '../../../base/assert.ts';
 import type { StorageApply } from '../../../raft/ready.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { EntryKind } from '../../../raft/types.ts';
-import { isLedgerEntry, isSystemType, payloadType } from '../../shared/index.ts';
+import { isSessionEntry, isSystemType, payloadType } from '../../shared/index.ts';
 import { decidedEntries } from '../skip-gate.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
@@ -37,7 +37,7 @@ export function enqueueApply(
 function specialUnit(entry: Entry): ApplyUnit | undefined {
   if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
   if (entry.start === entry.end) return { kind: 'empty', entry };
-  if (!isSystemType(entry) || isLedgerEntry(entry)) return undefined;
+  if (!isSystemType(entry) || isSessionEntry(entry)) return undefined;
   return { kind: 'system', entry, type: payloadType(entry) };
 }
 

@@ -27,10 +27,10 @@ import { type Gaps, originalIndex } from './gaps.ts';
 import {
   commandsMax,
   effectsOf,
-  type LedgerEntry,
-  ledgerEntryIn,
-  ledgerPayload,
-} from './ledger-entries.ts';
+  type SessionEntry,
+  sessionEntryIn,
+  sessionPayload,
+} from './session-entries.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 import {
   decodePayload,
@@ -147,7 +147,7 @@ export function withoutSkipped(
 function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): Entry {
   const at = (wanted: LogIndex): NamedEntry[] =>
     skips.filter((skip) => skip.index === wanted && skip.term === entry.term);
-  const content = ledgerEntryIn(entry);
+  const content = sessionEntryIn(entry);
   if (content !== undefined) {
     // The last command has the index of the entry.
     const marks = effectsOf(content).map(
@@ -170,11 +170,11 @@ function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): E
   return withPayload(entry, new OutgoingPayload(utf8Bytes(systemTypes.service), step));
 }
 
-function withoutCommands(entry: Entry, content: LedgerEntry, marks: readonly boolean[]): Entry {
+function withoutCommands(entry: Entry, content: SessionEntry, marks: readonly boolean[]): Entry {
   if (!('commands' in content) || !marks.includes(true)) return entry;
   const skipped = { type: systemTypes.skipped, data: new Uint8Array(0) };
   const commands = content.commands.map((command, place) => (marks[place] ? skipped : command));
-  return withPayload(entry, ledgerPayload({ ...content, commands }));
+  return withPayload(entry, sessionPayload({ ...content, commands }));
 }
 
 /** The entry with another payload, or empty. */

@@ -41,10 +41,10 @@ export interface SnapshotDescriptor {
 /** The part that the state machine's `snapshot()` produced. */
 export const machinePart = 'machine';
 /** The partition's sessions and tickets, once it has had any. */
-export const ledgerPart = 'ledger';
+export const sessionTablePart = 'ledger';
 /** An empty part. It marks a new partition whose state is still in the log of a split's source. */
 export const borrowedPart = 'borrowed';
-const knownParts: readonly string[] = [machinePart, ledgerPart, borrowedPart];
+const knownParts: readonly string[] = [machinePart, sessionTablePart, borrowedPart];
 
 export function isBorrowed(descriptor: SnapshotDescriptor | undefined): boolean {
   return descriptor?.stored === undefined && partOf(descriptor, borrowedPart) !== undefined;

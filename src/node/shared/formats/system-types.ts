@@ -16,11 +16,11 @@ export const systemTypes = {
   map: '_map',
   /** This partition's step in a split or merge: an encoded `RangeStep`. */
   range: '_range',
-  /** A step of a session or ticket: an encoded `LedgerEntry`. */
-  ledger: '_ledger',
+  /** A step of a session or ticket: an encoded `SessionEntry`. */
+  sessionTable: '_ledger',
   /** A step of a service, which the state machine applies: an encoded `ServiceStep`. */
   service: serviceStepType as typeof serviceStepType,
-  /** Takes the place of a skipped command within an entry of the ledger (`skips.ts`). */
+  /** Takes the place of a skipped command within an entry of the session table (`skips.ts`). */
   skipped: '_skipped',
   /** Asks the leader to change members (`cluster/membership-changes.ts`). Never in a log. */
   membership: '_membership',

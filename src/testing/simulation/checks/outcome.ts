@@ -6,8 +6,8 @@ import { isApplierBusy } from '../../../node/replica/state/apply.ts';
 import {
   applicationEntries,
   hasPayload,
-  ledgerEntryIn,
-} from '../../../node/shared/formats/ledger-entries.ts';
+  sessionEntryIn,
+} from '../../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../../node/shared/formats/payload.ts';
 import { replayCrashReport } from '../../../offline/replay.ts';
 import { serviceStepType } from '../../../ports/service-steps.ts';
@@ -37,7 +37,7 @@ import {
   type World,
 } from '../world.ts';
 import { unsettledFleet } from './fleet-at-rest.ts';
-import { awaitsExpiry } from './ledger.ts';
+import { awaitsExpiry } from './sessions.ts';
 import { unsettledRanges } from './ranges-at-rest.ts';
 import { isSleepless } from './sleep.ts';
 
@@ -217,7 +217,7 @@ function checkStoredEntry(
   entry: Entry,
 ): void {
   // The command that was applied at a placeholder's index is stored in a later entry.
-  if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
+  if (sessionEntryIn(entry)?.kind === 'placeholder') return;
   const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
   const isStep = hasPayload(entry) && payloadType(entry) === serviceStepType;
   for (const { index, type, data } of isStep

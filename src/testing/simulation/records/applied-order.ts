@@ -43,7 +43,7 @@ export interface AppliedOrder {
   /** Checksums of the states that machines gave or stored, by the index of their last entry. */
   readonly states: Map<LogIndex, number>;
   /** Checksums of the sessions and tickets, by the same index. */
-  readonly ledgers: Map<LogIndex, number>;
+  readonly sessionTables: Map<LogIndex, number>;
 }
 
 export function newAppliedOrder(partitionId: PartitionId): AppliedOrder {
@@ -52,7 +52,7 @@ export function newAppliedOrder(partitionId: PartitionId): AppliedOrder {
     entries: new Map(),
     next: new Map(),
     states: new Map(),
-    ledgers: new Map(),
+    sessionTables: new Map(),
   };
 }
 

@@ -11,7 +11,7 @@ import { quorumIndex } from '../../../raft/quorum.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import { Role } from '../../../raft/types.ts';
 import { checkFleetNode } from '../checks/fleet.ts';
-import { checkLedger } from '../checks/ledger.ts';
+import { checkSessionTable } from '../checks/sessions.ts';
 import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
 import { checkSleep } from '../checks/sleep.ts';
@@ -85,7 +85,7 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
       return;
     }
     if (isOpen) checkNode(nodeProcess, layers.replicas, partition);
-    checkLedger(world, nodeProcess, partition);
+    checkSessionTable(world, nodeProcess, partition);
     checkSleep(world, nodeProcess, partition);
     let watch = nodeProcess.watches.get(id);
     if (watch === undefined) {

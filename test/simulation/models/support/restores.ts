@@ -8,9 +8,9 @@ import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
 import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
 import { stepIn } from '../../../../src/node/replica/range-versions.ts';
 import {
-  ledgerEntryIn,
+  sessionEntryIn,
   visitCommands,
-} from '../../../../src/node/shared/formats/ledger-entries.ts';
+} from '../../../../src/node/shared/formats/session-entries.ts';
 import { checkedContents, type RestoreSource } from '../../../../src/offline/backup/source.ts';
 import {
   type KeyValueMachine,
@@ -134,7 +134,7 @@ async function idsIn(run: Run, source: RestoreSource): Promise<number[]> {
           () => `entry ${entry.index} is ${JSON.stringify(step)}, the map has ${rangeVersion}`,
           partitionId,
         );
-        visitCommands(entry, ledgerEntryIn(entry), (_index, _timestamp, { data }) => {
+        visitCommands(entry, sessionEntryIn(entry), (_index, _timestamp, { data }) => {
           ids.push(commandIn(data).id);
         });
       }

@@ -35,7 +35,7 @@ export function ownStores(lag = 0): (nodeId: string) => StateMachine {
   };
 }
 
-/** Each of them keeps the ledger in another way. */
+/** Each of them keeps the session table in another way. */
 export const machineKinds: Readonly<Record<string, () => NodeClusterOptions>> = {
   'a state machine with snapshots': () => ({}),
   'a state machine without snapshots': () => ({ machine: () => ({ apply: journal().apply }) }),

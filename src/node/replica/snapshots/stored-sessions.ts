@@ -1,31 +1,31 @@
-// Reads the ledger that is a part of a stored snapshot.
+// Reads the session table that is a part of a stored snapshot.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
-import { ledgerPart, partOf, storedData } from '../../shared/index.ts';
-import { decodeLedger } from '../sessions/table-format.ts';
+import { sessionTablePart, partOf, storedData } from '../../shared/index.ts';
+import { decodeSessionTable } from '../sessions/table-format.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Ledger } from '../state/sessions.ts';
+import type { SessionTable } from '../state/sessions.ts';
 import { damagedBase, openStored } from './stored.ts';
 
 /** @throws WAL_CORRUPT */
-export async function storedLedger(
+export async function storedSessionTable(
   replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
-): Promise<Ledger | undefined> {
-  const part = partOf(descriptor, ledgerPart);
+): Promise<SessionTable | undefined> {
+  const part = partOf(descriptor, sessionTablePart);
   if (descriptor?.stored === undefined || part === undefined) return undefined;
   const partitionId = partition.id;
   const index = partition.storage.baseIndex;
   try {
     const reader = await openStored(replicas, partition, descriptor.stored);
     try {
-      return await ledgerIn(replicas, storedData(reader, part));
+      return await sessionTableIn(replicas, storedData(reader, part));
     } finally {
       await reader.close();
     }
@@ -39,17 +39,17 @@ export async function storedLedger(
 }
 
 /** @throws MalformedBytesError, errors of the store */
-async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger | undefined> {
+async function sessionTableIn(replicas: Replicas, data: SnapshotData): Promise<SessionTable | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
   // The piece is copied, because the state machine will get views of it while the store may still
   // own it.
-  const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
-  let ledger: Ledger | undefined;
+  const decoding = decodeSessionTable(new Uint8Array(first), data.byteLength);
+  let sessionTable: SessionTable | undefined;
   for (let step = decoding.next(); step.done !== true; ) {
-    if (ledger !== undefined) await nextTurn(replicas.settings.clock);
-    ledger = step.value;
+    if (sessionTable !== undefined) await nextTurn(replicas.settings.clock);
+    sessionTable = step.value;
     step = decoding.next((await pieces.next()).value);
   }
-  return ledger;
+  return sessionTable;
 }
