@@ -1,13 +1,14 @@
-// A bundle is one object that holds consecutive records, each byte for byte as it was written
-// (docs/internals/backups.md#merging). Its name tells which records it has, so a reader needs no
-// other index than a listing.
+// Names, lists and reads the bundles of a continuous backup. The backup is a chain of numbered
+// records, each with log entries and recovery points. A bundle is one stored object that holds
+// consecutive records, each byte for byte as it was written (docs/internals/backups.md#merging).
+// Its name says which records it has, so a listing of the store is the only index needed.
 
 import { assert } from '../base/assert.ts';
 import { block, type Codec, list } from '../base/codec.ts';
 import { digitsOf, recordName, recordsPrefix, sequenceIn } from './format.ts';
 import { damagedObject, getObject, namesIn, type Objects } from './objects.ts';
 
-/** A row is a range of consecutive records. Both bounds are inclusive. */
+/** A range of consecutive records, by their sequence numbers. Both bounds are inclusive. */
 export interface Row {
   readonly fromSequence: number;
   readonly throughSequence: number;
@@ -27,7 +28,7 @@ export const bundleCodec: Codec<readonly Uint8Array[]> = list(block, bundleRecor
 
 const bundlesPrefix = 'merged/';
 
-/** Names a bundle. The same records give the same name, whichever shipper merges them. */
+/** Names a bundle. The same records give the same name, whichever node merges them. */
 export function bundleOf({ fromSequence, throughSequence }: Row, byteLength: number): Bundle {
   const count = countOf({ fromSequence, throughSequence });
   assert(count > 0, 'a bundle has a record');
@@ -56,7 +57,7 @@ export async function getBundle(objects: Objects, bundle: Bundle): Promise<reado
   return records;
 }
 
-/** The records of a row that are objects of their own, from the newest down. */
+/** The records in a range that are still stored as separate objects, newest first. */
 export async function* singleRecordsIn(
   objects: Objects,
   { fromSequence, throughSequence }: Row,
@@ -70,12 +71,12 @@ export async function* singleRecordsIn(
   }
 }
 
-/** The number of records in a row. */
+/** The number of records in a range. */
 export function countOf({ fromSequence, throughSequence }: Row): number {
   return throughSequence + 1 - fromSequence;
 }
 
-/** Whether a row has this record. */
+/** Whether a range includes this record. */
 export function hasRecord({ fromSequence, throughSequence }: Row, sequence: number): boolean {
   return fromSequence <= sequence && sequence <= throughSequence;
 }

@@ -1,6 +1,11 @@
-// A shipper's view of the chain of records: what the store has, and what the next record will say.
-// A record is written only under the next free name, so two shippers, or two clusters, never both
-// continue from the same record (docs/internals/backups.md#the-shipper).
+// Loads and extends the chain of numbered records that makes up a continuous backup. Only the
+// shipper (the node that writes the backup) does so. A record is written only under the next free
+// name, so two shippers, or two clusters, never both continue from the same record
+// (docs/internals/backups.md#the-shipper).
+//
+// A cut is a recovery point: a committed index for each partition. To restore it takes each
+// partition's base (a full copy) and tail (the entries after that copy). A layout is the stored
+// partition map with its bases, and a span is an unbroken series of restorable cuts.
 
 import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
@@ -38,7 +43,7 @@ export interface Head extends BackupRecord {
  */
 export interface Chain {
   readonly origin: Origin;
-  /** Writes and deletes only while the place of the backup is as `expected`. */
+  /** Writes and deletes only while the destination is as `expected`. */
   readonly objects: Objects;
   readonly expected: Expectation;
   /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
@@ -48,7 +53,7 @@ export interface Chain {
   readonly uploads: Uploads;
   /** Added to the monotonic time, it gives `runMs`: for how long the backup has run. */
   readonly runOffsetMs: number;
-  /** The newest sound record; undefined while the store is empty. */
+  /** The newest intact record; undefined while the store is empty. */
   head: Head | undefined;
   /** These three are the layout of the next record. `layoutName` is set once it is stored. */
   map: PartitionMap | undefined;
@@ -73,7 +78,7 @@ export interface Chain {
   storedCut: TakenCut | undefined;
   /** No base is renewed before this `runMs`. */
   renewalRunMs: number;
-  /** The bases whose names have at most this sequence are older than `keep`. A sweep sets it. */
+  /** The bases whose names have at most this sequence are older than `keep`. Retention sets it. */
   oldSequence: number;
   /** The first cut to keep. Retention sets it, and the record that drops older cuts clears it. */
   floor: CutPosition | undefined;
@@ -92,34 +97,34 @@ export interface RecordDraft {
  * @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export async function loadChain(
-  given: Pick<Chain, 'origin' | 'objects' | 'keepMs' | 'intervalMs'>,
+  options: Pick<Chain, 'origin' | 'objects' | 'keepMs' | 'intervalMs'>,
   onUploaded: () => void,
 ): Promise<Chain> {
-  const { origin, keepMs } = given;
+  const { origin, keepMs } = options;
   const agreedMs = origin.clock.monotonicMs();
-  const { record, damaged = [] } = (await newestSound(given.objects)) ?? {};
+  const { record, damaged = [] } = (await newestSound(options.objects)) ?? {};
   const damagedSequence = damaged[0]?.sequence ?? 0;
   const expected: Expectation = {
-    mark: record && markOf(given.objects.title, record),
+    mark: record && markOf(options.objects.title, record),
     sequenceMax: Math.max(damagedSequence, record?.sequence ?? 0),
     agreedMs,
   };
   const objects: Objects = {
-    ...given.objects,
-    store: guardedStore(given.objects, expected),
+    ...options.objects,
+    store: guardedStore(options.objects, expected),
     newestName: () => expected.mark && recordName(expected.mark.sequence),
   };
   const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
   // A restore cannot replay across a damaged record, or without a layout.
-  const isSound = layout !== undefined && damagedSequence === 0;
-  const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isSound;
+  const isIntact = layout !== undefined && damagedSequence === 0;
+  const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isIntact;
   const { bases = [], map } = layout ?? {};
   const { spans = [], tails = [], runMs = 0, writtenMs = Infinity } = record ?? {};
   // No shipper has measured the time since the last record. The wall clock may be years off, so it
   // counts for at most a tenth of `keep`.
   const unmeasuredMs = Math.max(0, Math.min(origin.clock.wallMs() - writtenMs, keepMs / 10));
   return {
-    ...given,
+    ...options,
     objects,
     expected,
     damagedSequence,
@@ -134,7 +139,7 @@ export async function loadChain(
     awaited: new Set(),
     spans,
     isJoined:
-      record !== undefined && isSound && spans.at(-1)?.throughSequence === lastCutSequence(record),
+      record !== undefined && isIntact && spans.at(-1)?.throughSequence === lastCutSequence(record),
     timeMs: record?.timeMs ?? 0,
     changedMs: record?.changedMs,
     lastCut: undefined,
@@ -186,10 +191,10 @@ export async function tryAppend(
     if (!(await putObject(objects, name, layoutCodec, layout))) return false;
     chain.layoutName = name;
   }
-  const isWhole = chain.awaited.size === 0;
-  const shown = isWhole ? chain.spans : (head?.spans ?? []);
+  const areBasesStored = chain.awaited.size === 0;
+  const restorableSpans = areBasesStored ? chain.spans : (head?.spans ?? []);
   const tails = [...chain.tails.values()];
-  const needed = [
+  const neededSequences = [
     ...tails.map((tail) => tail.fromSequence),
     ...[...chain.uploads.unused.values(), ...chain.awaited].map((upload) => upload.sequence),
   ];
@@ -199,11 +204,11 @@ export async function tryAppend(
     writtenMs: Math.max(0, origin.clock.wallMs()),
     runMs: runMsOf(chain),
     layout: chain.layoutName,
-    neededSequence: needed.reduce((a, b) => Math.min(a, b), sequence),
+    neededSequence: neededSequences.reduce((a, b) => Math.min(a, b), sequence),
     previousSequence: head === undefined ? 0 : lastCutSequence(head),
     timeMs: chain.timeMs,
     changedMs: chain.changedMs,
-    spans: floor === undefined ? shown : fromCut(shown, floor),
+    spans: floor === undefined ? restorableSpans : fromCut(restorableSpans, floor),
     tails,
     cuts: draft.cuts.map(({ cut: { timestamp, indexes }, timeMs }) => ({
       timeMs,
@@ -217,14 +222,15 @@ export async function tryAppend(
   chain.expected.mark = markOf(objects.title, record);
   rememberHead(chain, draft.cuts.at(-1)?.cut);
   // If a lost object was found during the write, `lastCut` was reset: the cut cannot be restored.
-  if (isWhole && chain.lastCut === lastCut) chain.storedCut = lastCut;
+  if (areBasesStored && chain.lastCut === lastCut) chain.storedCut = lastCut;
   if (floor !== undefined) chain.spans = fromCut(chain.spans, floor);
   if (chain.floor === floor) chain.floor = undefined;
   return true;
 }
 
 /**
- * Makes the cluster remember the newest record as its own.
+ * Saves a mark (the number and digest of the newest record) in the cluster, which later recognises
+ * its own backup by it.
  *
  * @param stored the last cut that this record has added
  */

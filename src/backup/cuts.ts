@@ -1,6 +1,8 @@
-// Takes a cut at every interval, whatever the store does, and queues the cuts until they are
-// written. The cluster remembers them too, so the time of an outage of the store can be restored
-// afterwards, even if another shipper writes its cuts.
+// Takes a consistent cut (a recovery point: a committed index for each partition) at every
+// interval, even while the backup store is down, and queues the cuts until the shipper (the node
+// that writes the backup) has written them. The nodes also keep the queued cuts on their disks
+// (`origin.memory`), so the time of an outage can be restored afterwards, even if another shipper
+// takes over.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
@@ -69,9 +71,9 @@ function dropForgotten({ memory }: Origin, cuts: Cuts): void {
 
 /** Fills the queue with all cuts that the cluster remembers, whichever shipper took them. */
 export function recallCuts({ memory }: Origin, cuts: Cuts): void {
-  const own = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
+  const queuedByStamp = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
   const inherited = { seenNumber: 0, seenMs: undefined, sinceMs: undefined };
-  cuts.waiting = memory.cuts().map((cut) => own.get(cut.stamp) ?? { ...cut, ...inherited });
+  cuts.waiting = memory.cuts().map((cut) => queuedByStamp.get(cut.stamp) ?? { ...cut, ...inherited });
   if (cuts.known !== cuts.waiting.at(-1)) forgetKnown(cuts);
 }
 

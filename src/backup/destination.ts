@@ -1,6 +1,8 @@
-// Compares the place of a backup with what the cluster remembers. A volume may be unmounted, and a
-// bucket emptied or exchanged, between any two calls. So the shipper compares before and after
-// every write, and the other nodes now and then (docs/internals/backups.md#the-destination).
+// Verifies that the destination of a continuous backup still holds this cluster's backup. It is
+// compared with a mark: the number and digest of the last record (numbered backup object) that the
+// cluster wrote there. A volume may be unmounted, and a bucket emptied or replaced, between any two
+// calls. So the shipper (the node that writes the backup) compares before and after every write,
+// and the other nodes periodically (docs/internals/backups.md#the-destination).
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
@@ -25,7 +27,7 @@ export type Difference =
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference | undefined> {
-  const record = await soundRecord(objects, mark.sequence);
+  const record = await intactRecord(objects, mark.sequence);
   if (record !== undefined) return isMarked(mark, record) ? undefined : 'foreign';
   return differenceBySequence(await newestSequence(objects), mark.sequence);
 }
@@ -36,7 +38,7 @@ function differenceBySequence(newest: number, marked: number): Difference {
 }
 
 /** Undefined if the record is missing or damaged. */
-async function soundRecord(objects: Objects, sequence: number): Promise<BackupRecord | undefined> {
+async function intactRecord(objects: Objects, sequence: number): Promise<BackupRecord | undefined> {
   try {
     return await getRecord(objects, sequence);
   } catch (error) {
@@ -61,7 +63,7 @@ async function newestSequences(objects: Objects): Promise<number[]> {
   return sequences;
 }
 
-const newPlace =
+const newDestinationAdvice =
   'To begin another backup, restart all nodes with a new destination in backup.to (--backup-to)';
 
 /**
@@ -81,7 +83,7 @@ export function destinationError(
   }[difference];
   const written = `this cluster has written ${sequence} records ${place === title ? 'there' : `to ${place}`}`;
   return new KommanderError(
-    `${title} ${reason}, but ${written}; check that it is mounted, and that all nodes share it. ${newPlace}`,
+    `${title} ${reason}, but ${written}; check that it is mounted, and that all nodes share it. ${newDestinationAdvice}`,
     {
       code: difference === 'unknown' ? 'BACKUP_STORE_FAILED' : 'BACKUP_CORRUPT',
       details: { reason },
@@ -133,7 +135,7 @@ export async function fetchMark(
   { clusterId, sequence }: Pick<BackupRecord, 'clusterId' | 'sequence'>,
 ): Promise<Mark> {
   const { title } = objects;
-  const record = await soundRecord(objects, sequence);
+  const record = await intactRecord(objects, sequence);
   if (record?.clusterId === clusterId) return markOf(title, record);
   const difference =
     record === undefined
@@ -178,19 +180,19 @@ export async function checkDestination(
   const isLate = startMs - expected.agreedMs > fencedMsMax;
   const isListed = isThorough || isLate || mark === undefined || mark.isLarge;
   const listed = isListed ? await newestSequences(objects) : [];
-  if ((listed[0] ?? 0) > expected.sequenceMax) throw overtaken(title);
+  if ((listed[0] ?? 0) > expected.sequenceMax) throw overtakenError(title);
   if (mark !== undefined && !(mark.isLarge && listed.includes(mark.sequence))) {
     const difference = await differenceFrom(objects, mark);
     // The shipper has a newer mark by now, and retention may have deleted the old mark's record.
     if (difference === 'unknown' && mark !== expected.mark)
       return checkDestination(objects, expected, isThorough);
-    if (difference === 'unknown') throw overtaken(title);
+    if (difference === 'unknown') throw overtakenError(title);
     if (difference !== undefined) throw asOutage(destinationError(title, difference, mark));
   }
   expected.agreedMs = Math.max(expected.agreedMs, startMs);
 }
 
-function overtaken(title: string): KommanderError {
+function overtakenError(title: string): KommanderError {
   return new KommanderError(`the backup in ${title} has changed, and is read again`, {
     code: 'BACKUP_CORRUPT',
     details: { reason: 'its newest record is not the one that this node has written' },
@@ -209,7 +211,7 @@ function asOutage(cause: KommanderError): KommanderError {
  */
 export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
   const { store } = objects;
-  // A failed check is not repeated here, because the caller repeats the whole call of the store.
+  // A failed check is not retried here, because the caller retries the whole call of the store.
   const check = ({ signal }: StoreCall): Promise<void> =>
     checkDestination({ ...objects, signal, mayRepeat: () => false }, expected);
   /** Deletions come in batches, which share one comparison. */

@@ -2,6 +2,10 @@
 // (docs/internals/backups.md#objects). Times are milliseconds since 1970. Indexes are those of the
 // stored log, which after a restore or recovery may differ from those that the application sees
 // (node/shared/formats/gaps.ts).
+//
+// The backup is a chain of numbered records. Each holds new log entries and cuts (recovery points:
+// a committed index for each partition). A restore loads each partition's base (a full copy, stored
+// in chunks called pieces) and replays its tail (the entries after the base) up to a cut.
 
 import { block, type Codec, list, optional, record, text, variant, whole } from '../base/codec.ts';
 import { partitionCountMax } from '../cluster/hash-ranges.ts';
@@ -118,7 +122,7 @@ export interface BackupRecord {
   readonly logs: readonly { readonly partitionId: PartitionId; readonly runs: Uint8Array }[];
 }
 
-/** A part of a base. */
+/** One chunk of a base. */
 export interface Piece {
   /** In the last piece, the number of pieces of the base; 0 in the others. */
   readonly pieceCount: number;

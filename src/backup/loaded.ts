@@ -1,4 +1,4 @@
-// What a node loads of this folder once it has the option `backup`.
+// The entry point of the continuous backup. A node imports it only if the option `backup` is set.
 
 export { checkMark, fetchMark, isRefusal } from './destination.ts';
 export { withMark } from './marks.ts';

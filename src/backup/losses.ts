@@ -1,6 +1,6 @@
-// Decides whether an object that the newest recovery point needs is really lost, or only seems so.
-// The repair costs new bases and a gap, so it must not begin because a volume was unmounted for a
-// moment.
+// Decides whether a backup object that the newest recovery point needs is really lost, or only
+// seems so. The repair uploads a new base (full copy) of every partition and leaves a period that
+// cannot be restored, so it must not begin because a volume was unmounted for a moment.
 
 import type { Chain, Head } from './chain.ts';
 import { checkDestination, newestSequence } from './destination.ts';
@@ -9,7 +9,10 @@ import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts
 import { RecordReader, wholeContent } from './record-reader.ts';
 import { missingObject, neededStates, tailSequence } from './retention.ts';
 
-/** Listing more unmerged records than this takes so many requests that only a sweep does it. */
+/**
+ * Listing more unmerged records than this takes so many requests that only the periodic retention
+ * sweep does it.
+ */
 const unmergedMax = 4_000;
 
 /**
@@ -35,8 +38,8 @@ export async function seemsWhole(chain: Chain, objects: Objects): Promise<boolea
   return (await missingObject(listed, head)) === undefined;
 }
 
-/** Whether a layout or a piece is there, and matches its checksum. */
-async function isStateSound(objects: Objects, name: string): Promise<boolean> {
+/** Whether a layout (the list of bases) or a chunk of a base exists, and matches its checksum. */
+async function isStateIntact(objects: Objects, name: string): Promise<boolean> {
   return (await unlessDamaged(getObject(objects, name, wholeContent))) !== undefined;
 }
 
@@ -73,7 +76,7 @@ export async function confirmedLoss(
   if (head === undefined) return undefined;
   const missing =
     (await missingObject(objects, head)) ??
-    ((await isNeededAndUnread(objects, head, name)) ? name : undefined);
+    ((await isNeededAndUnreadable(objects, head, name)) ? name : undefined);
   await checkDestination(objects, chain.expected);
   return missing;
 }
@@ -82,9 +85,9 @@ export async function confirmedLoss(
  * Whether the newest recovery point needs the object and it cannot be read. A listing shows no
  * damage.
  */
-async function isNeededAndUnread(objects: Objects, head: Head, name: string): Promise<boolean> {
+async function isNeededAndUnreadable(objects: Objects, head: Head, name: string): Promise<boolean> {
   if (!name.startsWith(recordsPrefix))
-    return neededStates(head).includes(name) && !(await isStateSound(objects, name));
+    return neededStates(head).includes(name) && !(await isStateIntact(objects, name));
   const sequence = sequenceIn(name) ?? 0;
   if (sequence < tailSequence(head)) return false;
   return (await unlessDamaged(new RecordReader(objects).get(sequence))) === undefined;

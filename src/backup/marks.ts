@@ -1,5 +1,6 @@
-// Makes the marks by which a cluster recognises its own records. A mark names the last record that
-// the cluster has written to a destination, with a digest of it. Pure functions.
+// Makes the marks by which a cluster recognises its own continuous backup, which is a chain of
+// numbered records. A mark has the number and a digest of the last record that the cluster has
+// written to a destination (its `place`). Pure functions.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
@@ -10,7 +11,7 @@ import type { Mark } from './memory.ts';
  * How many destinations have a mark: the present one, and former ones to which a cluster may go
  * back.
  */
-const placesMax = 8;
+const destinationsMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
 /** To check that a record larger than this exists, a listing is used instead of fetching it. */
@@ -24,7 +25,9 @@ export function markOf(place: string, record: BackupRecord): Mark {
   return { place, sequence, timeMs, digests: [digestOf(record)], isLarge };
 }
 
-/** A checksum against accidents, not a signature. The tails' checksums stand for the entries. */
+/**
+ * A checksum against accidents, not a signature. `tails` has the checksum of each log's last entry.
+ */
 function digestOf({ clusterId, writtenMs, runMs, layout, timeMs, tails }: BackupRecord): number {
   const ends = tails.map(({ index, checksum }) => `${index}:${checksum}`);
   return crc32([clusterId, writtenMs, runMs, layout, timeMs, ...ends].join(' '));
@@ -45,5 +48,5 @@ export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   const distance = mark.sequence - (former?.sequence ?? -Infinity);
   const earlier = former !== undefined && distance <= 1 ? former.digests.slice(1 - distance) : [];
   const digests = [...mark.digests, ...earlier].slice(0, digestsMax);
-  return [{ ...mark, digests }, ...marks.filter((each) => each !== former)].slice(0, placesMax);
+  return [{ ...mark, digests }, ...marks.filter((each) => each !== former)].slice(0, destinationsMax);
 }

@@ -1,6 +1,8 @@
-// What a cluster remembers of its continuous backup, apart from the store: which record it has
-// written last, and the cuts that are in no record yet. Every node keeps a copy on its disk, so a
-// new shipper knows what the store must have (docs/internals/backups.md#the-memory).
+// The types of the backup memory: what a cluster stores about its continuous backup on its own
+// disks, outside the backup store. That is which record (numbered backup object) it has written
+// last, and the cuts (recovery points) that are in no record yet. Every node keeps a copy, so a new
+// shipper (the node that writes the backup) knows what the store must have
+// (docs/internals/backups.md#the-memory).
 
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Timestamp } from '../ports/clock.ts';
@@ -8,7 +10,7 @@ import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 
-/** See docs/internals/backups.md#cuts. */
+/** A consistent recovery point across all partitions. See docs/internals/backups.md#cuts. */
 export interface Cut {
   /** Without the splits and merges that are under way. Maps with one version are equal. */
   readonly map: PartitionMap;
@@ -26,7 +28,7 @@ export interface Stamp {
 
 /** The last record that the cluster has written to one destination. */
 export interface Mark {
-  /** The title of the store. */
+  /** The destination, identified by the title of its store. */
   readonly place: string;
   readonly sequence: number;
   /** The time of the last cut in this record or an earlier one. */
@@ -59,7 +61,7 @@ export interface KeptCut extends Cut {
   readonly stamp: Stamp;
 }
 
-/** What the other running members have said. */
+/** What the other running members have answered to `Memory.gather`. */
 export interface Gathered {
   /** The destinations in their options; undefined for a member of an earlier release. */
   readonly places: ReadonlyMap<NodeId, string | undefined>;

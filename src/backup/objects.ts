@@ -15,15 +15,16 @@ import { pause } from '../ports/pauses.ts';
 import { type BackupRecord, recordCodec, recordName, recordsPrefix, sequenceIn } from './format.ts';
 import type { OpenedStore } from './stores/open.ts';
 
+/** A backup store, with the timeout and the retry policy for calls to it. */
 export interface Objects extends OpenedStore {
   readonly clock: Clock;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
-  /** Whether a call that has failed is made again. @param count 1 after its first failure */
+  /** Whether to retry a failed call. @param count 1 after its first failure */
   mayRepeat(error: KommanderError, count: number): boolean;
   /**
-   * The name of the newest record. An object that the store does not give, while it gives that
-   * record, counts as damaged. Without this function, it is a failure of the store.
+   * The name of the newest record. An object that cannot be read, while that record can, counts as
+   * damaged. Without this function, it is a failure of the store.
    */
   readonly newestName?: () => string | undefined;
 }
@@ -38,9 +39,9 @@ const chunkSize = 1_048_576;
 const fastest = { level: 1 };
 const pageNamesMax = 1_000;
 const deletionsMax = 8;
-/** After so many damaged records in a row, the search for a sound one ends. */
+/** After so many damaged records in a row, the search for an intact one ends. */
 const damagedRecordsMax = 1_000;
-const repeatMs = { min: 100, max: 2_000 } as const;
+const retryPauseMs = { min: 100, max: 2_000 } as const;
 /**
  * After so many failed reads of an object in a row, each followed by a successful read of the
  * newest record, the object counts as damaged. A refusal is the store's own verdict, and is only
@@ -66,7 +67,7 @@ export async function putObject<Value>(
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
   if (await callStore(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
   // An earlier attempt whose answer was lost may have stored it, so equal bytes count as success.
-  return (await callStore(objects, fetching(objects, name)))?.equals(bytes) === true;
+  return (await callStore(objects, fetchOperation(objects, name)))?.equals(bytes) === true;
 }
 
 /** @throws BACKUP_CORRUPT it is missing or damaged; BACKUP_STORE_FAILED, ABORTED */
@@ -75,7 +76,7 @@ export async function getObject<Value>(
   name: string,
   codec: Codec<Value>,
 ): Promise<Value> {
-  const bytes = await readStore(objects, name, fetching(objects, name));
+  const bytes = await readStore(objects, name, fetchOperation(objects, name));
   if (bytes === undefined) throw damagedObject(objects, name, 'is missing');
   try {
     return decode(codec, await unpackObject(name, bytes));
@@ -141,7 +142,7 @@ export interface SoundRecord {
 }
 
 /**
- * As `newestRecord`, but passes over damaged ones, such as the last files of an interrupted copy.
+ * As `newestRecord`, but skips damaged ones, such as the last files of an interrupted copy.
  * @throws the error of the newest record, if none can be read
  */
 export async function newestSound(objects: Objects): Promise<SoundRecord | undefined> {
@@ -154,7 +155,7 @@ export async function newestSound(objects: Objects): Promise<SoundRecord | undef
     } catch (error) {
       if (!isDamage(error)) throw error;
       damaged.push({ sequence, error });
-      // A wrong key fails for every record, and must be told at once.
+      // A wrong key fails for every record, and must be reported at once.
       const isOfKey = damaged.every((each) => each.error.code === 'INVALID_OPTION');
       if (damaged.length >= (isOfKey ? 2 : damagedRecordsMax)) break;
     }
@@ -235,7 +236,7 @@ export async function deleteObjects(
   await deleteBatch();
 }
 
-function fetching(objects: Objects, name: string): StoreOperation<Buffer | undefined> {
+function fetchOperation(objects: Objects, name: string): StoreOperation<Buffer | undefined> {
   return async (store, call) => {
     const stream = await store.get(name, call);
     if (stream === undefined) return undefined;
@@ -252,7 +253,7 @@ function fetching(objects: Objects, name: string): StoreOperation<Buffer | undef
 
 type StoreOperation<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
 
-/** As `callStore`, but tells an object that cannot be read from a store that is away. */
+/** As `callStore`, but distinguishes one unreadable object from an outage of the whole store. */
 async function readStore<Result>(
   objects: Objects,
   name: string,
@@ -260,26 +261,26 @@ async function readStore<Result>(
 ): Promise<Result> {
   const { clock, signal, newestName } = objects;
   if (newestName === undefined) return callStore(objects, work);
-  const once = { ...objects, mayRepeat: () => false };
-  const givesNewest = async (): Promise<boolean> => {
+  const withoutRetries = { ...objects, mayRepeat: () => false };
+  const canReadNewest = async (): Promise<boolean> => {
     const newest = newestName();
     if (newest === undefined || newest === name) return false;
-    return (await callStore(once, fetching(once, newest)).catch(() => undefined)) !== undefined;
+    return (await callStore(withoutRetries, fetchOperation(withoutRetries, newest)).catch(() => undefined)) !== undefined;
   };
-  for (let count = 1, ownCount = 0; ; count++) {
+  for (let count = 1, objectFailureCount = 0; ; count++) {
     try {
-      return await callStore(once, work);
+      return await callStore(withoutRetries, work);
     } catch (error) {
       if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
       const { status, reason } = error.details;
       const isRefused = status !== undefined || isDenial(error.cause);
-      ownCount = (await givesNewest()) ? ownCount + 1 : 0;
-      if (ownCount >= failedReadsMax[isRefused ? 'refused' : 'other'])
+      objectFailureCount = (await canReadNewest()) ? objectFailureCount + 1 : 0;
+      if (objectFailureCount >= failedReadsMax[isRefused ? 'refused' : 'other'])
         throw damagedObject(objects, name, `cannot be read: ${reason}`);
-      if (ownCount === 0 && !objects.mayRepeat(error, count)) throw error;
-      if (ownCount > 0 && isRefused) continue;
+      if (objectFailureCount === 0 && !objects.mayRepeat(error, count)) throw error;
+      if (objectFailureCount > 0 && isRefused) continue;
     }
-    await pause(clock, doubled(repeatMs.min, count - 1, repeatMs.max), { signal });
+    await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
   }
 }
 
@@ -294,7 +295,7 @@ async function callStore<Result>(objects: Objects, work: StoreOperation<Result>)
       const error = isKommanderError(cause) ? cause : storeFailed(objects, messageOf(cause), cause);
       if (!error.retryable || !objects.mayRepeat(error, count)) throw error;
     }
-    await pause(clock, doubled(repeatMs.min, count - 1, repeatMs.max), { signal });
+    await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
   }
 }
 

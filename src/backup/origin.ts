@@ -1,4 +1,6 @@
-// What a continuous backup needs of the node that ships it. `node/api/backup` provides it.
+// The interface through which a continuous backup reads the cluster. `node/api/backup` implements
+// it on the shipper (the node that writes the backup). A base is a full copy of a partition, with
+// which a restore begins. A cut is a recovery point: a committed index for each partition.
 
 import type { Clock, Timestamp } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -44,6 +46,7 @@ export interface Origin {
   readonly clock: Clock;
   readonly observe: Observer;
   readonly clusterId: string;
+  /** What the nodes store about the backup on their own disks. */
   readonly memory: Memory;
   /** A suffix for a name, different at every call. It also identifies the node's data directory. */
   unique(): string;

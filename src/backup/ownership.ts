@@ -2,6 +2,10 @@
 // there. The id of a cluster proves nothing: any cluster with the same members has the same id, and
 // so has a copy of the disks. A backup that cannot be proved to be this cluster's counts as foreign
 // (docs/internals/backups.md#ownership).
+//
+// The shipper is the node that writes the backup, a chain of numbered records whose newest is the
+// head. The evidence is in `origin.memory`, on the nodes' disks: marks (the number and digest of
+// the last record written to each destination) and the cuts (recovery points) not yet stored.
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../base/errors.ts';
@@ -29,8 +33,8 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
   const { title } = objects;
   const { marks } = origin.memory.summary();
   const [present] = marks;
-  const own = marks.find(({ place }) => place === title);
-  if (own !== undefined) throw destinationError(title, 'empty', own);
+  const destinationMark = marks.find(({ place }) => place === title);
+  if (destinationMark !== undefined) throw destinationError(title, 'empty', destinationMark);
   // All running members must name the new destination. Otherwise each node with a directory of its
   // own would begin another backup when it becomes the shipper.
   if (present !== undefined && [...places.values()].some((place) => place !== title))
@@ -53,7 +57,7 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
   const { origin, objects, expected } = chain;
   const { title } = objects;
   const { marks } = origin.memory.summary();
-  const own = marks.find(({ place }) => place === title);
+  const destinationMark = marks.find(({ place }) => place === title);
   const foreign = foreignError(
     title,
     'is that of another cluster with the same members, was continued by a copy of this cluster, or is from before its data was deleted',
@@ -61,10 +65,10 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
   if (head.clusterId !== origin.clusterId)
     throw foreignError(title, `is that of cluster ${head.clusterId}`);
   if (isBehind(chain, cut)) throw foreign;
-  if (own !== undefined && expected.sequenceMax < own.sequence)
-    throw destinationError(title, 'shorter', own);
+  if (destinationMark !== undefined && expected.sequenceMax < destinationMark.sequence)
+    throw destinationError(title, 'shorter', destinationMark);
   if (marks.some((mark) => isMarked(mark, head))) return undefined;
-  if (own !== undefined && head.sequence <= own.sequence) throw foreign;
+  if (destinationMark !== undefined && head.sequence <= destinationMark.sequence) throw foreign;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   const hasLayout = chain.map !== undefined;
   const hasMarkedCut = marks.some(
@@ -120,7 +124,7 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
   }
   if (!hasOwnWrite && chain.origin.isForeignName(head.layout)) return false;
   const sinceMs = hasOwnWrite ? 0 : head.timeMs - commitMsMax;
-  for (const end of plainEnds) if (!(await endsInTime(chain, end, sinceMs))) return false;
+  for (const end of plainEnds) if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
   return true;
 }
 
@@ -137,7 +141,7 @@ interface LogEnd {
  * Whether the times of the cluster's entries agree with this end of a stored log: no write just up
  * to it is later than `storedMs`, and no write just after it is earlier than `sinceMs`.
  */
-async function endsInTime(chain: Chain, end: LogEnd, sinceMs: number): Promise<boolean> {
+async function timesAgreeAtEnd(chain: Chain, end: LogEnd, sinceMs: number): Promise<boolean> {
   const { partitionId, index, lastIndex, storedMs } = end;
   const timeOf = (entry: Entry): number | undefined => {
     const timestamp = chain.origin.timestampOf(entry);

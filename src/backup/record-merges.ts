@@ -1,7 +1,10 @@
 // Merges old records into bundles, and small bundles into large ones, so that a restore reads few
 // objects (docs/internals/backups.md#merging). Every step leaves each record in at least one
 // object: a bundle is stored first, and what it replaces is deleted in a later pass, after the
-// bundle has been read back. Nothing but the store's content is needed to carry on after a crash.
+// bundle has been read back. Nothing but the store's content is needed to resume after a crash.
+//
+// A record is one of the numbered objects of a continuous backup, and a bundle is one object with
+// many consecutive records. The shipper (the node that writes the backup) runs the passes.
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
@@ -77,7 +80,7 @@ export async function merge(merging: Merging, head: BackupRecord): Promise<numbe
   const isCleared = [...merging.bundles.values()].every((state) => state === 'cleared');
   if (isCleared && lastSequence <= merging.throughSequence) return undefined;
   const bundles = await listBundles(objects);
-  await clearSources(merging, bundles, head);
+  await deleteReplacedObjects(merging, bundles, head);
   const remaining = bundles.filter(({ name }) => merging.bundles.has(name));
   // The reader shares the list, so that wide blocks are read from the bundles of this pass too.
   const reader = new RecordReader(objects, remaining);
@@ -102,7 +105,7 @@ function blockEndUpTo(sequence: number, size: number): number {
 }
 
 /** Deletes the records and bundles that a wider bundle has replaced at least `graceMs` ago. */
-async function clearSources(
+async function deleteReplacedObjects(
   merging: Merging,
   bundles: readonly Bundle[],
   head: BackupRecord,
@@ -171,7 +174,8 @@ async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number)
   );
   const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
   if (doneSequence + 1 < firstSequence) {
-    // Records that the first cut does not need are not merged, because retention deletes them.
+    // Records that the oldest recovery point does not need are not merged, because retention
+    // deletes them.
     const first = await unlessDamaged(reader.get(firstSequence));
     doneSequence = Math.max(doneSequence, (first?.neededSequence ?? firstSequence) - 1);
   }
@@ -180,7 +184,7 @@ async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number)
     const fromSequence = merging.throughSequence + 1;
     const throughSequence = blockEndUpTo(merging.throughSequence, blockRecords) + blockRecords;
     assert(throughSequence <= head.sequence - unmergedCount, 'the newest records stay single');
-    await mergeRow(pass, { fromSequence, throughSequence });
+    await mergeRange(pass, { fromSequence, throughSequence });
     merging.throughSequence = throughSequence;
   }
 }
@@ -207,12 +211,12 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
       last.count += 1;
     } else groups.push({ row: bundle, byteLength, count: 1 });
   }
-  for (const { row, count } of groups) if (count > 1) await mergeRow(pass, row);
+  for (const { row, count } of groups) if (count > 1) await mergeRange(pass, row);
   merging.wideThroughSequence = lastSequence;
 }
 
-/** Stores a row as one bundle, or as several if it is large or a record is lost. */
-async function mergeRow(pass: Pass, row: Row): Promise<void> {
+/** Stores a range of records as one bundle, or as several if it is large or a record is lost. */
+async function mergeRange(pass: Pass, row: Row): Promise<void> {
   const { bytesMax, recordsMin } = mergeLimits;
   let records: Uint8Array[] = [];
   let byteLength = 0;

@@ -1,6 +1,7 @@
-// Reads records by their numbers, wherever they are: in a bundle, or in an object of their own. A
-// shipper may merge them meanwhile. It deletes an object only after it has stored a bundle with the
-// same records, so a reader that misses a record finds it in a new listing.
+// Reads the numbered records of a continuous backup, wherever they are: in a bundle (one object
+// with many consecutive records), or in an object of their own. The shipper (the node that writes
+// the backup) may merge them meanwhile. It deletes an object only after it has stored a bundle with
+// the same records, so a reader that misses a record finds it in a new listing.
 
 import { assert } from '../base/assert.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
@@ -30,7 +31,7 @@ export class RecordReader {
   readonly #objects: Objects;
   #listing: Promise<readonly Bundle[]> | undefined;
   /** The bundles in memory, by name, in the order in which they were fetched. */
-  readonly #kept = new Map<string, Promise<readonly Uint8Array[]>>();
+  readonly #cachedBundles = new Map<string, Promise<readonly Uint8Array[]>>();
 
   /** @param bundles a listing that the caller has just made */
   constructor(objects: Objects, bundles?: readonly Bundle[]) {
@@ -85,13 +86,13 @@ export class RecordReader {
     throw damage;
   }
 
-  /** The records of a row, in order. The next few are always being fetched. */
+  /** The records of a range, in order. The next few are always being fetched. */
   each(row: Row): Generator<Promise<BackupRecord>, undefined> {
     return fetchedAhead(row, (sequence) => this.get(sequence));
   }
 
   /**
-   * Finds the last record of a row that passes a test, by bisection. Records that cannot be read
+   * Finds the last record of a range that passes a test, by bisection. Records that cannot be read
    * are passed over, so that damage does not hide the others.
    *
    * @param passes holds for the records up to some point, and for none after it
@@ -103,7 +104,7 @@ export class RecordReader {
     let found: BackupRecord | undefined;
     for (let { fromSequence: low, throughSequence: high } = row; low <= high; ) {
       const middle = Math.floor((low + high) / 2);
-      const record = await this.#soundAmong({ fromSequence: middle, throughSequence: high });
+      const record = await this.#readableAmong({ fromSequence: middle, throughSequence: high });
       if (record === undefined) high = middle - 1;
       else if (passes(record)) {
         found = record;
@@ -113,8 +114,8 @@ export class RecordReader {
     return found;
   }
 
-  /** A readable record near the row's start. The steps double, because thousands may be lost. */
-  async #soundAmong({ fromSequence, throughSequence }: Row): Promise<BackupRecord | undefined> {
+  /** A readable record near the range's start. The steps double, because thousands may be lost. */
+  async #readableAmong({ fromSequence, throughSequence }: Row): Promise<BackupRecord | undefined> {
     for (let offset = 0; ; offset = 2 * offset + 1) {
       const sequence = Math.min(fromSequence + offset, throughSequence);
       const record = await unlessDamaged(this.get(sequence));
@@ -123,15 +124,15 @@ export class RecordReader {
   }
 
   #recordsOf(bundle: Bundle): Promise<readonly Uint8Array[]> {
-    const records = this.#kept.get(bundle.name) ?? getBundle(this.#objects, bundle);
-    this.#kept.set(bundle.name, records);
-    for (const name of this.#kept.keys())
-      if (this.#kept.size > keptBundlesMax) this.#kept.delete(name);
+    const records = this.#cachedBundles.get(bundle.name) ?? getBundle(this.#objects, bundle);
+    this.#cachedBundles.set(bundle.name, records);
+    for (const name of this.#cachedBundles.keys())
+      if (this.#cachedBundles.size > keptBundlesMax) this.#cachedBundles.delete(name);
     return records;
   }
 }
 
-/** Calls `fetch` for each record of a row, a few records ahead of the one that it yields. */
+/** Calls `fetch` for each record of a range, a few records ahead of the one that it yields. */
 export function* fetchedAhead<Value>(
   { fromSequence, throughSequence }: Row,
   fetch: (sequence: number) => Promise<Value>,

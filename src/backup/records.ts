@@ -1,5 +1,8 @@
-// Makes the next record from the waiting cuts: gives each partition a base, and adds the entries up
-// to each cut. A cut is dropped if a base or entries that it needs are no longer available.
+// Builds the next record (numbered object) of a continuous backup from the queued cuts. A cut is a
+// recovery point: a committed index for each partition. Each partition gets a base (a full copy) if
+// it needs one, and its tail (the entries after the base) is extended up to each cut. A cut is
+// dropped if a base or entries that it needs are no longer available. The layout is the partition
+// map with its bases; all cuts of one record share it.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
@@ -39,7 +42,8 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
   reviewUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
     if (isBehind(chain, cut)) {
-      // An earlier shipper has written more. If this was the last cut, a new one must be taken.
+      // The node that wrote the backup before has stored more. If this was the last cut, a new one
+      // must be taken.
       dequeue(cuts, cut);
       if (cut === cuts.known) forgetKnown(cuts);
       continue;
@@ -49,7 +53,7 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
     const needed = beginNeeded(chain, cut);
     const isOtherLayout = needed.length > 0 || cut.map.version !== chain.map?.version;
     if (isBegun && (isOtherLayout || timeMs < chain.timeMs)) break;
-    if (!(await areUsable(chain, cut, needed))) {
+    if (!(await areBasesUsable(chain, cut, needed))) {
       noteChange(chain, cut.sinceMs);
       dequeue(cuts, cut);
       forgetKnown(cuts);
@@ -120,17 +124,17 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
  *
  * @throws the failure of an upload
  */
-async function areUsable(chain: Chain, cut: TakenCut, needed: readonly Upload[]): Promise<boolean> {
+async function areBasesUsable(chain: Chain, cut: TakenCut, needed: readonly Upload[]): Promise<boolean> {
   for (const upload of needed) {
     await upload.held;
     if (upload.state === 'failed') throw upload.failure;
     // The replica may only have been behind, so the next cut tries again.
     if (upload.state === 'gone') chain.uploads.unused.delete(keyOf(upload));
   }
-  return needed.every((upload) => isBefore(upload, cut));
+  return needed.every((upload) => isBaseWithinCut(upload, cut));
 }
 
-function isBefore({ base, partitionId }: Upload, cut: TakenCut): boolean {
+function isBaseWithinCut({ base, partitionId }: Upload, cut: TakenCut): boolean {
   return base !== undefined && base.index <= (cut.indexes.get(partitionId) ?? 0);
 }
 
@@ -146,7 +150,7 @@ function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): vo
     }
   }
   for (const upload of needed) {
-    adopt(chain, upload);
+    adoptBase(chain, upload);
     chain.tails.delete(upload.partitionId);
     chain.broken.delete(upload.partitionId);
     if (upload.state !== 'stored') chain.awaited.add(upload);
@@ -156,7 +160,7 @@ function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): vo
   reviewRenewals(chain, cut);
 }
 
-function adopt(chain: Chain, upload: Upload): void {
+function adoptBase(chain: Chain, upload: Upload): void {
   chain.uploads.unused.delete(keyOf(upload));
   setBase(chain, must(upload.base, 'the upload is held'));
 }
@@ -190,7 +194,7 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
     if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
       unused.delete(key);
     else if (index >= base.index) {
-      adopt(chain, upload);
+      adoptBase(chain, upload);
       const rest = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
       if (!tail || index === base.index) chain.tails.delete(partitionId);
       else chain.tails.set(partitionId, { ...tail, ...rest });

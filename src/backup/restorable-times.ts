@@ -1,6 +1,11 @@
 // Tells which times of a backup can be restored: those that its newest record lists, less those
 // that need an object which is gone, as after a lifecycle rule of the bucket. It reads listings,
 // layouts, and little else (docs/internals/backups.md#listed-times).
+//
+// The backup is a chain of numbered records with cuts (recovery points); the newest is the head. A
+// cut needs its record's layout (the partition map with its bases), the pieces (chunks) of each
+// base (full copy of a partition), and the records since. A stretch is a range of records with one
+// layout.
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
@@ -33,11 +38,11 @@ import { type Period, periodsOf } from './spans.ts';
 /** The times that can be restored. */
 export interface RestorableTimes {
   readonly periods: Period[];
-  /** What is wrong with the newest object for whose sake times are left out. */
+  /** What is wrong with the newest object whose loss makes some times unrestorable. */
   readonly loss: KommanderError | undefined;
 }
 
-/** What one listing has found, which saves the next one its reads while no object vanishes. */
+/** Cached results of one listing. The next listing reuses them unless an object has vanished. */
 export interface Findings {
   /** The layouts and pieces in the store. */
   names: ReadonlySet<string>;
@@ -57,6 +62,7 @@ interface Loss extends Row {
   readonly error: KommanderError;
 }
 
+/** The working state of one call of `restorableTimes`. */
 interface Survey {
   readonly objects: Objects;
   readonly head: BackupRecord;
@@ -105,8 +111,8 @@ export async function restorableTimes(
     .filter((loss) => spans.some((span) => overlap(span, loss) !== undefined))
     .sort((a, b) => a.fromSequence - b.fromSequence);
   const periods: Period[] = [];
-  // Each row has periods of its own, because `periodsOf` would join them across a short loss.
-  for (const row of rowsWithout(listed, losses)) {
+  // Each range has periods of its own, because `periodsOf` would join them across a short loss.
+  for (const row of subtractRanges(listed, losses)) {
     const parts: Period[] = [];
     for (const span of spans) parts.push(...(await partWithin(survey, span, row)));
     periods.push(...periodsOf(parts));
@@ -128,7 +134,7 @@ async function surveyRecords(
   }
   const bundles = await listBundles(objects);
   const rows = [...stored, ...bundles].sort((a, b) => a.fromSequence - b.fromSequence);
-  return { reader: new RecordReader(objects, bundles), holes: rowsWithout(all, rows) };
+  return { reader: new RecordReader(objects, bundles), holes: subtractRanges(all, rows) };
 }
 
 /** Divides the records by their layouts, from the newest down. */
@@ -189,7 +195,7 @@ async function findLostBases(survey: Survey, stretches: readonly RecordRange[]):
  */
 async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { objects, holes, losses } = survey;
-  for (const hole of holes) losses.push({ ...hole, error: missing(objects, hole) });
+  for (const hole of holes) losses.push({ ...hole, error: missingRecordError(objects, hole) });
   let neededSequence = 0;
   for (const stretch of stretches.toReversed()) {
     const { throughSequence } = stretch;
@@ -197,13 +203,13 @@ async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]
       holes.find((hole) => overlap(hole, { fromSequence: neededSequence, throughSequence }));
     if (firstHole() === undefined) continue;
     // Within a stretch, a later record needs all that an earlier one needs.
-    const stored = rowsWithout(stretch, holes).at(-1);
+    const stored = subtractRanges(stretch, holes).at(-1);
     const record = stored && (await recordAt(survey, stored.throughSequence));
     if (record !== undefined) neededSequence = tailSequence(record);
     const hole = firstHole();
     if (hole === undefined) continue;
     const fromSequence = Math.max(hole.fromSequence, stretch.fromSequence);
-    losses.push({ fromSequence, throughSequence, error: missing(objects, hole) });
+    losses.push({ fromSequence, throughSequence, error: missingRecordError(objects, hole) });
   }
 }
 
@@ -246,7 +252,7 @@ function lossOf(
   return loss;
 }
 
-/** The times of those cuts of a span that are in a row of records; at most one period. */
+/** The times of those cuts of a span that are in a range of records; at most one period. */
 async function partWithin({ reader }: Survey, span: Span, row: Row): Promise<Period[]> {
   const part = overlap(span, row);
   if (part === undefined) return [];
@@ -259,7 +265,7 @@ async function partWithin({ reader }: Survey, span: Span, row: Row): Promise<Per
   return fromMs === undefined || untilMs === undefined ? [] : [{ fromMs, untilMs }];
 }
 
-function missing(objects: Objects, { throughSequence }: Row): KommanderError {
+function missingRecordError(objects: Objects, { throughSequence }: Row): KommanderError {
   return damagedObject(objects, recordName(throughSequence), 'is missing');
 }
 
@@ -270,7 +276,7 @@ function overlap(one: Row, other: Row): Row | undefined {
 }
 
 /** @param others by ascending first record; they may overlap */
-function rowsWithout(all: Row, others: readonly Row[]): Row[] {
+function subtractRanges(all: Row, others: readonly Row[]): Row[] {
   const rows: Row[] = [];
   let { fromSequence } = all;
   let lastStart = 0;

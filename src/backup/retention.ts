@@ -1,6 +1,10 @@
 // Decides which cuts are too old to keep, and deletes the objects that only they need. It also
 // checks that the store still has what the newest recovery point needs
 // (docs/internals/backups.md#retention).
+//
+// A continuous backup is a chain of numbered records with cuts (recovery points). A cut needs a
+// base (full copy) of each partition, stored in pieces (chunks), the layout that lists those bases,
+// and the records with the entries since. Old records are merged into bundles.
 
 import { assert } from '../base/assert.ts';
 import { listBundles, singleRecordsIn } from './bundles.ts';

@@ -1,8 +1,10 @@
-// Ships a cluster's continuous backup, on the one node that is chosen for it. One loop takes cuts,
-// whatever the store does. Another reads the chain, proves it to be this cluster's, and writes the
-// records, while further loops look after the store. After any failure other than an outage, only
-// the loop that takes cuts goes on. The others begin again from what the store has and the cluster
-// remembers.
+// The shipper: writes a cluster's continuous backup, on the one node that is chosen for it. One
+// loop takes cuts (recovery points), even while the store is down. Another loads the chain of
+// numbered records from the store, proves it to be this cluster's, and appends records, while
+// further loops verify and clean up the store. After any failure other than an outage, only the
+// loop that takes cuts continues. The others restart from what the store has and from
+// `origin.memory`, which the nodes keep on their disks. A base is a full copy of a partition, with
+// which a restore begins.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
@@ -22,7 +24,7 @@ import { freeRoom, keepUp } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
-/** How far a shipper has come. */
+/** The progress of a shipper. */
 export interface Shipped {
   /** The newest record; undefined until it is known to be of this cluster. */
   readonly head: Head | undefined;
@@ -49,8 +51,8 @@ export interface Shipper {
  * object, reading objects back whole or by their first byte, and taking a cut. If several
  * fail, the first in this list is reported.
  */
-const works = ['write', 'look', 'damage', 'verify', 'probe', 'cut'] as const;
-type ShipperTask = (typeof works)[number];
+const tasks = ['write', 'look', 'damage', 'verify', 'probe', 'cut'] as const;
+type ShipperTask = (typeof tasks)[number];
 
 interface Shipping {
   readonly origin: Origin;
@@ -64,13 +66,15 @@ interface Shipping {
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
-  /** Since when every attempt to ship has failed at the store, with no cut stored or room freed. */
+  /**
+   * Since when every attempt to ship has failed at the store, with no cut stored or space freed.
+   */
   stuckMs: number | undefined;
   /** When `verify` or `probe` began to fail, if one of them fails now. */
   unreadMs: number | undefined;
 }
 
-/** While the store is away, this many copies beyond one for each partition may wait on disks. */
+/** While the store is down, this many copies beyond one for each partition may wait on disks. */
 const spareUploadsMax = 16;
 /** The pause after a failure that another attempt will probably meet too. */
 const failurePauseMs = 1_000;
@@ -89,7 +93,7 @@ const stuckMsMax = 10_000;
 const wholeListingPauseMs = 3_600_000;
 const versionsIntervalMs = 2_000;
 
-/** Begins to ship. No failure ends a shipper: it tells the failure, and tries again. */
+/** Begins to ship. No failure ends a shipper: it reports the failure, and tries again. */
 export function startShipper(origin: Origin, settings: BackupSettings): Shipper {
   const stopped = new AbortController();
   const shipping: Shipping = {
@@ -114,7 +118,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
 }
 
 function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped {
-  const error = works.map((work) => failures.get(work)).find((each) => each !== undefined);
+  const error = tasks.map((work) => failures.get(work)).find((each) => each !== undefined);
   const seenMs = chain?.storedCut?.seenMs;
   return {
     head: chain?.head,
@@ -130,7 +134,7 @@ async function flush(shipping: Shipping): Promise<void> {
   const { attemptCount } = cuts;
   const isNew = (cut?: { readonly seenNumber: number }): boolean =>
     (cut?.seenNumber ?? 0) > attemptCount;
-  // While the store is away, the cut is still worth taking: the next shipper will write it.
+  // While the store is down, the cut is still worth taking: the next shipper will write it.
   const isOver = (): boolean =>
     failures.has('cut') ||
     isNew(shipping.chain?.storedCut) ||
@@ -148,8 +152,8 @@ async function keepCutting(shipping: Shipping): Promise<void> {
   const { origin, cuts, signal } = shipping;
   while (!signal.aborted) {
     // A long interval must not delay the first cut, or a repair.
-    const isOwed = cuts.known === undefined || shipping.failures.has('cut');
-    const intervalMs = isOwed ? failurePauseMs : shipping.settings.intervalMs;
+    const isCutUrgent = cuts.known === undefined || shipping.failures.has('cut');
+    const intervalMs = isCutUrgent ? failurePauseMs : shipping.settings.intervalMs;
     const restMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
     if (restMs > 0) {
       await sleep(shipping, Math.min(restMs, sleepMsMax));
@@ -225,7 +229,8 @@ async function ship(
   const onSuspect = (name: string, damage?: KommanderError): void => {
     confirmedLoss(chain, name).then(
       (missing) => noteDamage(shipping, chain, missing, missing === name ? damage : undefined),
-      // If the store is away, `keepLooking` reports that, and finds the loss when it is back.
+      // If the store is down, `keepCheckingDestination` reports that, and finds the loss when it is
+      // back.
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
   };
@@ -238,7 +243,7 @@ async function ship(
   void keepProbing(chain, reporting('probe'));
   void keepRenewing(shipping, chain);
   void keepVersions(shipping, chain);
-  keepLooking(shipping, chain).catch(fail);
+  keepCheckingDestination(shipping, chain).catch(fail);
   try {
     await writeRecords(shipping, chain);
   } catch (error) {
@@ -248,9 +253,9 @@ async function ship(
 }
 
 /**
- * After a failed write that is not repeated, such as the upload of a log, the shipper drops its
+ * After a failed write that is not retried, such as the upload of a log, the shipper drops its
  * `Chain` and begins again. With a full store, that would happen every time before a sweep could
- * delete anything, so this function frees room.
+ * delete anything, so this function frees space.
  */
 async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Promise<void> {
   const nowMs = shipping.origin.clock.monotonicMs();
@@ -316,7 +321,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
  *
  * @throws if the chain must be read again
  */
-async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
+async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promise<void> {
   const { origin, failures } = shipping;
   const { signal } = chain.objects;
   const objects = { ...chain.objects, mayRepeat: () => false };
@@ -392,9 +397,9 @@ function noteDamage(
 /** Logs a failure when it begins, and not at every attempt. */
 function noteFailure(shipping: Shipping, work: ShipperTask, error: unknown): void {
   if (shipping.signal.aborted) return;
-  const isPassing = isKommanderError(error) && error.retryable;
+  const isTransient = isKommanderError(error) && error.retryable;
   if (!shipping.failures.has(work)) {
-    const level = isPassing ? 'warn' : 'error';
+    const level = isTransient ? 'warn' : 'error';
     shipping.origin.observe({ level, name: 'backup-waits', fields: { error } });
   }
   shipping.failures.set(work, error);

@@ -1,9 +1,9 @@
-// Keeps the spans of a backup: which of its cuts can be restored, and where the gaps between them
-// are. Pure functions.
+// Tracks which times a continuous backup can restore. A span is an unbroken series of restorable
+// cuts (recovery points); between two spans lies a gap that cannot be restored. Pure functions.
 
 import { gapMsMin, type Span, spansMax } from './format.ts';
 
-/** Where a cut is in the chain: the number of its record, and its time. */
+/** Where a cut is in the backup: the number of its record, and its time. */
 export interface CutPosition {
   readonly sequence: number;
   readonly timeMs: number;

@@ -37,7 +37,7 @@ let lastFormat: { readonly zone: string; readonly format: Intl.DateTimeFormat } 
 export function timeOf(
   text: string,
   nowMs: number,
-  { localZone = ownZone(), option = 'at' }: { localZone?: string; option?: string } = {},
+  { localZone = hostZone(), option = 'at' }: { localZone?: string; option?: string } = {},
 ): number {
   const refuse: Refuse = (what) => {
     throw invalidOption(option, `is ${shownJson(text, lengthMax)}, which ${what}`);
@@ -55,7 +55,7 @@ export function timeOf(
 }
 
 /** A time in the local zone, in UTC, and from now, so that a person sees a misunderstanding. */
-export function understoodText(timeMs: number, nowMs: number, zone: string = ownZone()): string {
+export function understoodText(timeMs: number, nowMs: number, zone: string = hostZone()): string {
   const offsetMs = offsetAt(zone, timeMs);
   const shown = (wallMs: number): string =>
     new Date(wallMs)
@@ -210,7 +210,7 @@ function isZone(name: string): boolean {
 }
 
 /** With a variable `TZ` that it does not know, Node.js names no valid zone, and counts in UTC. */
-function ownZone(): string {
+function hostZone(): string {
   const name: string | undefined = new Intl.DateTimeFormat().resolvedOptions().timeZone;
   return name !== undefined && isZone(name) ? name : 'UTC';
 }

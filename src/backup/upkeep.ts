@@ -1,6 +1,7 @@
-// Looks after the store while records are shipped: sweeps it (`retention.ts`) and merges its
-// records (`record-merges.ts`), never both at once. Shipping depends on neither, so failures are
-// only logged.
+// Background maintenance of a continuous backup, which is a chain of numbered records with cuts
+// (recovery points). A sweep applies retention (`retention.ts`), and a merge pass combines old
+// records into larger objects (`record-merges.ts`); the two never run at once. Writing the backup
+// depends on neither, so failures are only logged.
 
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
@@ -25,7 +26,8 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   const merging = newMerging(objects, (error) => warn(chain, 'backup-not-merged', error));
   const sweepMs = Math.min(sweepMsMax, keepMs / 8);
   const sweep = async (head: Head): Promise<void> => {
-    // This comes first, so that bases are renewed even in a store that refuses to delete.
+    // This comes first, so that bases (the full copies of the partitions) are renewed even in a
+    // store that refuses to delete.
     chain.oldSequence = await oldSequenceOf({ ...chain, objects }, head);
     // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
     // that every listed time can be restored. But a full store takes no record until something is
@@ -55,11 +57,11 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
     const wasUnlisted = chain.floor !== undefined;
     if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasUnlisted)) {
       sweepAtMs = clock.monotonicMs() + sweepMs;
-      await logged(chain, 'backup-not-swept', sweep(chain.head));
+      await loggingFailure(chain, 'backup-not-swept', sweep(chain.head));
       isFloorNew = !wasUnlisted && chain.floor !== undefined;
     }
-    // An earlier release would take merged records for lost.
-    if (origin.mayMerge()) await logged(chain, 'backup-not-merged', mergeOnce(chain.head));
+    // An earlier release would treat merged records as lost.
+    if (origin.mayMerge()) await loggingFailure(chain, 'backup-not-merged', mergeOnce(chain.head));
   }
 }
 
@@ -72,14 +74,14 @@ export function freeRoom(chain: Chain): Promise<void> {
     const firstSequence = floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
   };
-  return logged(chain, 'backup-not-swept', free(chain));
+  return loggingFailure(chain, 'backup-not-swept', free(chain));
 }
 
 function withFewAttempts({ objects }: Chain): Objects {
   return { ...objects, mayRepeat: (_, count) => count < attemptsMax };
 }
 
-function logged(chain: Chain, name: string, work: Promise<void>): Promise<void> {
+function loggingFailure(chain: Chain, name: string, work: Promise<void>): Promise<void> {
   return work.catch((error: unknown) => warn(chain, name, error));
 }
 

@@ -1,5 +1,6 @@
-// Copies partitions into the store as bases. A copy serves only the cuts from its own index on, so
-// it is taken as soon as it is wanted. It is then held on disk until its turn to be uploaded.
+// Uploads the bases of a continuous backup: full copies of partitions, in chunks called pieces. A
+// copy serves only the cuts (recovery points) from its own index on, so it is taken as soon as it
+// is wanted. It then stays on disk until its turn to be uploaded.
 
 import { type ConcurrencyLimit, concurrencyLimit } from '../base/concurrency-limit.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -12,9 +13,9 @@ export const uploadsMax = 2;
 const pieceBytesMin = 8_388_608;
 
 interface WantedUpload extends WantedBase {
-  /** No record before this one has an entry after the base. */
+  /** No backup record before this number has an entry after the base. */
   readonly sequence: number;
-  /** Of the cut for which it is wanted. */
+  /** The version of the partition map in the cut that needs this base. */
   readonly mapVersion: number;
 }
 
@@ -34,7 +35,9 @@ export interface Upload extends WantedUpload {
 export interface Uploads {
   readonly origin: Origin;
   readonly objects: Objects;
-  /** The uploads that the layout does not name yet; at most one per partition and range version. */
+  /**
+   * The uploads that the backup does not refer to yet; at most one per partition and range version.
+   */
   readonly unused: Map<`${PartitionId} ${number}`, Upload>;
   readonly holding: ConcurrencyLimit;
   readonly sending: ConcurrencyLimit;
@@ -76,7 +79,7 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
     const base = { ...facts, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
-    const stored = await uploads.sending(() => send(objects, base, copy)).finally(free);
+    const stored = await uploads.sending(() => uploadPieces(objects, base, copy)).finally(free);
     await uploads.sending(() => awaitReadable(objects, base));
     upload.base = { ...base, ...stored };
     upload.state = 'stored';
@@ -94,15 +97,16 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
 }
 
 /**
- * Waits until the store gives the first piece back. If it refuses even a new base, another one
- * would not help. A piece that it has lost or damaged is left to the checks of the shipper.
+ * Waits until the store returns the first piece. If it refuses even a new base, another one
+ * would not help. A piece that it has lost or damaged is left to the periodic checks
+ * (`verification.ts`).
  */
 async function awaitReadable(given: Objects, base: Base): Promise<void> {
   const objects = { ...given, newestName: () => undefined };
   await unlessDamaged(getObject(objects, pieceName(base, 0), pieceCodec));
 }
 
-async function send(
+async function uploadPieces(
   given: Objects,
   base: Base,
   copy: HeldBase,

@@ -1,6 +1,8 @@
-// Reads back what the newest recovery point needs. A listing shows that an object is there, but not
-// that it is sound or that the store gives it, and one such object makes every cut useless until
-// there are new bases (docs/internals/backups.md#the-destination).
+// Periodically reads back the objects that a continuous backup's newest recovery point needs: the
+// bases (full copies of the partitions), the layout that lists them, and the records with the
+// entries since. A listing shows that an object exists, but not that it is intact and readable, and
+// one bad object makes every recovery point useless until there are new bases
+// (docs/internals/backups.md#the-destination).
 
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { pause } from '../ports/pauses.ts';
@@ -13,7 +15,7 @@ import { neededStates, tailSequence } from './retention.ts';
 
 /** The pause after a pass grows with what it has read, so that the cost has a bound. */
 const pauses = {
-  /** Also before the first pass, so that a short-lived shipper makes none. */
+  /** Also before the first pass, so that a node that writes the backup only briefly makes none. */
   msMin: 15_000,
   /** At most 520,000 reads in 30 days. */
   msPerObject: 5_000,
@@ -27,11 +29,13 @@ const pauses = {
 /** At most 780,000 reads of one byte in 30 days. */
 export const probeLimits = { intervalMs: 10_000, objectsMax: 3 } as const;
 
-/** Where a loop of this file tells what it finds. */
+/** Where a loop of this file reports what it finds. */
 export interface Reporting {
   /** An object is missing or damaged, or the store gives other objects but not this one. */
   onSuspect(name: string, damage: KommanderError): void;
-  /** A read has failed and is being repeated; or, without an error, that is over. */
+  /**
+   * A read has failed and is being retried. A call without an error means that the read has ended.
+   */
   onRead(error?: KommanderError): unknown;
 }
 
@@ -44,12 +48,12 @@ export async function keepVerifying(chain: Chain, reporting: Reporting): Promise
   for (let pauseMs: number = pauses.msMin; ; ) {
     await pause(clock, Math.max(pauses.msMin, Math.ceil(pauseMs)), { signal });
     if (signal.aborted) return;
-    const head = wholeHead(chain);
+    const head = completeHead(chain);
     pauseMs = 0;
     if (head === undefined) continue;
-    const objects = counted(repeating(chain, reporting), (costMs) => (pauseMs += costMs));
-    const isSound = await tryReads(chain, reporting, wholeReads(chain, head, objects));
-    pauseMs = Math.min(pauseMs, isSound ? pauses.msMax : pauses.unfinishedMsMax);
+    const objects = withCostReports(withRetries(chain, reporting), (costMs) => (pauseMs += costMs));
+    const isIntact = await tryReads(chain, reporting, fullReads(chain, head, objects));
+    pauseMs = Math.min(pauseMs, isIntact ? pauses.msMax : pauses.unfinishedMsMax);
   }
 }
 
@@ -60,11 +64,11 @@ export async function keepVerifying(chain: Chain, reporting: Reporting): Promise
  */
 export async function keepProbing(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal, probe } = chain.objects;
-  const objects = repeating(chain, reporting);
+  const objects = withRetries(chain, reporting);
   for (let turn = 0; probe !== undefined; ) {
     await pause(clock, probeLimits.intervalMs, { signal });
     if (signal.aborted) return;
-    const head = wholeHead(chain);
+    const head = completeHead(chain);
     if (head === undefined) continue;
     const names = [head.layout, ...head.bases.map((base) => pieceName(base, 0))];
     if (turn >= names.length) turn = 0;
@@ -76,13 +80,13 @@ export async function keepProbing(chain: Chain, reporting: Reporting): Promise<v
 }
 
 /** The newest record, unless new bases are on their way. */
-function wholeHead({ head, broken, awaited }: Chain): Head | undefined {
+function completeHead({ head, broken, awaited }: Chain): Head | undefined {
   return broken.size + awaited.size > 0 ? undefined : head;
 }
 
 type Read = readonly [name: string, read: () => Promise<unknown>];
 
-function* wholeReads(chain: Chain, head: Head, objects: Objects): Generator<Read, undefined> {
+function* fullReads(chain: Chain, head: Head, objects: Objects): Generator<Read, undefined> {
   for (const name of neededStates(head)) yield [name, () => getObject(objects, name, wholeContent)];
   if (isTooLongToList(chain, head)) return;
   const reader = new RecordReader(objects);
@@ -90,7 +94,7 @@ function* wholeReads(chain: Chain, head: Head, objects: Objects): Generator<Read
     yield [recordName(sequence), () => reader.encoded(sequence)];
 }
 
-/** Reads up to the first object that is not sound. Returns whether all are. */
+/** Reads up to the first object that is not intact. Returns whether all are. */
 async function tryReads(
   { origin, objects }: Chain,
   reporting: Reporting,
@@ -112,8 +116,8 @@ async function tryReads(
   return true;
 }
 
-/** While the whole store fails, calls are repeated, so that a long pass need not begin again. */
-function repeating({ objects }: Chain, reporting: Reporting): Objects {
+/** While the whole store fails, calls are retried, so that a long pass need not begin again. */
+function withRetries({ objects }: Chain, reporting: Reporting): Objects {
   return {
     ...objects,
     mayRepeat(error) {
@@ -124,7 +128,7 @@ function repeating({ objects }: Chain, reporting: Reporting): Objects {
 }
 
 /** Reports how much pause each request adds. */
-function counted(objects: Objects, onCost: (costMs: number) => void): Objects {
+function withCostReports(objects: Objects, onCost: (costMs: number) => void): Objects {
   const { store } = objects;
   async function* measured(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const piece of pieces) {

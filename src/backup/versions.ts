@@ -1,6 +1,7 @@
-// Keeps the newest recovery point restorable with the deployed code. A restore replays from a base,
-// and so needs the version of the service that the base has. After a switch of versions, the
-// shipper renews the bases, and until then it tells the cluster which versions the cuts still need.
+// Keeps the newest recovery point of a continuous backup restorable with the deployed code. A
+// restore replays the log from a base (a full copy of a partition), and so needs the version of the
+// service that the base has. After a service is upgraded, the node that writes the backup renews
+// the bases. Until then it tells the cluster which versions the cuts (recovery points) still need.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';
@@ -39,7 +40,7 @@ function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
     if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
       continue;
     const state = tryRenew(chain, partitionId)?.state;
-    // Only a cut puts a finished upload into the layout, and an idle cluster would take no cut.
+    // Only a cut puts a finished upload into the backup, and an idle cluster would take no cut.
     if (state !== undefined && state !== 'holding' && state !== 'uploading') forgetKnown(cuts);
   }
 }
@@ -62,12 +63,12 @@ async function needsOf(
   if (newest === undefined) return undefined;
   const byMachine = Map.groupBy(services, ([, { machine }]) => machine);
   return [...byMachine].map(([machine, partitions]) => {
-    const own = new Map(partitions);
-    const ofNewestCut = oldestVersion(newest, own);
+    const servicePartitions = new Map(partitions);
+    const ofNewestCut = oldestVersion(newest, servicePartitions);
     return {
       machine,
       ofNewestCut,
-      ofAnyCut: Math.min(ofNewestCut, oldestVersion(oldest ?? [], own)),
+      ofAnyCut: Math.min(ofNewestCut, oldestVersion(oldest ?? [], servicePartitions)),
     };
   });
 }

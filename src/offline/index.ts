@@ -1,5 +1,5 @@
 // What the command line can do without a node of its own: inspect, convert and repair a closed
-// store (`stores`, `repair`), form a new cluster from survivors (`recovery`), and look at a
+// store (`stores`, `repair`), form a new cluster from surviving nodes (`recovery`), and look at a
 // directory and at other nodes before a start. The server imports only this file. What users may
 // call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts and src/tools.ts,
 // which must not load the engines.

@@ -1,5 +1,6 @@
 // Decodes the content of a closed node's store for the command-line tools: the node's metadata, the
-// bases and the payloads of entries. A log store does not know these encodings.
+// bases (where each stored log begins, and the state there) and the payloads of entries. A log
+// store does not know these encodings.
 
 import { inspect } from 'node:util';
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';

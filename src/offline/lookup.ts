@@ -1,6 +1,6 @@
 // Asks running nodes who they are, with the credentials of a node that may itself be running. It
 // sends only the request `lookup`, which changes nothing. The handshake of a peer would make the
-// cluster take this process for a copy of the node.
+// cluster mistake this process for a copy of the node.
 
 import type { KommanderError } from '../base/errors.ts';
 import { askNode, type Heard } from '../node/control/gossip/direct-requests.ts';

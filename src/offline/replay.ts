@@ -1,6 +1,6 @@
-// Replays a crash report and describes each input and the core's decisions in words. Repetitions
-// with the same decisions are described once. The result says whether the recorded failure occurred
-// again.
+// Replays a crash report (the last inputs of a replica's Raft core) and describes each input and
+// the core's decisions in words. Repetitions with the same decisions are described once. The result
+// says whether the recorded failure occurred again.
 
 import type { CrashReport } from '../node/replica/crash-reports/crash-report-file.ts';
 import {

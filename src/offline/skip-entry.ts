@@ -1,6 +1,6 @@
-// Stores an operator's decision to skip an entry in the store of a stopped node. Only an entry at
-// which that node has stopped can be skipped. At its next start, the node carries out the decision
-// and tells the other replicas.
+// Stores an operator's decision to skip an entry in the store of a stopped node. Only an entry on
+// which that node has failed (a `Stop`) can be skipped. At its next start, the node carries out the
+// decision and tells the other replicas.
 
 import { join } from 'node:path';
 import { encode } from '../base/codec.ts';
@@ -22,8 +22,8 @@ import type { StoredPartition, Wal } from '../ports/wal.ts';
 
 /**
  * Makes a stopped node skip the entry at which it has stopped. If that entry is a split or merge,
- * the node gives that up. This is what `kommander wal skip` does, for any log store. It may be
- * repeated.
+ * the node gives that up. This is what `kommander wal skip` does, for any log store. It is
+ * idempotent.
  *
  * @param options `wal` is the node's store, which must be closed. `entry` is the name that the node
  *   has given the entry, such as `1:42:3`. `evidenceDirectory` is the node's directory in which a
@@ -62,7 +62,7 @@ export async function skipEntry(options: {
   }
 }
 
-/** Where a data directory has the notes of its node. */
+/** Where a data directory has its node's notes of the entries that it was applying. */
 export function evidenceIn(path: string): string {
   return join(path, 'evidence');
 }

@@ -67,6 +67,8 @@ export interface Database {
   prepare<Row = SqlRow>(sql: string): Statement<Row>;
   /** Runs any number of statements without parameters. */
   exec(sql: string): void;
-  /** Undoes what `run` has changed if it throws, so that the command can catch that and go on. */
+  /**
+   * Undoes what `run` has changed if it throws, so that the command can catch that and continue.
+   */
   transaction<Result>(run: () => Result): Result;
 }

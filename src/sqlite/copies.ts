@@ -37,11 +37,11 @@ export async function checkPages(run: Disk['scan'], path: string, table?: string
   const rows = await run(path, [
     'PRAGMA busy_timeout = 1000',
     // This connection has neither the time nor the random numbers of the commands, so a CHECK that
-    // uses them might fail on sound rows.
+    // uses them might fail on valid rows.
     'PRAGMA ignore_check_constraints = ON',
     `PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`,
   ]).catch((error: unknown) => {
-    // SQLite checks the rows only after the pages, so after a row's error the pages are sound.
+    // SQLite checks the rows only after the pages, so after a row's error the pages are intact.
     if (rowErrorCodes.includes(sqliteCodeOf(error) ?? 0)) return [];
     throw error;
   });
@@ -55,7 +55,7 @@ export async function checkPages(run: Disk['scan'], path: string, table?: string
  * Writes the rows of `source` to the file `target`, and checks that file. Unlike a plain VACUUM,
  * this keeps all rowids, on which later commands and the digest depend.
  *
- * @param isShrinkable whether the source already has the setting `shrinkable`, because setting it
+ * @param isShrinkable whether the source already has incremental auto-vacuum, because setting it
  *   again would write to the source
  */
 export async function copyRowsTo(

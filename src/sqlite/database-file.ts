@@ -1,7 +1,7 @@
-// The life of one replica's file: it is found or created, outlasts a full disk, a lock and the
-// deletion of its write-ahead log, and is set aside when it is damaged. The file is created only by
-// the first entry or snapshot, because a node also makes machines just to check them, and for
-// partitions of which it has no replica.
+// The lifecycle of one replica's SQLite file: it is found or created, survives a full disk, a lock
+// and the deletion of its write-ahead log, and is set aside when it is damaged. The file is created
+// only by the first entry or snapshot, because a node also makes state machines just to check them,
+// and for partitions of which it has no replica.
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -24,8 +24,9 @@ import { type Tables, watchedTables } from './watched-tables.ts';
 import { awaitUnlock, lockLimits } from './write-lock.ts';
 
 export interface Opened extends open.OpenDatabase {
-  /** The timers and the journal of `own`, wrapped for the code of services. */
+  /** The library's tables of timers and events (`own`), wrapped for the code of services. */
   readonly tables: Tables;
+  /** Background maintenance: the cache, scans for damage, and shrinking. */
   readonly upkeep: Upkeep;
   readonly transaction: Transaction;
 }
@@ -37,13 +38,13 @@ export class DatabaseFile implements OwnStore {
   readonly #instance: Instance<object>;
   readonly #health: Health;
   #setting: open.Setting | undefined;
-  #hasLooked = false;
+  #hasLookedForFile = false;
   #database: Opened | undefined;
   /** The error of opening the file, or the error that says it is closed. */
   #failure: unknown;
   #isClosed = false;
   /** Set while a deleted write-ahead log is being fixed. It never rejects. */
-  #mending: Promise<void> | undefined;
+  #walRepair: Promise<void> | undefined;
 
   constructor(versions: Versions, instance: Instance<object>) {
     this.#versions = versions;
@@ -61,15 +62,15 @@ export class DatabaseFile implements OwnStore {
 
   /** The database, if there is a file. An error of opening it is kept for `check`. */
   found(): Opened | undefined {
-    if (this.#hasLooked || this.#failure !== undefined) return this.#database;
+    if (this.#hasLookedForFile || this.#failure !== undefined) return this.#database;
     const { home } = this.#instance;
     if (home?.directory === undefined || home.logIds.length === 0) return undefined;
-    // Leftover files are removed only at the first look, because later they may be in use.
+    // Leftover files are removed only the first time, because later they may be in use.
     const isFirst = this.#setting === undefined;
-    const { files } = this.#settled();
+    const { files } = this.#ensureSetting();
     try {
-      const leftPaths = [files.scratchPath, files.copyPath, files.rewritePath, files.triedPath];
-      for (const path of isFirst ? leftPaths : []) disk.removeAtOnce(path);
+      const leftoverPaths = [files.scratchPath, files.copyPath, files.rewritePath, files.triedPath];
+      for (const path of isFirst ? leftoverPaths : []) disk.removeAtOnce(path);
       if (existsSync(files.path)) this.#open();
     } catch (error) {
       this.#failure = error;
@@ -86,7 +87,7 @@ export class DatabaseFile implements OwnStore {
   }
 
   #open(): Opened {
-    const setting = this.#settled();
+    const setting = this.#ensureSetting();
     const { files } = setting;
     disk.makeDirectory(files);
     const database = open.openDatabase(setting);
@@ -104,7 +105,7 @@ export class DatabaseFile implements OwnStore {
     database.log.listener = {
       commitWanted: () => transaction.commit(),
       failed: () => this.noteFailure(database.connection),
-      deleted: () => this.#beginMending(),
+      deleted: () => this.#beginWalRepair(),
       held: (bytes) =>
         bytes === undefined
           ? this.#health.end('held')
@@ -133,13 +134,13 @@ export class DatabaseFile implements OwnStore {
       this.check();
       database?.connection.check();
       if (database === undefined || database.log.isAttached()) return database;
-      await this.#mending;
+      await this.#walRepair;
       if (database === this.#database && database.connection.failure === undefined)
         await awaitRoom({ ...database, clock: this.#clock }, attempt, () => this.check());
     }
   }
 
-  /** Runs `work`, and repeats it for as long as it fails on a full disk or a lock. */
+  /** Runs `work`, and retries it for as long as it fails on a full disk or a lock. */
   insist<Result>(work: () => Result | Promise<Result>): Promise<Result> {
     const attempt = async (): Promise<Result> => {
       this.#checkOpen();
@@ -158,7 +159,7 @@ export class DatabaseFile implements OwnStore {
     onWait?: () => void,
   ): Promise<Result> {
     let isLock = this.#recover(firstError);
-    const { files } = this.#settled();
+    const { files } = this.#ensureSetting();
     const clock = this.#clock;
     const reportMs = clock.monotonicMs() + lockLimits.quietMs;
     const onPoll = (): void => {
@@ -193,8 +194,8 @@ export class DatabaseFile implements OwnStore {
     transaction.mend();
     const { failure } = connection;
     if (failure === undefined) return;
-    // A query has found no room for a temporary file, or a dry run has met a lock. Neither has
-    // harmed the database.
+    // A query has found no space for a temporary file, or a migration's dry run has hit a lock.
+    // Neither has harmed the database.
     if (isPassing(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
   }
@@ -210,16 +211,16 @@ export class DatabaseFile implements OwnStore {
     return failure;
   }
 
-  /** Handles the error of a snapshot or digest. Commands and queries can go on despite it. */
+  /** Handles the error of a snapshot or digest. Commands and queries can continue despite it. */
   noteIfDamage(error: unknown): void {
-    if (isDamage(error)) this.#health.begin('damaged', this.#settled().files, error);
+    if (isDamage(error)) this.#health.begin('damaged', this.#ensureSetting().files, error);
     this.#database?.transaction.mend();
   }
 
   /** Removes the files, unless they belong to another Raft log. A damaged database is set aside. */
   async remove(): Promise<open.Setting> {
     this.found();
-    const setting = this.#settled();
+    const setting = this.#ensureSetting();
     const { files } = setting;
     const { isDamaged } = this.#health;
     if (isDamaged && !this.#isClosed) this.#failure = undefined;
@@ -252,9 +253,9 @@ export class DatabaseFile implements OwnStore {
     if (this.#isClosed) throw closedError();
   }
 
-  #settled(): open.Setting {
+  #ensureSetting(): open.Setting {
     const { home } = this.#instance;
-    this.#hasLooked = true;
+    this.#hasLookedForFile = true;
     if (this.#setting !== undefined) return this.#setting;
     home?.stores.add(this);
     this.#setting = {
@@ -281,7 +282,7 @@ export class DatabaseFile implements OwnStore {
    * @throws any other error, after reporting damage
    */
   #recover(error: unknown): boolean {
-    const { files } = this.#settled();
+    const { files } = this.#ensureSetting();
     const database = this.#database;
     const cause = database?.connection.failure ?? error;
     if (this.#isClosed) throw error;
@@ -293,7 +294,7 @@ export class DatabaseFile implements OwnStore {
       throw error;
     }
     if (!isLock) this.#health.begin('full', files, cause);
-    if (this.#failure !== undefined) this.#hasLooked = false;
+    if (this.#failure !== undefined) this.#hasLookedForFile = false;
     this.#failure = undefined;
     if (database?.connection.failure === undefined) return isLock;
     try {
@@ -302,25 +303,25 @@ export class DatabaseFile implements OwnStore {
       throw abandon(database.connection, failure);
     }
     this.#instance.outcomes = noOutcomes();
-    // Later commits can then use the room that the write-ahead log already has.
+    // Later commits can then use the space that the write-ahead log already has.
     if (!isLock) void database.log.checkpoint();
     return isLock;
   }
 
-  #beginMending(): void {
+  #beginWalRepair(): void {
     const database = this.#database;
-    if (database === undefined || this.#mending !== undefined) return;
+    if (database === undefined || this.#walRepair !== undefined) return;
     const { connection, files, log, upkeep } = database;
     const reopen = (): void => {
       upkeep.close();
       this.lastHeader = database.own.summary.header;
       this.#database = undefined;
-      this.#hasLooked = false;
+      this.#hasLookedForFile = false;
       this.found();
     };
     const reason = 'another program has deleted its write-ahead log';
     this.#health.begin('reopened', files, reason);
-    this.#mending = log
+    this.#walRepair = log
       .detach(reopen)
       .catch((error: unknown) => {
         if (isPassing(error, files)) return;
@@ -328,7 +329,7 @@ export class DatabaseFile implements OwnStore {
         this.noteFailure(connection);
       })
       .finally(() => {
-        this.#mending = undefined;
+        this.#walRepair = undefined;
       });
   }
 

@@ -11,11 +11,11 @@ import { forCells, type RowFormat, rowIn, type Select, type SelectRunner } from 
 import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
-type Given = readonly unknown[];
+type BindValues = readonly unknown[];
 
-const usualReading: RowFormat = { readsBigInts: false, returnsArrays: false };
+const defaultRowFormat: RowFormat = { readsBigInts: false, returnsArrays: false };
 /** Otherwise Node.js rounds a large rowid or throws, depending on its version. */
-const exactReading: RowFormat = { readsBigInts: true, returnsArrays: false };
+const bigIntRowFormat: RowFormat = { readsBigInts: true, returnsArrays: false };
 
 /** @param current the connection on which the application's code runs, if it does */
 export function databaseOf(current: () => Connection | undefined): Database {
@@ -27,7 +27,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     );
   }
 
-  function call(method: Method, sql: string, given: Given, reading = usualReading): never {
+  function call(method: Method, sql: string, given: BindValues, reading = defaultRowFormat): never {
     const connection = active();
     const { runner } = connection.scope;
     if (runner !== undefined) return runBy(runner, method, selectOf(sql, given, reading)) as never;
@@ -38,7 +38,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     }) as never;
   }
 
-  function ownRows(sql: string, given: Given, wanted: RowFormat): Iterator<object> {
+  function iterateDirectly(sql: string, given: BindValues, wanted: RowFormat): Iterator<object> {
     const connection = active();
     const reading = { ...wanted };
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
@@ -56,11 +56,11 @@ export function databaseOf(current: () => Connection | undefined): Database {
     };
   }
 
-  function iterate(sql: string, given: Given, reading: RowFormat): IterableIterator<never> {
+  function iterate(sql: string, given: BindValues, reading: RowFormat): IterableIterator<never> {
     const connection = active();
     const { scope } = connection;
     const rows =
-      scope.runner?.iterate(selectOf(sql, given, reading)) ?? ownRows(sql, given, reading);
+      scope.runner?.iterate(selectOf(sql, given, reading)) ?? iterateDirectly(sql, given, reading);
     scope.iterators ??= new Set();
     scope.iterators.add(rows);
     const end = (): IteratorResult<never> => {
@@ -81,7 +81,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
 
   const short =
     (method: Method) =>
-    (query: string | CompilableQuery, ...given: Given): never => {
+    (query: string | CompilableQuery, ...given: BindValues): never => {
       if (typeof query === 'string') return call(method, query, given);
       const { sql, parameters } = query.compile();
       return call(method, sql, parameters);
@@ -92,7 +92,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     get: short('get'),
     all: short('all'),
     prepare<Row>(sql: string): Statement<Row> {
-      const reading = { ...usualReading };
+      const reading = { ...defaultRowFormat };
       return {
         run: (...given): SqlChanges => call('run', sql, given, reading),
         get: (...given) => call('get', sql, given, reading),
@@ -126,22 +126,22 @@ export function databaseOf(current: () => Connection | undefined): Database {
     transaction<Result>(run: () => Result): Result {
       const connection = active();
       // A query has nothing to undo, and may be ended where it could not release a savepoint.
-      if (connection.scope.role === 'query') return finished(run());
-      return connection.atomically(() => finished(run()));
+      if (connection.scope.role === 'query') return checkedSynchronous(run());
+      return connection.atomically(() => checkedSynchronous(run()));
     },
   });
 }
 
-function selectOf(sql: string, given: Given, { readsBigInts, returnsArrays }: RowFormat): Select {
-  return { sql, values: given.map(bound).map(detached), readsBigInts, returnsArrays };
+function selectOf(sql: string, given: BindValues, { readsBigInts, returnsArrays }: RowFormat): Select {
+  return { sql, values: given.map(bound).map(copiedValue), readsBigInts, returnsArrays };
 }
 
 /** A runner may use a value later, when the query has already changed its bytes. */
-function detached(value: SQLInputValue): SQLInputValue {
+function copiedValue(value: SQLInputValue): SQLInputValue {
   if (typeof value !== 'object' || value === null || value === noBytes) return value;
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
-  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, detached(each)]);
+  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, copiedValue(each)]);
   return Object.fromEntries(fields) as never;
 }
 
@@ -160,7 +160,7 @@ function execute(
   reading: RowFormat,
 ): unknown {
   if (method === 'run') {
-    const { changes, lastInsertRowid } = forCells(prepared, exactReading).run(...values);
+    const { changes, lastInsertRowid } = forCells(prepared, bigIntRowFormat).run(...values);
     if (reading.readsBigInts) return { changes, lastInsertRowid };
     return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
   }
@@ -190,7 +190,7 @@ function keepingSequences(connection: Connection, run: () => unknown): unknown {
  * An async function passes if it has run to its end without waiting. Only `inspect` shows the state
  * of a promise at once.
  */
-function finished<Result>(result: Result): Result {
+function checkedSynchronous<Result>(result: Result): Result {
   if (!types.isPromise(result)) return result;
   watch(result, () => {});
   const shown = inspect(result, { depth: 0, customInspect: false });

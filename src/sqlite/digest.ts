@@ -1,7 +1,8 @@
 // Watches the rows that commands write, and makes the digest by which replicas are compared. A
-// table counts by its rows if it is small. A larger one counts by its first rows and by the sum of
-// the hashes of all changes, which triggers keep, so a digest never takes long. The same triggers
-// check that a new row has the key of its command, and notice a change of any other key's row.
+// small table is hashed row by row. For a larger one, the digest covers its first rows and the sum
+// of the hashes of all changes, which triggers maintain, so a digest never takes long. The same
+// triggers check that a new row has the partition key of its command, and notice a change of any
+// other key's row.
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
@@ -45,12 +46,12 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     const [key, former] = [newKey, oldKey].map((each) =>
       table.key === undefined || isOwn ? 'NULL' : `coalesce(${each}, 0)`,
     );
-    const given = {
+    const argumentsByChange = {
       insert: `${key}, NULL, ${changes.insert}, ${row}`,
       update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
       delete: `NULL, ${former}, ${changes.delete}, ${of('OLD', table.identity)}`,
     };
-    for (const [change, values] of Object.entries(given).slice(0, isOwn ? 1 : undefined))
+    for (const [change, values] of Object.entries(argumentsByChange).slice(0, isOwn ? 1 : undefined))
       connection.raw.exec(
         `CREATE TEMP TRIGGER ${ownPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
           BEGIN SELECT ${ownPrefix}_changed(${at}.0, ${values}); END`,
@@ -70,32 +71,32 @@ export function unwatch(connection: Connection, summary: Summary): void {
     connection.raw.exec(`DROP TRIGGER temp.${quoted(name as string)}`);
 }
 
-/** The hash of each watched table by its name. The empty pieces let other work run. */
+/** The hash of each watched table by its name. It yields empty chunks to let other work run. */
 export function* tableHashes(
   connection: Connection,
   tables: readonly Table[],
 ): Generator<Uint8Array, [name: string, hash: string][]> {
   const hashes: [string, string][] = [];
-  let unpaidCount = 0;
+  let rowsSinceYield = 0;
   for (const [at, table] of tables.entries()) {
     const statement = connection.raw.prepare(
       `SELECT ${hashedColumns(table).join()} FROM ${quoted(table.name)} ORDER BY ${table.order}`,
     );
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
-    const own = new Hash();
+    const tableHash = new Hash();
     let rowCount = 0;
     let byteCount = 0;
     for (const row of rowsOf(statement)) {
-      byteCount += addValues(own, Object.values(row));
+      byteCount += addValues(tableHash, Object.values(row));
       rowCount += 1;
       const share = Math.max(rowCount / scanLimits.rowsMax, byteCount / scanLimits.bytesMax);
       if (share * tables.length <= 1) continue;
-      own.word(connection.sums[at] as number);
+      tableHash.word(connection.sums[at] as number);
       break;
     }
-    hashes.push([table.name, own.toString()]);
-    for (unpaidCount += rowCount; unpaidCount >= 1_024; unpaidCount -= 1_024)
+    hashes.push([table.name, tableHash.toString()]);
+    for (rowsSinceYield += rowCount; rowsSinceYield >= 1_024; rowsSinceYield -= 1_024)
       yield new Uint8Array();
   }
   return hashes;
@@ -105,7 +106,7 @@ function hashedColumns({ identity, columns }: Table): readonly string[] {
   return identity[0] === rowid ? [rowid, ...columns] : columns;
 }
 
-/** @param key null if the row keeps its key, and no text if it has none */
+/** @param key null if the row keeps its key, and not a string if it has none */
 function checkRow(
   { scope }: Connection,
   { name, identity }: Table,

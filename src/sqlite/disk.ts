@@ -1,4 +1,4 @@
-// The work on files that may take long. Beside a real clock it is done off the event loop: by the
+// Runs slow work on database files. Under a real clock it is done off the event loop: by the
 // thread pool, and by one worker thread each for the checkpoints, the copies and the scans of all
 // databases. Under a simulated clock it is done at once, so that a test stays deterministic.
 
@@ -12,7 +12,7 @@ import { diskProgram } from './generated/programs.ts';
 type Row = Readonly<Record<string, unknown>> | undefined;
 
 interface RunOptions {
-  /** Is called just before. */
+  /** Called just before the statements run, after any wait for the thread. */
   readonly onTurn?: () => void;
   /** A thread ends the run before any statement at which the write-ahead log is another file. */
   readonly logInode?: bigint;
@@ -84,14 +84,14 @@ function inWorker(): StatementRunner {
     onTurn?.();
     // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
     worker ??= new Worker(diskProgram, { eval: true, execArgv: [], name: 'kommander sqlite' });
-    const own = worker;
-    own.ref();
-    own.postMessage({ path, statements, logInode });
-    const [answer] = await (once(own, 'message') as Promise<unknown[]>).catch((error: unknown) => {
+    const currentWorker = worker;
+    currentWorker.ref();
+    currentWorker.postMessage({ path, statements, logInode });
+    const [answer] = await (once(currentWorker, 'message') as Promise<unknown[]>).catch((error: unknown) => {
       worker = undefined;
       throw error;
     });
-    own.unref();
+    currentWorker.unref();
     const { rows, error, errcode } = answer as DiskThreadResponse;
     if (rows === undefined) throw Object.assign(error, { errcode });
     return rows;

@@ -100,7 +100,10 @@ export async function setAside(files: Files): Promise<void> {
   if (existsSync(`${path}-wal`)) renameSync(`${path}-wal`, `${asidePath(files)}-wal`);
 }
 
-/** Runs a step until the disk has room for it. It throws if the step is no longer wanted. */
+/**
+ * Runs a step again and again until the disk has space for it. It throws if the step is no longer
+ * wanted.
+ */
 export type Insisting = <Result>(step: () => Result | Promise<Result>) => Promise<Result>;
 
 /** Writes a snapshot to the scratch file. */
@@ -138,7 +141,7 @@ export async function install(files: Files, check: () => void): Promise<void> {
   await syncNames(files);
 }
 
-/** Removes a closed database whose loss needs no order. */
+/** Removes a closed database whose files may be deleted in any order. */
 export function removeAtOnce(path: string): void {
   for (const each of withCompanions(path)) rmSync(each, { force: true });
 }
@@ -168,7 +171,7 @@ export function isOutOfRoom(error: unknown): boolean {
   return (code === 'ENOSPC' || errno === -constants.errno.EDQUOT) && syscall !== 'fdatasync';
 }
 
-/** Whether there is room for a small file beside the database. */
+/** Whether there is space for a small file beside the database. */
 export function takesBytes({ path }: Files): boolean {
   const dryRunPath = `${path}.trial`;
   try {

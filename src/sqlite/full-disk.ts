@@ -1,6 +1,6 @@
-// Lets a database outlast a full disk: a transaction that has found no room is undone, in memory
-// too. Its last batch runs again when there may be room; `transaction.ts` repeats the earlier
-// batches.
+// Lets a database survive a full disk: a transaction that has run out of space is rolled back, in
+// memory too. Its last batch runs again when there may be space; `transaction.ts` repeats the
+// earlier batches.
 
 import { doubled } from '../base/backoff.ts';
 import { sleep } from '../base/sleep.ts';
@@ -13,7 +13,7 @@ import { OwnTables } from './own-tables.ts';
 const pollMs = 250;
 /**
  * The longest pause between two attempts. Attempts should be rare, because each fills the disk
- * again. But they must go on, because a raised quota does not show as free space.
+ * again. But they must continue, because a raised quota does not show as free space.
  */
 const pauseMsMax = 16_000;
 const gainBytesMin = 1_048_576;
@@ -40,7 +40,7 @@ export function rolledBack(failed: OpenDatabase): OpenDatabase {
 }
 
 /**
- * Waits until the disk has gained room, at most for a time that doubles with `attempt`. `check`
+ * Waits until the disk has more free space, at most for a time that doubles with `attempt`. `check`
  * ends the wait by throwing.
  */
 export async function awaitRoom(

@@ -31,10 +31,13 @@ export const nullFunction = '_kommander_null';
 export const randomBytesMax = 1_048_576;
 
 /** A connection with SQLite's own functions, and its statements by function and arity. */
-let plain: DatabaseSync;
+let builtInDatabase: DatabaseSync;
 const calls = new Map<string, StatementSync>();
 
-/** The name of the deterministic twin of a time function or keyword. */
+/**
+ * The name of the twin of a time function or keyword: the same function, registered as
+ * deterministic.
+ */
 export function twinOf(name: string): string {
   return `_kommander_${name}`;
 }
@@ -51,7 +54,7 @@ export function replaceFunctions(
   isReader = false,
 ): void {
   // The programs of child processes include this file, so it does not load the module itself.
-  plain ??= new (database.constructor as typeof DatabaseSync)(':memory:');
+  builtInDatabase ??= new (database.constructor as typeof DatabaseSync)(':memory:');
   for (const name of [...Object.keys(timeArguments), ...Object.keys(timeKeywords)]) {
     const options = { varargs: Object.hasOwn(timeArguments, name), useBigIntArguments: true };
     const call = timeFunction(timeKeywords[name] ?? name, sources);
@@ -116,7 +119,7 @@ function builtIn(name: string, values: readonly SQLOutputValue[]): SQLOutputValu
   const sql = `SELECT ${name}(${values.map(() => '?').join()}) AS value`;
   let statement = calls.get(sql);
   if (statement === undefined) {
-    statement = plain.prepare(sql);
+    statement = builtInDatabase.prepare(sql);
     statement.setReadBigInts(true);
     calls.set(sql, statement);
   }

@@ -1,5 +1,5 @@
-// Tells what an error says about a database, and reports the database's worst trouble to the node,
-// which logs it, hands leadership over, and rebuilds the replica
+// Classifies the errors of a database (full disk, lock, damage), and reports the database's worst
+// trouble to the node, which logs it, hands leadership over, and rebuilds the replica
 // (`node/replica/store-troubles.ts`).
 
 import { MalformedBytesError } from '../base/bytes.ts';
@@ -28,12 +28,12 @@ export function damageError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.corrupt });
 }
 
-/** An error that counts as a full disk, also once there is room again. */
+/** An error that counts as a full disk, also once there is space again. */
 export function fullError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.full });
 }
 
-/** Whether the disk had no room. This may try a write, so call it before anything is deleted. */
+/** Whether the disk was full. This may try a write, so call it before anything is deleted. */
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);
   const code = sqliteCodeOf(root);
@@ -61,7 +61,7 @@ export function isLocked(error: unknown): boolean {
   return ((sqliteCodeOf(rootOf(error)) ?? 0) & 0xff) === codes.busy;
 }
 
-/** Whether the same work may succeed later, with room on the disk or without the lock. */
+/** Whether the same work may succeed later, with space on the disk or without the lock. */
 export function isPassing(error: unknown, files: Files): boolean {
   return isLocked(error) || isFull(error, files);
 }

@@ -1,4 +1,5 @@
-// The journal of a state in SQLite. The table has the same columns as in earlier releases, so the
+// The journal of a state in SQLite: the records (events, refusals, messages) that a partition keeps
+// for subscribers and for delivery. The table has the same columns as in earlier releases, so the
 // kind of a record is only in its JSON.
 
 import { recordBytes } from '../services/service/journal.ts';
@@ -24,7 +25,8 @@ export class SqliteJournal implements JournalTable {
   }
 
   get tally(): JournalTally {
-    // The node still asks for the agenda of a replica that has stopped, so this must not throw.
+    // The node still asks for the pending work of a replica that has stopped, so this must not
+    // throw.
     if (this.#connection.failure !== undefined) return new JournalTally();
     if (this.#tally !== undefined) return this.#tally;
     const tally = new JournalTally();
@@ -66,21 +68,21 @@ export class SqliteJournal implements JournalTable {
     if (start === undefined) return;
     // A statement of its own lets iterations overlap.
     const statement = this.#connection.raw.prepare(
-      `SELECT json FROM _kommander_journal WHERE position > ?${this.#only(kind)} ORDER BY position, key`,
+      `SELECT json FROM _kommander_journal WHERE position > ?${this.#kindCondition(kind)} ORDER BY position, key`,
     );
     for (const { json } of rowsOf(statement, start))
       yield JSON.parse(json as string) as JournalRecord;
   }
 
   eventBytes(after: number, through: number): number {
-    const sql = `SELECT total(bytes) AS bytes FROM _kommander_journal WHERE position > ? AND position <= ?${this.#only('event')}`;
+    const sql = `SELECT total(bytes) AS bytes FROM _kommander_journal WHERE position > ? AND position <= ?${this.#kindCondition('event')}`;
     return this.#connection.own(sql).get(after, through)?.bytes as number;
   }
 
   dropThrough(position: number, kind: RecordKind): void {
     const connection = this.#connection;
     const floor = this.tally.floors[kind];
-    const rows = `FROM _kommander_journal WHERE position > ? AND position <= ?${this.#only(kind)}`;
+    const rows = `FROM _kommander_journal WHERE position > ? AND position <= ?${this.#kindCondition(kind)}`;
     const dropped = connection.own(`SELECT total(bytes) AS bytes ${rows}`).get(floor, position);
     connection.own(`DELETE ${rows}`).run(floor, position);
     this.#count({ kind, name: '', position }, dropped?.bytes as number, -1);
@@ -113,7 +115,7 @@ export class SqliteJournal implements JournalTable {
    * The SQL condition for a kind. It parses each row, so it is left out if all records are of that
    * kind.
    */
-  #only(kind: RecordKind | undefined): string {
+  #kindCondition(kind: RecordKind | undefined): string {
     if (kind === undefined || this.tally.bytes[kind] === this.byteCount) return '';
     return ` AND ${kindOfRow} = '${kind}'`;
   }

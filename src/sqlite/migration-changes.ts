@@ -38,11 +38,11 @@ export class Changes {
   readonly #removed = new Set<string>();
   /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
   #isReplacing = false;
-  #unread: Iterable<string>;
+  #unparsedDefinitions: Iterable<string>;
 
   /** @param definitions the `CREATE` statements of the previous version */
   constructor(definitions: Iterable<string>) {
-    this.#unread = definitions;
+    this.#unparsedDefinitions = definitions;
   }
 
   /** Notes a statement that is about to run. It does not matter how often it runs. */
@@ -66,7 +66,7 @@ export class Changes {
 
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
   hasRemoved(table: string): boolean {
-    return this.#removed.has(plain(table));
+    return this.#removed.has(normalizedName(table));
   }
 
   /** Whether a row may violate this foreign key, which held before. */
@@ -109,11 +109,11 @@ export class Changes {
   /** @param tokens those after the name of the table */
   #noteAlteration(table: string, tokens: readonly Token[]): void {
     const words = tokens.map(wordOf);
-    const names = tokens.map(({ value }) => plain(value));
+    const names = tokens.map(({ value }) => normalizedName(value));
     const last = names.at(-1) ?? '';
     this.#altered.add(table);
     if (words[0] === 'rename' && words[1] === 'to') this.#removed.add(table);
-    if (words[0] === 'rename') this.#join(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
+    if (words[0] === 'rename') this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
     // A dropped column counts as updated, because it may be added again without its values.
     else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
     else if (words.includes('references')) {
@@ -126,9 +126,9 @@ export class Changes {
   /** Every trigger of a changed table counts as fired, whatever its event and its condition. */
   #followTriggers(): void {
     if (this.#changes.size === 0) return;
-    for (const sql of this.#unread)
+    for (const sql of this.#unparsedDefinitions)
       for (const { tokens } of statementsOf(sql)) this.#noteDefinition(tokens);
-    this.#unread = [];
+    this.#unparsedDefinitions = [];
     for (;;) {
       const at = this.#definitions.findIndex(({ table }) => this.#changesOf(table).length > 0);
       const [reached] = at < 0 ? [] : this.#definitions.splice(at, 1);
@@ -159,15 +159,15 @@ export class Changes {
     return [...updatedColumns].some((each) => keyNames.some((key) => this.#isSame(each, key)));
   }
 
-  #join(one: string, other: string): void {
-    if (!this.#isSame(one, other)) this.#aliases.set(this.#lastName(one), this.#lastName(other));
+  #addAlias(one: string, other: string): void {
+    if (!this.#isSame(one, other)) this.#aliases.set(this.#canonicalName(one), this.#canonicalName(other));
   }
 
   #isSame(one: string, other: string): boolean {
-    return this.#lastName(plain(one)) === this.#lastName(plain(other));
+    return this.#canonicalName(normalizedName(one)) === this.#canonicalName(normalizedName(other));
   }
 
-  #lastName(name: string): string {
+  #canonicalName(name: string): string {
     let last = name;
     for (let next = this.#aliases.get(last); next !== undefined; next = this.#aliases.get(last))
       last = next;
@@ -176,7 +176,7 @@ export class Changes {
 }
 
 /** A name in one spelling, however it was quoted. */
-function plain(name: string): string {
+function normalizedName(name: string): string {
   return name.toLowerCase().replace(/["'`]/g, '');
 }
 
@@ -189,7 +189,7 @@ interface Name {
 /** The name that begins at a position, without its schema. */
 function nameAt(tokens: readonly Token[], position: number): Name {
   const at = isSign(tokens[position + 1], '.') ? position + 2 : position;
-  return { value: plain(tokens[at]?.value ?? ''), end: at + 1 };
+  return { value: normalizedName(tokens[at]?.value ?? ''), end: at + 1 };
 }
 
 /** What a `CREATE`, `ALTER` or `DROP` names, if that is of this kind. */
@@ -212,7 +212,7 @@ function assignedColumns(tokens: readonly Token[], start: number): string[] {
     else if (depth === 0 && (wordOf(token) === 'where' || isSign(token, ';'))) break;
     else if (depth === 0 && isSign(token, ',')) isLeft = true;
     else if (depth === 0 && isSign(token, '=')) isLeft = false;
-    else if (isLeft && token.kind !== 'sign') columns.push(plain(token.value));
+    else if (isLeft && token.kind !== 'sign') columns.push(normalizedName(token.value));
   }
   return columns;
 }

@@ -1,6 +1,6 @@
-// Finds the counters of AUTOINCREMENT that a migration sets back. A table that is rebuilt counts on
-// from its highest row, and so gives out the ids of deleted rows again. Only rehearsals look for
-// that: the switch itself must do the same as in earlier releases.
+// Finds the counters of AUTOINCREMENT that a migration sets back. A table that is rebuilt continues
+// counting from its highest row, and so gives out the ids of deleted rows again. Only dry runs look
+// for that: the real migration must do the same as in earlier releases.
 
 import { Connection } from './connection.ts';
 import { Changes } from './migration-changes.ts';

@@ -1,6 +1,6 @@
-// Reports a command that updates or deletes the row of another key. Such a command works only until
-// a split takes that row away. The command keeps its effect, but counts as a bug, and its partition
-// is not split while it runs this version of the service.
+// Reports a command that updates or deletes a row whose partition key is not the command's own.
+// Such a command works only until a split takes that row away. The command keeps its effect, but
+// counts as a bug, and its partition is not split while it runs this version of the service.
 
 import type { CommandEntry } from '../services/definition.ts';
 import type { Instance } from '../services/instance.ts';

@@ -1,7 +1,7 @@
 // The library's tables in a partition's database
 // (docs/internals/stored-formats.md#state-in-sqlite): the summary with the applied index, the
-// timers, the journal, and the results for retries. They change in the transaction that changes the
-// application's tables.
+// timers, the journal (the events kept for subscribers), and the results for retries. They change
+// in the transaction that changes the application's tables.
 
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { block, decode, encode, list, record, whole } from '../base/codec.ts';
@@ -78,7 +78,7 @@ export function timerRow(timer: Timer): (string | number)[] {
   return [timer.key, timer.id, timer.dueMs, JSON.stringify(timer)];
 }
 
-/** The timers that a switch holds in memory at a time. */
+/** The timers that a version upgrade holds in memory at a time. */
 const timersPerPage = 256;
 
 export class OwnTables {
@@ -87,12 +87,12 @@ export class OwnTables {
   readonly journal: SqliteJournal;
   /** The results up to this index are no longer needed. */
   settledIndex: LogIndex = 0;
-  /** Of the results that `save` has yet to write. */
+  /** The size of the results that `save` has yet to write. */
   unsavedResultBytes = 0;
   #unsavedResults: UnsavedResult[] = [];
   readonly #connection: Connection;
   /** The first timer, if it was looked up since the timers last changed. */
-  #first: { readonly timer: Timer | undefined } | undefined;
+  #firstTimer: { readonly timer: Timer | undefined } | undefined;
   /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
   #timerCount: number | undefined;
 
@@ -132,7 +132,7 @@ export class OwnTables {
     this.#forgetResults();
     this.journal.forgetTally();
     this.#timerCount = undefined;
-    this.#first = undefined;
+    this.#firstTimer = undefined;
   }
 
   /**
@@ -146,7 +146,7 @@ export class OwnTables {
   recount(): void {
     this.journal.recount();
     this.#timerCount = undefined;
-    this.#first = undefined;
+    this.#firstTimer = undefined;
   }
 
   /** For a merge, whose other side is attached as `source`. `recount` must follow. */
@@ -188,7 +188,8 @@ export class OwnTables {
     const oldest = connection.own(
       'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
     );
-    // Dropping a few rows with each commit spares the one after a checkpoint a long pause.
+    // Dropping a few rows with each commit avoids a long pause in the first commit after a
+    // checkpoint.
     for (let count = 0; count < 4 || summary.resultBytes > resultLimits.bytesMax; count++) {
       const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
       if (
@@ -221,14 +222,14 @@ export class OwnTables {
     const connection = this.#connection;
     return {
       set: (timer) => {
-        this.#first = undefined;
+        this.#firstTimer = undefined;
         const known = connection.own('SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?');
         if (this.#timerCount !== undefined && known.get(timer.key, timer.id) === undefined)
           this.#timerCount += 1;
         connection.own(ownStatements.setTimer).run(...timerRow(timer));
       },
       delete: (key, id) => {
-        this.#first = undefined;
+        this.#firstTimer = undefined;
         const { changes } = connection.own(ownStatements.deleteTimer).run(key, id);
         if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
       },
@@ -238,14 +239,14 @@ export class OwnTables {
         return this.#timerCount;
       },
       first: () => {
-        // The node still asks for the agenda of a replica that has stopped.
+        // The node still asks for the next timer of a replica that has stopped.
         if (connection.failure !== undefined) return undefined;
-        if (this.#first === undefined) {
+        if (this.#firstTimer === undefined) {
           const sql = 'SELECT json FROM _kommander_timers ORDER BY due_ms, key, id LIMIT 1';
           const row = connection.own(sql).get();
-          this.#first = { timer: row && (JSON.parse(row.json as string) as Timer) };
+          this.#firstTimer = { timer: row && (JSON.parse(row.json as string) as Timer) };
         }
-        return this.#first.timer;
+        return this.#firstTimer.timer;
       },
       *all() {
         for (let last: Timer | undefined; ; ) {

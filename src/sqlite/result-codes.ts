@@ -15,9 +15,9 @@ import { quoted } from './sql.ts';
  * - BUSY and PROTOCOL to other programs that use the file, and NOMEM to its memory;
  * - INTERNAL, INTERRUPT, NOTFOUND, SCHEMA, MISUSE and AUTH to no statement that is allowed.
  */
-const sharedCodes: ReadonlyMap<number, string> = new Map([
+const deterministicCodes: ReadonlyMap<number, string> = new Map([
   [1, 'SQLITE_ERROR'],
-  // Arises if a read goes on after `transaction` has undone a change of the schema, or of its
+  // Arises if a read continues after `transaction` has undone a change of the schema, or of its
   // R*Tree.
   [4, 'SQLITE_ABORT'],
   [6, 'SQLITE_LOCKED'],
@@ -33,7 +33,7 @@ export const corruptVirtualTableCode = 267;
 
 /** The name of a result code that depends only on the statement and the data. */
 export function sharedCodeOf(errcode: number): string | undefined {
-  return sharedCodes.get(errcode & 0xff);
+  return deterministicCodes.get(errcode & 0xff);
 }
 
 /**

@@ -28,9 +28,9 @@ const advice =
 const positionalInsert =
   /\b(?:insert(?:\s+or\s+\w+)?|replace)\s+into\s+[\\"`[]*(\w+)[\\"`\]]*(?:\s|\\n)+(?:values|select)\b/gi;
 
-/** Why this code, which was written for `own`, cannot work on `present`. */
-export function misfitOf(own: Schema, present: Schema, code: string): string | undefined {
-  const [known, found] = [columnsOf(own), columnsOf(present)];
+/** Why this code, which was written for `codeSchema`, cannot work on `presentSchema`. */
+export function misfitOf(codeSchema: Schema, presentSchema: Schema, code: string): string | undefined {
+  const [known, found] = [columnsOf(codeSchema), columnsOf(presentSchema)];
   const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
   const [knownTitles, foundTitles] = [known, found].map((all) => new Set(all.map(titleOf)));
   const gone = known.find((each) => !foundTitles?.has(titleOf(each)));

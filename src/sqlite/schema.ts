@@ -1,5 +1,5 @@
-// What a version's schema makes of a database: its tables, the rules that let them be split and
-// merged, and the migrations that must lead to it.
+// Analyses and validates the schema of a service's version: its tables, the rules that let them be
+// split and merged, and the migrations that must lead to it.
 
 import { FreeKommanderError, invalidOption } from '../base/errors.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
@@ -58,10 +58,11 @@ export interface Table {
   readonly computedColumns?: readonly string[];
   /** The columns that identify a row: the rowid, or else the primary key. */
   readonly identity: readonly string[];
-  /** Those of the primary key in `identity`, which may differ from the columns' own. */
+  /** The collations of the primary key in `identity`, which may differ from the columns' own. */
   readonly collations?: readonly string[];
   /** The terms of `ORDER BY` for the order in which the rows are stored. */
   readonly order: string;
+  /** The column with the row's partition key, if the option `keys` names one. */
   readonly key: string | undefined;
 }
 
@@ -151,7 +152,8 @@ export interface Span {
   readonly from: number;
   readonly to: number;
   /**
-   * A dry run also looks for lost counters, and for rows at which an insert or split would fail.
+   * A dry run also looks for AUTOINCREMENT counters that were set back, and for rows at which an
+   * insert or split would fail.
    */
   readonly isDryRun?: boolean;
 }
@@ -359,7 +361,7 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
       const names = rows<NameRow>(connection, parts, loose.name).map(({ name }) => name);
       throw mistake(collision({ table, key, ...loose }, names));
     }
-    const parent = looseParent(connection, keys, table);
+    const parent = unpairedParent(connection, keys, table);
     if (parent !== undefined)
       throw mistake(
         `needs the foreign key from "${table}" to "${parent}" to pair their key columns; otherwise a split could separate the rows`,
@@ -387,7 +389,7 @@ function collision(
   return `cannot keep ${index} without the key column "${key}", because ${reason}. For values that are unique within each key, write (${[key, ...columns].join(', ')}). For values that are unique among all keys, reserve each by a command of its own, in a table whose key is that value`;
 }
 
-function looseParent(
+function unpairedParent(
   connection: Connection,
   keys: Readonly<Record<string, string>>,
   table: string,

@@ -151,7 +151,7 @@ function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undef
   if (effect !== 'define' && !dataVerbs.includes(verb) && !readsSchema) return refusedKind;
   if (effect === 'write' && role === 'query') return 'a query cannot write; use a command';
   for (const [at, { kind, value }] of tokens.entries()) {
-    // SQLite takes a string for a name where only a name can stand.
+    // SQLite treats a string as a name where only a name can stand.
     if (value.toLowerCase().startsWith(ownPrefix))
       return `names that begin with ${ownPrefix} belong to the library`;
     if (kind === 'text' || (role === 'query' && schemaPragmas.test(value))) continue;

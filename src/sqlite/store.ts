@@ -1,5 +1,8 @@
 // The store of a service whose state is in SQLite. A command is one savepoint in the transaction of
 // `transaction.ts`. `database-file.ts` opens and closes the file.
+//
+// `own` holds the library's tables in the database, such as the summary with the applied index.
+// `log` is SQLite's write-ahead log. A switch is the entry that upgrades the service's version.
 
 import { FreeKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
@@ -65,8 +68,8 @@ export class SqliteStore implements ServiceStore {
   readonly #migrator: Migrator;
   /** Made at the first query, unless the clock is that of a test. */
   #queries: Queries | undefined;
-  /** The initial state for `#queries`, whose guard needs a connection of its own. */
-  #queried: Blank | undefined;
+  /** The initial state for `#queries`, whose time limits need a connection of its own. */
+  #blankForQueries: Blank | undefined;
   /** The connection on which the application's code runs. */
   #active: Connection | undefined;
   /** No entry up to this index is given to `applying` again. */
@@ -94,15 +97,15 @@ export class SqliteStore implements ServiceStore {
       restoreRange: (...given) => this.#restoreRange(...given),
       ...(canSplit && { snapshotRange: (range) => this.#snapshotRange(range) }),
       ...(isCompared && {
-        stateDigest: () => this.#described(undefined),
-        stateOutline: (focus) => this.#described(focus),
+        stateDigest: () => this.#digestOrOutline(undefined),
+        stateOutline: (focus) => this.#digestOrOutline(focus),
       }),
     };
     instance.store = this.#file;
     instance.slowStatement = () => {
       const own = this.#file.found()?.connection;
       const isBlank = own?.slowest === undefined && this.header.version === 0;
-      const connection = isBlank ? this.#queried?.connection : own;
+      const connection = isBlank ? this.#blankForQueries?.connection : own;
       return connection?.slowest && describedStatement(connection.raw, connection.slowest.sql);
     };
   }
@@ -181,7 +184,7 @@ export class SqliteStore implements ServiceStore {
     const { log, transaction } = database;
     transaction.mend();
     const obstacle = log.hold ?? transaction.stall;
-    // A failed batch must be undone at once, before a query can meet what it has left.
+    // A failed batch must be undone at once, before a query can see its partial changes.
     if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
     if (entries[0]?.type !== serviceStepType) return this.#applyBatch(entries, outcomeOf);
     const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
@@ -225,13 +228,13 @@ export class SqliteStore implements ServiceStore {
       within: (connection, scope, read) => this.#readOn(connection, scope, read),
     });
     if (database !== undefined && this.header.version > 0) {
-      this.#queried = undefined;
+      this.#blankForQueries = undefined;
       return this.#queries.run(database, job);
     }
     // A slow query must end with its node, even if there is no file yet.
     home.stores.add(this.#file);
-    this.#queried ??= blankOf(this.#versions);
-    return this.#queries.run(this.#queried, job);
+    this.#blankForQueries ??= blankOf(this.#versions);
+    return this.#queries.run(this.#blankForQueries, job);
   }
 
   #readOn<Result>(connection: Connection, scope: Scope, read: () => Result): Result {
@@ -243,7 +246,7 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
-  /** One transaction spares each statement the system calls that lock the database. */
+  /** One transaction saves each statement the system calls that lock the database. */
   readingAll(run: () => void): void {
     const database = this.#file.found();
     if (database === undefined || database.transaction.isOpen) return run();
@@ -256,7 +259,7 @@ export class SqliteStore implements ServiceStore {
       this.#tryStep(connection, 'ROLLBACK');
   }
 
-  /** A failure stays with the connection, where the next query or entry meets it. */
+  /** A failure stays with the connection, where the next query or entry gets it. */
   #tryStep(connection: Connection, sql: string): void {
     try {
       connection.step(sql);
@@ -283,7 +286,8 @@ export class SqliteStore implements ServiceStore {
   switchTo(version: Version, sources: Sources): void {
     if (this.#migrator.standIn !== undefined) return this.#migrator.standIn(sources);
     const database = this.#file.created();
-    // The first version is chosen by a command, which runs in the same entry and needs them.
+    // The first version is chosen by a command, which runs in the same entry and needs foreign keys
+    // on.
     this.#areForeignKeysOff = this.header.version > 0;
     const isHistory = this.header.version === 0 && schemaOf(version).isHistory;
     if (this.#areForeignKeysOff || isHistory) open.setForeignKeys(database, 'OFF');
@@ -300,7 +304,7 @@ export class SqliteStore implements ServiceStore {
     const known = entries.filter(({ index }) => index <= lastIndex);
     let recalled: unknown[];
     try {
-      recalled = this.#recalled(own, known);
+      recalled = this.#storedOutcomes(own, known);
     } catch (error) {
       throw abandon(connection, error);
     }
@@ -325,9 +329,9 @@ export class SqliteStore implements ServiceStore {
     own.summary.index = index;
     if (files.isKept && outcome !== undefined) {
       // No caller can change such a result, and encoding many in a row is quicker.
-      const isLater = typeof outcome === 'number' || typeof outcome === 'boolean';
+      const isEncodedLater = typeof outcome === 'number' || typeof outcome === 'boolean';
       const encoded = (): Uint8Array => this.#encoded(index, outcome);
-      own.keepResult(index, isLater ? encoded : encoded());
+      own.keepResult(index, isEncodedLater ? encoded : encoded());
     }
     if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
     return outcome;
@@ -402,7 +406,7 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
-  #recalled(own: OwnTables, entries: readonly CommittedEntry[]): unknown[] {
+  #storedOutcomes(own: OwnTables, entries: readonly CommittedEntry[]): unknown[] {
     const [first, last] = [entries[0], entries.at(-1)];
     if (first === undefined || last === undefined) return [];
     const stored = own.results(first.index, last.index);
@@ -413,7 +417,7 @@ export class SqliteStore implements ServiceStore {
     });
   }
 
-  /** The command has taken effect, so the replica goes on even if its result cannot be kept. */
+  /** The command has taken effect, so the replica continues even if its result cannot be kept. */
   #encoded(index: LogIndex, outcome: unknown): Uint8Array {
     try {
       return this.#outcomes.encode(outcome);
@@ -507,7 +511,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   /** The digest, or with `focus` an outline, of an object with the hash of each table. */
-  *#described(focus: Uint8Array | undefined): Generator<Uint8Array> {
+  *#digestOrOutline(focus: Uint8Array | undefined): Generator<Uint8Array> {
     const { connection, own } = this.#file.found() ?? this.#blank();
     this.#check();
     connection.check();

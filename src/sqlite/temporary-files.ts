@@ -11,8 +11,8 @@ import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
  * A connection only for setting the directory. The setting holds for the whole process, but a
  * connection in a transaction cannot change it.
  */
-let setter: DatabaseSync | undefined;
-let present: string | undefined;
+let settingConnection: DatabaseSync | undefined;
+let currentDirectory: string | undefined;
 
 /** The directory for the temporary files of a database, unless the operator has chosen one. */
 export function temporaryDirectoryOf(path: string): string | undefined {
@@ -21,11 +21,11 @@ export function temporaryDirectoryOf(path: string): string | undefined {
 
 /** Called before each piece of work, because several nodes may share a process. */
 export function useTemporaryDirectory(directory: string | undefined): void {
-  if (directory === undefined || directory === present) return;
-  setter ??= new (loadSqlite().DatabaseSync)(':memory:');
+  if (directory === undefined || directory === currentDirectory) return;
+  settingConnection ??= new (loadSqlite().DatabaseSync)(':memory:');
   try {
-    setter.exec(`PRAGMA temp_store_directory = '${directory.replaceAll("'", "''")}'`);
-    present = directory;
+    settingConnection.exec(`PRAGMA temp_store_directory = '${directory.replaceAll("'", "''")}'`);
+    currentDirectory = directory;
   } catch (error) {
     // The directory is not writable, which the next write reports. Reads may still work.
     if (sqliteCodeOf(error) === undefined) throw error;

@@ -9,7 +9,7 @@ import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf 
 /**
  * A query may get a better plan by the rewriting. A write must keep the plan that it has in earlier
  * releases: another order of rows, or of calls of `random()`, would let the replicas diverge. So
- * its calls are wrapped in an expression that the planner still takes for non-deterministic.
+ * its calls are wrapped in an expression that the planner still treats as non-deterministic.
  *
  * @returns undefined if there is nothing to rewrite. A name may have been mistaken for a call, and
  * then SQLite does not accept the text.

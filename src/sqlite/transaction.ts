@@ -57,7 +57,7 @@ export interface Host {
 
 export class Transaction {
   /**
-   * Set while the disk has no room to commit entries that are answered. Later entries wait for it.
+   * Set while the disk has no space to commit entries that are answered. Later entries wait for it.
    * Never rejects.
    */
   stall: Promise<void> | undefined;
@@ -69,14 +69,14 @@ export class Transaction {
   #entries: CommittedEntry[] = [];
   #byteCount = 0;
   /** The entries in which ranked searches fail without being run. */
-  readonly #searching = new Set<LogIndex>();
+  readonly #rankedSearchIndexes = new Set<LogIndex>();
   #isApplying = false;
   /**
    * Remembers a failure that was not due to a full disk. If the disk fills up later, the same error
-   * would be mistaken for a lack of room.
+   * would be mistaken for a full disk.
    */
   #hasFailed = false;
-  /** Set while the connection lacks the entries, because even running them has found no room. */
+  /** Set while the connection lacks the entries, because even running them has hit a full disk. */
   #behind: PromiseWithResolvers<void> | undefined;
 
   constructor(database: open.OpenDatabase, host: Host) {
@@ -106,7 +106,7 @@ export class Transaction {
     try {
       if (answeredCount === 0) this.#begin();
       for (const entry of entries) {
-        outcomes.push(this.#outlastingRollback(entry));
+        outcomes.push(this.#runWithRestarts(entry));
         this.#entries.push(entry);
         this.#byteCount += entryBytes + entry.data.byteLength;
       }
@@ -116,7 +116,7 @@ export class Transaction {
       return outcomes;
     } catch (error) {
       this.#entries = this.#entries.slice(0, answeredCount);
-      if (connection.failure === undefined && sqliteCodeOf(error) === undefined) this.#salvage();
+      if (connection.failure === undefined && sqliteCodeOf(error) === undefined) this.#commitEarlierBatches();
       throw abandon(connection, error);
     } finally {
       this.#isApplying = false;
@@ -130,7 +130,7 @@ export class Transaction {
   commit(): void {
     if (this.tryCommit()) return;
     this.#database.connection.check();
-    throw this.#noRoom();
+    throw this.#diskFullError();
   }
 
   /** @returns whether the file has all answered entries */
@@ -156,7 +156,7 @@ export class Transaction {
   /** Called before a read. @throws DISK_FULL the connection lacks entries that are answered */
   checkCurrent(): void {
     this.mend();
-    if (this.#behind !== undefined) throw this.#noRoom();
+    if (this.#behind !== undefined) throw this.#diskFullError();
   }
 
   /** Called before a read whose time is not bounded, and so neither are its sorts. */
@@ -173,7 +173,7 @@ export class Transaction {
     });
   }
 
-  /** Goes on after a full disk has taken the database back to its last commit. */
+  /** Continues after a full disk has taken the database back to its last commit. */
   resume(database: open.OpenDatabase): void {
     this.#database = database;
     if (this.#entries.length > 0) this.#redo();
@@ -200,14 +200,14 @@ export class Transaction {
    * time the entry's ranked searches fail without being run. It also begins again, with temporary
    * files, for a command that is too large for memory. Each happens at most once for an entry.
    */
-  #outlastingRollback(entry: CommittedEntry): unknown {
+  #runWithRestarts(entry: CommittedEntry): unknown {
     for (let attempt = 1; ; attempt++) {
       try {
         return this.#runOne(entry, false);
       } catch (error) {
         const { failure } = this.#database.connection;
         if (!(failure instanceof SpoiledTransaction) || attempt === 3) throw error;
-        if (failure.reason === 'a ranked search') this.#searching.add(entry.index);
+        if (failure.reason === 'a ranked search') this.#rankedSearchIndexes.add(entry.index);
         this.#runAgain();
       }
     }
@@ -222,7 +222,7 @@ export class Transaction {
 
   #runOne(entry: CommittedEntry, isRepeated: boolean): unknown {
     const { connection } = this.#database;
-    connection.refusesRankedSearch = this.#searching.has(entry.index);
+    connection.refusesRankedSearch = this.#rankedSearchIndexes.has(entry.index);
     try {
       return must(this.#run, 'a batch has been applied')(this.#database, entry, isRepeated);
     } finally {
@@ -238,7 +238,7 @@ export class Transaction {
     open.begin(this.#database);
     this.#isApplying = true;
     try {
-      // Skips the entries that the file has, since a switch commits those before it.
+      // Skips the entries that the file has, since a version upgrade commits those before it.
       for (const entry of this.#entries) if (entry.index > summary.index) this.#runOne(entry, true);
     } finally {
       this.#isApplying = wasApplying;
@@ -270,7 +270,7 @@ export class Transaction {
     this.#entries = [];
     this.#byteCount = 0;
     this.#run = undefined;
-    if (this.#searching.size > 0) this.#searching.clear();
+    if (this.#rankedSearchIndexes.size > 0) this.#rankedSearchIndexes.clear();
     this.#pace.end();
     this.#host.onCommit();
   }
@@ -279,7 +279,7 @@ export class Transaction {
    * Commits the earlier batches when an entry stops the replica, so that whoever looks into the
    * file finds them.
    */
-  #salvage(): void {
+  #commitEarlierBatches(): void {
     const { own } = this.#database;
     const lastIndex = this.#entries.at(-1)?.index;
     if (lastIndex === undefined) return;
@@ -306,7 +306,10 @@ export class Transaction {
     });
   }
 
-  /** @returns false if there was no room or a lock, or if the connection has failed permanently */
+  /**
+   * @returns false if the disk was full or the database locked, or if the connection has failed
+   * permanently
+   */
   #try(work: () => void): boolean {
     const { connection, files } = this.#database;
     if (connection.failure !== undefined) return false;
@@ -330,11 +333,13 @@ export class Transaction {
     this.#catchUp();
     if (connection.failure !== undefined) return;
     this.stall = this.#awaitCommit();
-    // The next attempt can then use the room that the write-ahead log already has.
+    // The next attempt can then use the space that the write-ahead log already has.
     void log.checkpoint();
   }
 
-  /** Runs the answered entries again without a commit. If even that finds no room, queries wait. */
+  /**
+   * Runs the answered entries again without a commit. If even that hits a full disk, queries wait.
+   */
   #catchUp(): void {
     if (this.#try(() => this.#runAgain())) return this.#endBehind();
     this.#try(() => this.#rollBack());
@@ -366,7 +371,7 @@ export class Transaction {
     health.end('full', 'locked');
   }
 
-  #noRoom(): Error {
+  #diskFullError(): Error {
     const { path } = this.#database.files;
     return new FreeKommanderError(
       `the database ${path} has no space for its latest writes, which are safe in the log; free some space, and try again`,

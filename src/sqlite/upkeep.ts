@@ -1,5 +1,5 @@
-// The work in the background on one open database: it looks after the files and the cache, scans
-// the tables for damage, and gives the room of deleted rows back.
+// Background maintenance of one open database: it checks the files, sizes the page cache, scans the
+// tables for damage, and returns the space of deleted rows to the file system.
 
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
@@ -63,7 +63,8 @@ export class Upkeep {
     this.#clock = clock;
     this.#openedMs = clock.monotonicMs();
     this.#scanDueMs = this.#openedMs + firstScanMs + database.log.fileBytes() / scanBytesPerMs;
-    // A database takes more only at a tick, when those that were opened with it are counted.
+    // A database gets a larger cache only at a later timer tick, when the databases that were
+    // opened with it are counted.
     database.connection.setCache(Math.min(cacheLimits.usualKib, this.#cacheKib()));
     if (database.files.isKept) this.#timer = clock.setTimer(tickMs, () => this.#tick());
   }
@@ -88,7 +89,7 @@ export class Upkeep {
     const isShrinkable = log.pragma('auto_vacuum') > 0;
     if (isShrinkable ? share < 1 / 8 : share < 1 / 4 || log.usedBytes() > bytesMax)
       return undefined;
-    this.#shrinking = (isShrinkable ? this.#release() : log.rewrite())
+    this.#shrinking = (isShrinkable ? this.#releaseFreePages() : log.rewrite())
       .then(
         () => void log.checkpoint(),
         (error: unknown) => {
@@ -150,7 +151,7 @@ export class Upkeep {
     if (this.#tables.length === 0) this.#scanDueMs = nowMs + scanPauseMs;
   }
 
-  async #release(): Promise<void> {
+  async #releaseFreePages(): Promise<void> {
     const { connection, log } = this.#database;
     for (;;) {
       await nextTurn(this.#clock);

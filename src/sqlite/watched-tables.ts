@@ -1,7 +1,7 @@
-// Wraps the timers and the journal for the code of services, and watches their errors. The node
-// also reads them outside of commands, and damage that such a read meets must end the use of the
-// database, as if a query had met it. Any error of a write ends it too, so that such an error never
-// becomes the result of a command.
+// Wraps the tables of timers and of the journal (the events kept for subscribers) for the code of
+// services, and handles their errors. The node also reads them outside of commands. If such a read
+// finds damage, the database must fail, as it would in a query. Any error of a write fails it too,
+// so that such an error never becomes the result of a command.
 
 import type { JournalTable, TimerTable } from '../services/service/store.ts';
 import type { OpenDatabase } from './open-database.ts';
@@ -11,23 +11,23 @@ export interface Tables {
   readonly journal: JournalTable;
 }
 
-/** @param noted takes the error of a read, and returns what is thrown */
+/** @param onReadError takes the error of a read, and returns what is thrown */
 export function watchedTables(
   { connection, own: { timers, journal } }: OpenDatabase,
-  noted: (error: unknown) => unknown,
+  onReadError: (error: unknown) => unknown,
 ): Tables {
   function reading<Result>(read: () => Result): Result {
     try {
       return read();
     } catch (error) {
-      throw noted(error);
+      throw onReadError(error);
     }
   }
   function* iterating<Item>(items: Iterable<Item>): Iterable<Item> {
     try {
       yield* items;
     } catch (error) {
-      throw noted(error);
+      throw onReadError(error);
     }
   }
   function writing(write: () => void): void {

@@ -34,11 +34,14 @@ export const walLimits = {
   busyFactor: 16,
   busyShare: 0.125,
   busyBytesMax: 50_331_648,
-  /** Beyond this, it is reported if another program keeps the checkpoints from ending. */
+  /** A log beyond this size is reported if another program keeps the checkpoints from finishing. */
   heldBytes: 67_108_864,
   /** Beyond this, entries wait for a checkpoint during which the log has doubled. */
   bytesMax: 1_073_741_824,
-  /** They wait for a snapshot, which delays the checkpoint, only if the disk has less room. */
+  /**
+   * They wait for a snapshot, which delays the checkpoint, only if the disk has less free space
+   * than this.
+   */
   freeBytesMin: 1_073_741_824,
 };
 
@@ -83,16 +86,16 @@ export class WriteAheadLog {
   readonly #files: Files;
   readonly #connection: Connection;
   /** Stays open with the connection: closing it would end this process's locks on the file. */
-  readonly #file: number;
-  readonly #log: number;
+  readonly #fileDescriptor: number;
+  readonly #logDescriptor: number;
   /** Its transaction keeps SQLite from going past the present end of the log. */
-  #reader: DatabaseSync | undefined;
+  #pinnedConnection: DatabaseSync | undefined;
   #lastTurn: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
   /** The size to which a checkpoint cuts the log's file. */
   #keptBytes: number = walLimits.usualBytes;
   #dueBytes: number = walLimits.usualBytes;
-  /** The size of the log when the running checkpoint began; undefined while none has the turn. */
+  /** The size of the log when the running checkpoint began; undefined while none is running. */
   #firstBytes: number | undefined;
   /** The log's file has no commit beyond this. */
   #committedBytes: number;
@@ -109,9 +112,9 @@ export class WriteAheadLog {
   constructor(files: Files, connection: Connection) {
     this.#files = files;
     this.#connection = connection;
-    this.#log = openSync(`${files.path}-wal`, 'r+');
-    this.#file = openSync(files.path, 'r+');
-    this.#committedBytes = fstatSync(this.#log).size;
+    this.#logDescriptor = openSync(`${files.path}-wal`, 'r+');
+    this.#fileDescriptor = openSync(files.path, 'r+');
+    this.#committedBytes = fstatSync(this.#logDescriptor).size;
   }
 
   /** Tells long work to end, because `close` waits for it. */
@@ -125,7 +128,7 @@ export class WriteAheadLog {
   }
 
   fileBytes(): number {
-    return fstatSync(this.#file).size;
+    return fstatSync(this.#fileDescriptor).size;
   }
 
   usedBytes(): number {
@@ -135,14 +138,14 @@ export class WriteAheadLog {
   /**
    * Whether both files still have their names; if not, the listener is told. A process loses its
    * locks on a file by closing any descriptor of it, as after a copy. The next program that reads
-   * the database then takes itself for the last user, and deletes the log.
+   * the database then believes that it is the last user, and deletes the log.
    */
   isAttached(): boolean {
     const { path, isKept } = this.#files;
     if (this.#isClosed || !isKept) return !this.#isClosed;
     try {
-      if (!isAt(this.#file, path)) throw damageError('its file was deleted or replaced');
-      if (isAt(this.#log, `${path}-wal`)) return true;
+      if (!isAt(this.#fileDescriptor, path)) throw damageError('its file was deleted or replaced');
+      if (isAt(this.#logDescriptor, `${path}-wal`)) return true;
     } catch (error) {
       this.#fail(error);
       return false;
@@ -162,7 +165,7 @@ export class WriteAheadLog {
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
-    const { size, nlink } = fstatSync(this.#log);
+    const { size, nlink } = fstatSync(this.#logDescriptor);
     this.#committedBytes = size;
     if ((nlink === 0 && !this.isAttached()) || size <= this.#dueBytes) return;
     const checkpointing = this.checkpoint();
@@ -172,7 +175,10 @@ export class WriteAheadLog {
     if (isTooLong) this.holdUntil(checkpointing);
   }
 
-  /** Shortens a log that has outlasted its checkpoint or its load, even without commits. */
+  /**
+   * Shortens a log that is still long after its checkpoint or after the load has ended, even
+   * without commits.
+   */
   checkpointIfLong(): void {
     if (this.#reviewedCommitCount === this.#commitCount) this.#keptBytes = walLimits.usualBytes;
     this.#reviewedCommitCount = this.#commitCount;
@@ -185,7 +191,7 @@ export class WriteAheadLog {
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
         if (!isPassing(error, this.#files)) this.#fail(error);
-        else this.#dueBytes = fstatSync(this.#log).size + walLimits.usualBytes;
+        else this.#dueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
       })
       .finally(() => {
         this.#checkpointing = undefined;
@@ -193,20 +199,20 @@ export class WriteAheadLog {
     return this.#checkpointing;
   }
 
-  /** After a rollback, frees the room that SQLite would keep for later transactions. */
+  /** After a rollback, frees the space that SQLite would keep for later transactions. */
   dropUncommitted(): void {
-    if (this.hold === undefined) this.#cutToCommits();
+    if (this.hold === undefined) this.#truncateToCommits();
   }
 
-  #cutToCommits(): void {
-    if (fstatSync(this.#log).size > this.#committedBytes)
-      ftruncateSync(this.#log, this.#committedBytes);
+  #truncateToCommits(): void {
+    if (fstatSync(this.#logDescriptor).size > this.#committedBytes)
+      ftruncateSync(this.#logDescriptor, this.#committedBytes);
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
   async sync(): Promise<void> {
     try {
-      await this.#track(() => this.#files.disk.sync(this.#log));
+      await this.#track(() => this.#files.disk.sync(this.#logDescriptor));
       if (!this.#areNamesSynced) await this.#track(() => syncNames(this.#files));
       this.#areNamesSynced = true;
     } catch (error) {
@@ -222,11 +228,11 @@ export class WriteAheadLog {
 
   /**
    * Runs `work`, in which another process writes, while entries and checkpoints wait. It gets the
-   * function that frees the room of a transaction which that process has not committed.
+   * function that frees the space of a transaction which that process has not committed.
    */
   lending(work: (dropUncommitted: () => void) => Promise<void>): Promise<void> {
-    const drop = (): void => this.#cutToCommits();
-    return this.exclusively(() => this.#holding(() => this.#track(() => work(drop))));
+    const drop = (): void => this.#truncateToCommits();
+    return this.exclusively(() => this.#whileWritesWait(() => this.#track(() => work(drop))));
   }
 
   /**
@@ -265,24 +271,25 @@ export class WriteAheadLog {
     const end = await this.#turn();
     const files = this.#files;
     const { disk, path, scratchPath, copyPath } = files;
-    let isWhole = true;
-    let descriptor = this.#file;
+    let hasAllCommits = true;
+    let descriptor = this.#fileDescriptor;
     let hasTurn = true;
     const endTurn = async (): Promise<void> => {
       if (!hasTurn) return;
       hasTurn = false;
-      if (descriptor !== this.#file) closeSync(descriptor);
+      if (descriptor !== this.#fileDescriptor) closeSync(descriptor);
       this.#unpin();
-      await (isWhole ? Promise.resolve() : removeScratch(files)).finally(end);
+      await (hasAllCommits ? Promise.resolve() : removeScratch(files)).finally(end);
     };
     try {
-      isWhole = await this.#finishCheckpoint();
+      hasAllCommits = await this.#finishCheckpoint();
       const reader = this.#pin();
       yield new Uint8Array();
-      // Another program reads an older state, which the file must keep. The reader has ours.
-      if (!isWhole) await this.#track(() => loadSqlite().backup(reader, scratchPath));
-      const sourcePath = isWhole ? path : scratchPath;
-      if (!isWhole) descriptor = openSync(scratchPath, 'r');
+      // Another program reads an older state, which the file must keep. The pinned connection sees
+      // our state.
+      if (!hasAllCommits) await this.#track(() => loadSqlite().backup(reader, scratchPath));
+      const sourcePath = hasAllCommits ? path : scratchPath;
+      if (!hasAllCommits) descriptor = openSync(scratchPath, 'r');
       // Opened in this way, the file is read without the log.
       const uri = `${pathToFileURL(sourcePath).href}?immutable=1`;
       const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
@@ -320,11 +327,11 @@ export class WriteAheadLog {
       const copy = new DatabaseSync(files.rewritePath);
       await backup(copy, files.path, { rate: 4_096 }).finally(() => {
         copy.close();
-        this.#committedBytes = fstatSync(this.#log).size;
+        this.#committedBytes = fstatSync(this.#logDescriptor).size;
       });
     };
     return this.exclusively(() =>
-      this.#holding(async () => {
+      this.#whileWritesWait(async () => {
         await removeFile(files, files.rewritePath);
         try {
           await this.#track(work);
@@ -363,11 +370,11 @@ export class WriteAheadLog {
   #closeFiles(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#reader?.close();
-    this.#reader = undefined;
+    this.#pinnedConnection?.close();
+    this.#pinnedConnection = undefined;
     this.#connection.close();
-    closeSync(this.#log);
-    closeSync(this.#file);
+    closeSync(this.#logDescriptor);
+    closeSync(this.#fileDescriptor);
   }
 
   #fail(error: unknown): void {
@@ -392,7 +399,7 @@ export class WriteAheadLog {
     }
   }
 
-  /** @returns false if the pages must be sent as they are, mostly for lack of room */
+  /** @returns false if the pages must be sent as they are, mostly for lack of space */
   async #tryCopy(source: string): Promise<boolean> {
     const files = this.#files;
     await removeFile(files, files.copyPath);
@@ -414,7 +421,7 @@ export class WriteAheadLog {
     return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
   }
 
-  async #holding(work: () => Promise<void>): Promise<void> {
+  async #whileWritesWait(work: () => Promise<void>): Promise<void> {
     this.commitEntries();
     const working = work();
     this.holdUntil(Promise.allSettled([working]));
@@ -431,12 +438,12 @@ export class WriteAheadLog {
 
   async #checkpoint(): Promise<void> {
     this.#connection.check();
-    this.#firstBytes = fstatSync(this.#log).size;
+    this.#firstBytes = fstatSync(this.#logDescriptor).size;
     const isDue = this.#firstBytes > this.#dueBytes;
     try {
       const mayEnd = await this.#copyBesideWrites();
       this.#keptBytes = keptBytesAfter(this.#files, {
-        grownBytes: fstatSync(this.#log).size - this.#firstBytes,
+        grownBytes: fstatSync(this.#logDescriptor).size - this.#firstBytes,
         busyFileBytes: isDue ? this.fileBytes() : 0,
       });
       await this.#finishCheckpoint(mayEnd);
@@ -451,11 +458,12 @@ export class WriteAheadLog {
     let copiedPages = 0;
     for (let pass = 0; pass < passesMax; pass++) {
       const commitCount = this.#commitCount;
-      // Without the reader, the next commit could begin the log again, and sync on the event loop.
+      // Without the pinned connection, the next commit could begin the log again, and sync on the
+      // event loop.
       this.#pin();
       const { log, checkpointed } = await this.#copy([]);
       // SQLite syncs the file only in the pass that reaches the end of the log.
-      await this.#track(() => this.#files.disk.sync(this.#file));
+      await this.#track(() => this.#files.disk.sync(this.#fileDescriptor));
       this.#unpin();
       if (commitCount === this.#commitCount) return log === checkpointed;
       if (checkpointed - copiedPages <= fewPages) break;
@@ -479,14 +487,14 @@ export class WriteAheadLog {
         if (!isLocked(error)) throw error;
         return this.#copy([]);
       });
-      const { size } = fstatSync(this.#log);
-      const isWhole = busy === 0 && log === checkpointed;
+      const { size } = fstatSync(this.#logDescriptor);
+      const hasAllCommits = busy === 0 && log === checkpointed;
       this.#dueBytes = size > this.#keptBytes ? size + walLimits.usualBytes : this.#keptBytes;
       if (size <= walLimits.heldBytes) this.listener?.held(undefined);
-      else if (!isWhole && !wasReading && this.#readingCount === 0) this.listener?.held(size);
-      return isWhole;
+      else if (!hasAllCommits && !wasReading && this.#readingCount === 0) this.listener?.held(size);
+      return hasAllCommits;
     } finally {
-      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#log).size;
+      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#logDescriptor).size;
       resolve();
     }
   }
@@ -503,7 +511,7 @@ export class WriteAheadLog {
       onTurn?.();
     };
     const rows = await this.#track(() => {
-      const logInode = fstatSync(this.#log, { bigint: true }).ino;
+      const logInode = fstatSync(this.#logDescriptor, { bigint: true }).ino;
       return disk.run(path, statements, { onTurn: begin, logInode });
     });
     return rows[settings.length] as never;
@@ -511,22 +519,25 @@ export class WriteAheadLog {
 
   #pin(): DatabaseSync {
     this.checkAttached();
-    this.#reader ??= new (loadSqlite().DatabaseSync)(this.#files.path);
-    this.#reader.exec('PRAGMA busy_timeout = 1000; BEGIN; PRAGMA user_version');
-    return this.#reader;
+    this.#pinnedConnection ??= new (loadSqlite().DatabaseSync)(this.#files.path);
+    this.#pinnedConnection.exec('PRAGMA busy_timeout = 1000; BEGIN; PRAGMA user_version');
+    return this.#pinnedConnection;
   }
 
-  /** A new connection would create another log, and take it for the one that is deleted. */
+  /** A new connection would create another log, and mistake it for the one that is deleted. */
   checkAttached(): void {
     this.#connection.check();
     if (!this.isAttached()) throw new Error('its write-ahead log was deleted');
   }
 
   #unpin(): void {
-    if (this.#reader?.isTransaction === true) this.#reader.exec('COMMIT');
+    if (this.#pinnedConnection?.isTransaction === true) this.#pinnedConnection.exec('COMMIT');
   }
 
-  /** @returns the function that ends the turn */
+  /**
+   * Waits for exclusive use, which checkpoints and snapshots take in turn. @returns the function
+   * that releases it
+   */
   async #turn(): Promise<() => void> {
     const before = this.#lastTurn;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -1,4 +1,4 @@
-// Lets a database outlast a lock of another program. The transaction that has hit the lock is
+// Lets a database wait out a lock of another program. The transaction that has hit the lock is
 // undone as on a full disk (`full-disk.ts`), and runs again when the lock is free. SQLite's own
 // wait is kept short, because it blocks the event loop.
 
@@ -10,7 +10,7 @@ import { isLocked } from './health.ts';
 export const lockLimits = {
   /** For how long SQLite itself waits for a lock. */
   busyMs: 50,
-  /** Between two looks at a lock, which do not wait. */
+  /** The interval for polling a lock. A poll does not wait. */
   pollMs: 50,
   /** The node is told after so long. A program that only opens the file holds a lock briefly. */
   quietMs: 1_000,
@@ -23,7 +23,7 @@ export function isWriteLocked({ raw }: Connection): boolean {
     raw.exec('PRAGMA busy_timeout = 0; BEGIN IMMEDIATE; ROLLBACK');
     return false;
   } catch (error) {
-    // Whoever writes next meets any other error too, and knows what to do about it.
+    // Whoever writes next gets any other error too, and knows what to do about it.
     return isLocked(error);
   } finally {
     raw.exec(`PRAGMA busy_timeout = ${lockLimits.busyMs}`);

@@ -1,5 +1,5 @@
-// Makes the store that a location names. Nothing is read or written here, so a store that is away
-// keeps no node from starting.
+// Makes the store that a location names. Nothing is read or written here, so a store that is
+// unavailable does not prevent a node from starting.
 
 import { resolve } from 'node:path';
 import process from 'node:process';

@@ -1,4 +1,5 @@
-// Reads what S3 answers: pages of a listing, and refusals, which become advice. Both are flat XML.
+// Parses S3's responses: pages of a listing, and errors, which are turned into advice. Both are
+// flat XML.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { shownJson } from '../../base/shown-json.ts';

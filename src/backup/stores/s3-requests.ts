@@ -1,4 +1,4 @@
-// Sends a request to S3, and repeats it after a failure that may pass. Requests go to the
+// Sends a request to S3, and retries it after a transient failure. Requests go to the
 // bucket's URL alone: no redirect is followed.
 
 import * as http from 'node:http';
@@ -42,7 +42,7 @@ export interface S3Request<Result> {
   readonly signal: AbortSignal;
   /**
    * @returns undefined if the answer is a refusal
-   * @throws MalformedBytesError the request is repeated
+   * @throws MalformedBytesError the request is retried
    */
   read(answer: S3Answer): Result | undefined;
 }

@@ -81,7 +81,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
       return put(link, { target: targetOf(name), body, headers, dialect, signal });
     },
     async get(name, { signal }) {
-      // The object is read whole, so that a connection that breaks is one more attempt.
+      // The object is read whole, so that a connection that breaks is simply retried.
       const body = await ask(link, {
         method: 'GET',
         target: targetOf(name),
@@ -166,7 +166,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   let position =
     after !== undefined && after >= prefix ? `&start-after=${encoded(path + after)}` : '';
   for (let count = 0; count < pagesMax; count++) {
-    // One name more tells whether there are more. Further pages are for passing over other objects.
+    // One name more tells whether there are more. Further pages are for skipping other objects.
     const keysMax = count === 0 ? Math.min(limit + 1, 1_000) : 1_000;
     const target = `?list-type=2&max-keys=${keysMax}&prefix=${encoded(path + prefix)}${position}`;
     const { keys, token } = await ask(link, {
@@ -178,7 +178,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
     for (const key of keys) {
       const name = key.slice(path.length);
       if (!/^[a-z0-9-]+(?:\/[a-z0-9-]+)*$/.test(name) && key.startsWith(path)) continue;
-      // A wrong order would make an old cut pass for the newest.
+      // A wrong order would make an old recovery point look like the newest.
       if (!key.startsWith(path + prefix) || name <= (names.at(-1) ?? after ?? ''))
         throw failed(link.address, 'it does not list the wanted names in order; use another store');
       names.push(name);

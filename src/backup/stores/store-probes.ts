@@ -1,4 +1,4 @@
-// What a bucket and a directory offer beyond the port.
+// An extra method that the S3 and directory stores have beyond the `BackupStore` interface.
 
 import type { StoreCall } from '../../ports/backup-store.ts';
 

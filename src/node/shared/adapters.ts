@@ -114,20 +114,20 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
 /** Reads `wal.snapshots` at each call, since a store may have it only while it is open. */
 function guardedSnapshots(wal: Wal): SnapshotStore {
   return {
-    create: async (name) => guardedWriter(await ofStore(() => wal.snapshots.create(name))),
+    create: async (name) => guardedWriter(await withWalErrors(() => wal.snapshots.create(name))),
     async resume(name) {
-      const writer = await ofStore(() => wal.snapshots.resume(name));
+      const writer = await withWalErrors(() => wal.snapshots.resume(name));
       return writer === undefined ? undefined : guardedWriter(writer);
     },
     async open(name, expected) {
-      const reader = await ofStore(() => wal.snapshots.open(name, expected));
+      const reader = await withWalErrors(() => wal.snapshots.open(name, expected));
       return {
-        read: (...range) => ofStore(() => reader.read(...range)),
-        close: () => ofStore(() => reader.close()),
+        read: (...range) => withWalErrors(() => reader.read(...range)),
+        close: () => withWalErrors(() => reader.close()),
       };
     },
-    list: () => ofStore(() => wal.snapshots.list()),
-    remove: (name) => ofStore(() => wal.snapshots.remove(name)),
+    list: () => withWalErrors(() => wal.snapshots.list()),
+    remove: (name) => withWalErrors(() => wal.snapshots.remove(name)),
   };
 }
 
@@ -136,15 +136,15 @@ function guardedWriter(writer: SnapshotWriter): SnapshotWriter {
     get byteLength() {
       return writer.byteLength;
     },
-    append: (bytes) => ofStore(() => writer.append(bytes)),
-    finish: () => ofStore(() => writer.finish()),
-    suspend: () => ofStore(() => writer.suspend()),
-    discard: () => ofStore(() => writer.discard()),
+    append: (bytes) => withWalErrors(() => writer.append(bytes)),
+    finish: () => withWalErrors(() => writer.finish()),
+    suspend: () => withWalErrors(() => writer.suspend()),
+    discard: () => withWalErrors(() => writer.discard()),
   };
 }
 
 /** @throws WAL_FAILED in place of errors that the port does not define */
-async function ofStore<Result>(call: () => Promise<Result>): Promise<Result> {
+async function withWalErrors<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return await call();
   } catch (error) {

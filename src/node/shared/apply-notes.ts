@@ -1,7 +1,8 @@
-// A process that hangs in a state machine cannot say where, so it says so beforehand: while it
-// applies entries from before its start, a file in `evidenceDirectory` names them. Later entries
-// are not noted, so the usual path writes nothing. A note need only outlast its process, and is not
-// synced. It is an aid, so a file system that refuses it stops nothing.
+// Records which entry a process is applying, so that the entry can be named if the state machine
+// hangs or kills the process. While a node applies entries from before its start, a file in
+// `evidenceDirectory` (a note) names them. Later entries are not noted, so the usual path writes
+// nothing. A note need only survive its process, and is not synced. It is only an aid, so errors of
+// the file system are ignored.
 
 import {
   closeSync,
@@ -22,7 +23,7 @@ import { type Stop, stopsCodec } from './formats/skips.ts';
 
 /** The note of one partition. */
 export interface ApplyNote {
-  /** Without a stop, the note names nothing. */
+  /** Names the entry that is about to be applied, or without an argument clears the note. */
   write(stop?: Stop): void;
   remove(): void;
 }
@@ -40,8 +41,8 @@ export function openNote(
   const path = notePath(directory, partitionId);
   const open = (): number => openSync(path, 'w', 0o600);
   const file =
-    attempt(open) ??
-    attempt(() => {
+    ignoringErrors(open) ??
+    ignoringErrors(() => {
       mkdirSync(directory, { recursive: true, mode: 0o700 });
       return open();
     });
@@ -49,10 +50,10 @@ export function openNote(
   return {
     write(stop) {
       const bytes = encodeShared(stopsCodec, stop === undefined ? [] : [stop]);
-      attempt(() => writeSync(file, bytes, 0, bytes.byteLength, 0));
+      ignoringErrors(() => writeSync(file, bytes, 0, bytes.byteLength, 0));
     },
     remove() {
-      attempt(() => closeSync(file));
+      ignoringErrors(() => closeSync(file));
       removeNote(directory, partitionId);
     },
   };
@@ -61,25 +62,25 @@ export function openNote(
 /** The notes that a process has left. */
 export function readNotes(directory: string | undefined): Stop[] {
   if (directory === undefined) return [];
-  const names = attempt(() => readdirSync(directory)) ?? [];
+  const names = ignoringErrors(() => readdirSync(directory)) ?? [];
   // Only the beginning is decoded, because the end of an earlier, longer note may follow. After a
   // power cut, the file may hold anything.
   const read = (name: string): readonly Stop[] =>
     stopsCodec.read(new ByteReader(readFileSync(join(directory, name))));
   return names
     .filter((name) => /^applying-\d+$/.test(name))
-    .flatMap((name) => attempt(() => read(name)) ?? []);
+    .flatMap((name) => ignoringErrors(() => read(name)) ?? []);
 }
 
 export function removeNote(directory: string | undefined, partitionId: PartitionId): void {
-  if (directory !== undefined) attempt(() => rmSync(notePath(directory, partitionId)));
+  if (directory !== undefined) ignoringErrors(() => rmSync(notePath(directory, partitionId)));
 }
 
 function notePath(directory: string, partitionId: PartitionId): string {
   return join(directory, `applying-${partitionId}`);
 }
 
-function attempt<Result>(work: () => Result): Result | undefined {
+function ignoringErrors<Result>(work: () => Result): Result | undefined {
   try {
     return work();
   } catch {

@@ -43,7 +43,7 @@ export function limitsIn(
   return { deadlineMs: nowMs(shared) + ms, signal: undefined };
 }
 
-/** The default time for all attempts of a request that may be repeated. */
+/** The default time for all attempts of a request that may be retried. */
 export function retryingMs({ settings }: Shared): number {
   return retryingMsOf(settings.proposalTimeoutMs);
 }
@@ -63,6 +63,7 @@ export function checkOpen(shared: Shared): void {
   });
 }
 
+/** The milliseconds until the deadline, at least 1. */
 export function restMs(shared: Shared, { deadlineMs }: WaitLimits): number {
   return Math.max(1, Math.floor(deadlineMs - nowMs(shared)));
 }

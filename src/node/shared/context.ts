@@ -16,8 +16,9 @@ import type { Timekeeping } from './time/state.ts';
 
 /** The newest committed tables of the cluster that this node knows. `control` adopts them. */
 export interface Cluster {
+  /** The bootstrap record: the first members and partition map. */
   readonly genesis: Genesis;
-  /** @owner control/gossip */
+  /** The membership. @owner control/gossip */
   roster: Roster;
   /** @owner control/map */
   map: PartitionMap;

@@ -1,6 +1,6 @@
-// The end of a node, and of what is attached to it, such as its port. `close`, `leave`, disposal, a
-// removal and a failure all go through the one list that is kept here. A node in a worker thread
-// has a list in each thread.
+// Shuts down a node and what is attached to it, such as its HTTP port, in order. `close`, `leave`,
+// disposal, a removal and a failure all go through the one list of attachments that `Life` keeps. A
+// node in a worker thread has a list in each thread.
 
 /** What lives as long as a node. Each function is called at most once, in this order. */
 export interface Attachment {

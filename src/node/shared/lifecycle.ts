@@ -18,10 +18,13 @@ export interface Lifecycle {
   isReplaying: boolean;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;
+  /** The number of starts of this node. */
   readonly incarnation: number;
   /** Random for each start. It tells apart two processes that use copies of one directory. */
   readonly startId: string;
-  /** A mark above the marks of all earlier starts (`time/marks.ts`). */
+  /**
+   * A timestamp above the time watermarks that all earlier starts have stored (`time/marks.ts`).
+   */
   readonly startedAt: Timestamp;
   /** Starts at `startedAt`, so that the numbers of earlier starts are not used again. */
   nextRequestId: number;

@@ -1,5 +1,8 @@
 // Which of the options `stateMachine` and `machines` serves a partition; pure functions of the
 // options and the partition map.
+//
+// Each state machine has a numbered hash space, the range of key hashes that its partitions divide.
+// `map.machines[space]` is the machine's name.
 
 import { nodeIdRule } from '../../base/endpoint.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';
@@ -37,11 +40,11 @@ export function areMachines(machines: unknown): boolean {
         `has the same machine as "${names.get(machine)}" and "${name}", so a call could not tell them apart; define it once for each name`,
       );
     names.set(machine, name);
-    const own = addressedName(machine) ?? name;
-    if (own !== name)
+    const definedName = addressedName(machine) ?? name;
+    if (definedName !== name)
       throw invalidOption(
         'machines',
-        `has "${name}", whose definition has the name "${own}". Messages find a state by that name, so the two must be equal; if the cluster has the service already, keep the name that it has here`,
+        `has "${name}", whose definition has the name "${definedName}". Messages find a state by that name, so the two must be equal; if the cluster has the service already, keep the name that it has here`,
       );
   }
   return true;
@@ -82,8 +85,8 @@ export function areVersions(versions: unknown): boolean {
 }
 
 /**
- * The option `holdVersions`, by the names that partitions have on this node. A hold that would be
- * ignored is refused, because a switch cannot be undone.
+ * The option `holdVersions`, by the names that partitions have on this node. An entry that would be
+ * ignored is refused, because the upgrade that it should prevent cannot be undone.
  *
  * @throws INVALID_OPTION
  */
@@ -151,12 +154,12 @@ export function renamingRefusal(
   const added = [...options.machines.keys()].find(
     (name) => spaceOfName(options, map, name) === undefined,
   );
-  const lacked = map.machines.find(
+  const missingName = map.machines.find(
     (name, space) => name !== undefined && factoryOf(options, map, space) === undefined,
   );
-  if (added === undefined || lacked === undefined) return undefined;
+  if (added === undefined || missingName === undefined) return undefined;
   return invalidOption(
     'machines',
-    `has the new name "${added}" and lacks "${lacked}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${lacked}: ${added} }${addressedName(options.machines.get(added)) ? ', and in its definition' : ''}. To give "${lacked}" up, deploy without both, and call removeMachine`,
+    `has the new name "${added}" and lacks "${missingName}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${missingName}: ${added} }${addressedName(options.machines.get(added)) ? ', and in its definition' : ''}. To give "${missingName}" up, deploy without both, and call removeMachine`,
   );
 }

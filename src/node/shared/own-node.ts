@@ -10,6 +10,7 @@ export function isCutOff(node: KommanderNode): boolean {
   return (node as OwnNode)._lacksQuorum?.() === true;
 }
 
+/** The list of what is attached to the node and closes with it. */
 export function lifeOf(node: KommanderNode): Life {
   return must((node as OwnNode)._life, 'every node of the library has a life');
 }

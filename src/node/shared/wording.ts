@@ -1,5 +1,5 @@
-// The findings that several rules make, and the text of what was thrown. Lists and amounts are in
-// `base/wording.ts`.
+// The findings (diagnosed problems) that several diagnosis rules share, and the text of what was
+// thrown. Lists and amounts are in `base/wording.ts`.
 
 import type { NodeId } from '../../ports/transport.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';

@@ -1,6 +1,7 @@
-// Finds the cut of a continuous backup that stands for a time, and reads it as the source of a
-// restore: first the bases that the cut's layout lists, one for each partition, and then the later
-// entries, which are in the records.
+// Finds the cut (recovery point) of a continuous backup for a given time, and reads it as the
+// source of a restore. First come the bases: one full copy of each partition, stored in chunks
+// called pieces and listed in the cut's layout. Then come the tails: the later entries, which are
+// in the backup's numbered records. A span is an unbroken series of restorable cuts.
 
 import {
   type BackupRecord,
@@ -132,18 +133,18 @@ function sizeOf({ content, byteLength }: Base): number {
 }
 
 function systemCopy({ system: { index, term, timestamp, gaps } }: Layout): SourceCopy {
-  const place = { baseIndex: index, baseTerm: term, index, timestamp, gaps };
-  return { partitionId: 0, file: 'the layout', ...place, state: undefined, machineVersion: 0 };
+  const commonFields = { baseIndex: index, baseTerm: term, index, timestamp, gaps };
+  return { partitionId: 0, file: 'the layout', ...commonFields, state: undefined, machineVersion: 0 };
 }
 
 function copyOf(base: Base, index: number): SourceCopy {
   const { partitionId, gaps, timestamp, content, machineVersion } = base;
   const file = `the log of partition ${partitionId}`;
-  const place = { partitionId, file, gaps, index, timestamp, machineVersion };
+  const commonFields = { partitionId, file, gaps, index, timestamp, machineVersion };
   if (content.kind === 'log')
-    return { ...place, baseIndex: content.baseIndex, baseTerm: content.baseTerm, state: undefined };
+    return { ...commonFields, baseIndex: content.baseIndex, baseTerm: content.baseTerm, state: undefined };
   const state = { machineIndex: content.machineIndex, parts: content.parts };
-  return { ...place, baseIndex: base.index, baseTerm: base.term, state };
+  return { ...commonFields, baseIndex: base.index, baseTerm: base.term, state };
 }
 
 /**

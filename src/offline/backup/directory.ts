@@ -53,13 +53,13 @@ export async function saveBackup(
     await checkAbsent(draft, 'it is left over from an interrupted backup; remove it');
     await mkdir(dirname(path), { recursive: true });
     await mkdir(draft, { mode: 0o700 });
-    return await fill(stream, { draft, path });
+    return await writeAndRename(stream, { draft, path });
   } catch (error) {
     throw isSystemError(error) ? notWritten(path, error) : error;
   }
 }
 
-async function fill(
+async function writeAndRename(
   stream: AsyncIterable<Uint8Array>,
   { draft, path }: { readonly draft: string; readonly path: string },
 ): Promise<BackupManifest> {
@@ -102,18 +102,18 @@ async function checkAbsent(path: string, problem: string): Promise<void> {
 
 async function receive(stream: AsyncIterable<Uint8Array>, draft: string): Promise<BackupManifest> {
   const received = new Map<string, FileSums>();
-  let present: OpenFile | undefined;
+  let currentFile: OpenFile | undefined;
   try {
     for await (const { kind, bytes } of framesOf(stream)) {
       if (kind === FrameKind.failure) throw decodeFailure(bytes);
       if (kind === FrameKind.bytes) {
-        if (present === undefined)
+        if (currentFile === undefined)
           throw corruptBackup('the stream has content before the first file name');
-        await present.append(bytes);
+        await currentFile.append(bytes);
         continue;
       }
-      if (present !== undefined) received.set(present.name, await present.finish());
-      present = undefined;
+      if (currentFile !== undefined) received.set(currentFile.name, await currentFile.finish());
+      currentFile = undefined;
       if (kind === FrameKind.manifest) {
         const manifest = decodeManifest(bytes);
         checkReceived(manifest, received);
@@ -124,10 +124,10 @@ async function receive(stream: AsyncIterable<Uint8Array>, draft: string): Promis
       if (!isFileName(name) || received.has(name)) {
         throw corruptBackup(`the stream has the invalid or duplicate file name "${name}"`);
       }
-      present = await createFile(draft, name);
+      currentFile = await createFile(draft, name);
     }
   } finally {
-    await present?.close();
+    await currentFile?.close();
   }
   throw corruptBackup('the stream ended before its manifest');
 }

@@ -1,8 +1,8 @@
-// Fills the store of one first member of a new cluster. All members get the same logs (bases, terms
-// and entries), with the new members as voters. The bootstrap record contains the source's
-// `origin`, which identifies its cut. So the new cluster gets its own id, and only nodes restored
-// from the same cut can form it. The record is written last, so a node refuses to start from an
-// interrupted restore.
+// Restores a backup into the log store of one first member of a new cluster. All members get the
+// same logs (start positions, terms and entries), with the new members as voters. The bootstrap
+// record (`genesis`) contains the source's `origin`, which identifies its recovery point. So the
+// new cluster gets its own id, and only nodes restored from the same recovery point can form it.
+// The record is written last, so a node refuses to start from an interrupted restore.
 
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -68,7 +68,10 @@ export interface NewMember {
 interface Target {
   readonly wal: Wal;
   readonly confState: ConfState;
-  /** The end of the index gap. The indexes of every log are raised so that it ends here. */
+  /**
+   * The end of the index gap: the indexes that the new cluster skips, because lost entries may have
+   * had them. The indexes of every log are raised so that it ends here.
+   */
   readonly gapEnd: LogIndex;
 }
 
@@ -197,10 +200,10 @@ async function fillState(
   const { partitionId, gaps, baseIndex, baseTerm: term } = copy;
   const endIndex = target.gapEnd - (copy.index - baseIndex);
   // The entries after the last command were the library's own. Empty entries take their place, so
-  // that a feed that has read all commands can continue.
-  const ownCount =
+  // that a change feed that has read all commands can continue.
+  const libraryEntryCount =
     partitionId === 0 ? 0 : baseIndex - (storedIndex(gaps, state.machineIndex) ?? baseIndex);
-  const index = endIndex - Math.max(0, Math.min(ownCount, emptyEntriesMax));
+  const index = endIndex - Math.max(0, Math.min(libraryEntryCount, emptyEntriesMax));
   const name = ownName(partitionId, { index, term });
   const writer = await target.wal.snapshots.create(name);
   for await (const piece of pieces) await writer.append(piece);

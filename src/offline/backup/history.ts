@@ -1,6 +1,7 @@
-// Reads a continuous backup from one cut to a later one, for a replay. A partition begins with its
-// base at the first cut. A later base is read only if the partition's entries do not lead up to it,
-// as happens after a split, a merge or a gap.
+// Reads a continuous backup from one cut (recovery point) to a later one, for a replay. A partition
+// begins with its base (full copy) at the first cut, and continues with the entries in the backup's
+// numbered records. A later base is read only if the partition's entries do not lead up to it, as
+// happens after a split, a merge or a gap in the backup.
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, type Objects } from '../../backup/objects.ts';
@@ -32,6 +33,7 @@ export interface HistoryFilter {
   takes(base: Base, layout: Layout, isLast: boolean): boolean;
 }
 
+/** A partition whose base was read, and whose later entries are being passed on. */
 interface Followed {
   readonly copy: SourceCopy;
   readonly rangeVersion: number;

@@ -1,5 +1,5 @@
-// Names the builds that a backup needs. A backup has no code, so the image of a restore must carry
-// them.
+// Names the builds (frozen bundles of a service's code) that a backup needs. A backup has no code,
+// so the deployment that restores it must include them.
 
 import { type PartitionMap, spaceOf } from '../../cluster/partition-map.ts';
 import type { BuildHistory } from '../../ports/builds.ts';
@@ -21,10 +21,10 @@ interface PartitionVersion {
 /** The builds that lead from these states to the latest version in the map. */
 export function buildsFrom(map: PartitionMap, states: readonly PartitionVersion[]): NeededBuilds[] {
   return (map.builds?.histories ?? []).flatMap((history) => {
-    const own = states.filter(
+    const machineStates = states.filter(
       ({ partitionId }) => (spaceOf(map, partitionId) ?? 0) === history.space,
     );
-    const oldest = own.reduce((least, each) => Math.min(least, oldestOf(history, each)), Infinity);
+    const oldest = machineStates.reduce((least, each) => Math.min(least, oldestOf(history, each)), Infinity);
     const builds = history.versions.flatMap(({ number, build }, at, all) =>
       number >= oldest || at === all.length - 1 ? build : [],
     );

@@ -47,8 +47,8 @@ const destinationOptionTable: OptionTable<BackupSource> = {
 };
 
 /** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
-export async function openPlace(place: BackupSource): Promise<OpenedBackup> {
-  const { from: location, ...access } = settingsOf(destinationOptionTable, place);
+export async function openPlace(backupSource: BackupSource): Promise<OpenedBackup> {
+  const { from: location, ...access } = settingsOf(destinationOptionTable, backupSource);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
   // A directory without the folders of a continuous backup can only be a single backup.
@@ -117,11 +117,11 @@ export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Re
  * @throws as `openPlace`
  */
 export async function openSource(
-  { at, ...place }: BackupSource & { readonly at?: Date | string | undefined },
+  { at, ...backupSource }: BackupSource & { readonly at?: Date | string | undefined },
   onProgress?: (share: number) => void,
 ): Promise<ChosenSource & { readonly history?: History }> {
   const atMs = at === undefined ? undefined : millisecondsOf(at, 'at');
-  const backup = await openPlace(place);
+  const backup = await openPlace(backupSource);
   if (backup.kind === 'single') {
     if (at === undefined) return checkedSingle(backup.directory, onProgress);
     throw invalidOption('at', 'has no effect on a single backup, which has one time; leave it out');

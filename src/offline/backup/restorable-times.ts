@@ -1,6 +1,8 @@
-// Tells which times of a backup can be restored: either from listings of its objects, or by
-// reading every object that any of its cuts needs, each once. Records, spans and bases are
-// explained with the shipper (docs/internals/backups.md#the-shipper).
+// Reports which times of a backup can be restored: either from listings of its objects, or by
+// reading every object that any of its cuts (recovery points) needs, each once. A continuous backup
+// is a chain of numbered records with entries and cuts. A cut needs a base (full copy) of each
+// partition, which its layout lists. A span is an unbroken series of cuts
+// (docs/internals/backups.md#the-shipper).
 
 import { type Base, type Layout, layoutCodec, recordName, type Span } from '../../backup/format.ts';
 import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
@@ -36,7 +38,7 @@ export interface Listing {
   readonly loss?: string;
 }
 
-/** The periods are those whose cuts were found sound. */
+/** The periods are those whose cuts were found intact. */
 export interface Check extends Listing {
   readonly cutCount: number;
   readonly damagedCount: number;
@@ -101,9 +103,9 @@ interface CheckProgress {
   lostSequence: number;
   /** The layout that was read last. `sound` is undefined if it or one of its bases is damaged. */
   layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
-  /** Whether each base is sound, by its name. */
+  /** Whether each base is intact, by its name. */
   readonly bases: Map<string, boolean>;
-  /** What the sound layouts need. */
+  /** What the intact layouts need. */
   builds: readonly NeededBuilds[];
 }
 
@@ -113,7 +115,7 @@ export async function checkSpans(
   spans: readonly Span[],
   onProgress?: (share: number) => void,
 ): Promise<Omit<Check, 'clusterId'>> {
-  const reading: CheckProgress = {
+  const progress: CheckProgress = {
     objects,
     problems: [],
     logs: new Map(),
@@ -131,29 +133,29 @@ export async function checkSpans(
   let cutCount = 0;
   let damagedCount = 0;
   let sequence = fromSequence - 1;
-  // After damage, the next sound cut begins a new period.
+  // After damage, the next intact cut begins a new period.
   let isAfterDamage = false;
   for (const fetched of reader.each({ fromSequence, throughSequence: lastSequence ?? 0 })) {
     sequence += 1;
     onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
-    const record = await notingDamage(reading, async () => {
+    const record = await notingDamage(progress, async () => {
       for (const { partitionId, runs } of (await fetched).logs)
-        for await (const run of entriesOf(runs, sequence)) noteRun(reading, partitionId, run);
+        for await (const run of entriesOf(runs, sequence)) noteRun(progress, partitionId, run);
       return fetched;
     });
     if (record === undefined) {
-      reading.lostSequence = sequence;
+      progress.lostSequence = sequence;
       isAfterDamage = true;
     }
     for (const { timeMs, indexes } of record?.cuts ?? []) {
       const span = spans.find((each) => isWithin(each, sequence, timeMs));
       if (span === undefined || record === undefined) continue;
-      const bases = (await soundLayout(reading, record.layout))?.bases;
+      const bases = (await intactLayout(progress, record.layout))?.bases;
       const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
       const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
-        const { afterIndex = Infinity, index = 0 } = reading.logs.get(partitionId) ?? {};
+        const { afterIndex = Infinity, index = 0 } = progress.logs.get(partitionId) ?? {};
         const isWhole = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
-        return from > reading.lostSequence && isWhole && index >= (indexes[at] ?? Infinity);
+        return from > progress.lostSequence && isWhole && index >= (indexes[at] ?? Infinity);
       });
       cutCount += 1;
       const last = periods.at(-1);
@@ -165,7 +167,7 @@ export async function checkSpans(
       isAfterDamage = isDamaged;
     }
   }
-  const { problems, builds } = reading;
+  const { problems, builds } = progress;
   if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
   const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
   return {
@@ -193,22 +195,22 @@ function noteRun(
   logs.set(id, { afterIndex: start, index: afterIndex + run.length });
 }
 
-async function soundLayout(reading: CheckProgress, name: string): Promise<Layout | undefined> {
-  if (reading.layout?.name === name) return reading.layout.sound;
-  let sound = await notingDamage(reading, () => getObject(reading.objects, name, layoutCodec));
-  for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
-  reading.layout = { name, sound };
-  if (sound) reading.builds = united([...reading.builds, ...buildsFrom(sound.map, sound.bases)]);
+async function intactLayout(progress: CheckProgress, name: string): Promise<Layout | undefined> {
+  if (progress.layout?.name === name) return progress.layout.sound;
+  let sound = await notingDamage(progress, () => getObject(progress.objects, name, layoutCodec));
+  for (const base of sound?.bases ?? []) if (!(await isBaseIntact(progress, base))) sound = undefined;
+  progress.layout = { name, sound };
+  if (sound) progress.builds = united([...progress.builds, ...buildsFrom(sound.map, sound.bases)]);
   return sound;
 }
 
-async function isSound(reading: CheckProgress, base: Base): Promise<boolean> {
+async function isBaseIntact(progress: CheckProgress, base: Base): Promise<boolean> {
   const read = async (): Promise<boolean> => {
-    for await (const _ of piecesOf(reading.objects, base, (bytes) => bytes));
+    for await (const _ of piecesOf(progress.objects, base, (bytes) => bytes));
     return true;
   };
-  const isWhole = reading.bases.get(base.name) ?? (await notingDamage(reading, read)) ?? false;
-  reading.bases.set(base.name, isWhole);
+  const isWhole = progress.bases.get(base.name) ?? (await notingDamage(progress, read)) ?? false;
+  progress.bases.set(base.name, isWhole);
   return isWhole;
 }
 

@@ -1,5 +1,5 @@
 // What a restore reads, whether it comes from a single backup or from a continuous one: a partition
-// map, a copy of each partition, and the entries from each copy to the cut.
+// map, a copy of each partition, and the entries from each copy to the cut (the recovery point).
 
 import { must } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -15,7 +15,7 @@ import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Entry, LogIndex, Term } from '../../raft/types.ts';
 
-/** Size limit of one run of entries. */
+/** Size limit of one run: a block of consecutive encoded entries. */
 const runBytesMax = 67_108_864;
 
 /**

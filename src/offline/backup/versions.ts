@@ -18,7 +18,10 @@ export interface NeededVersions {
   readonly newest: number;
 }
 
-/** Its answers are complete once the contents of the returned source are read. */
+/**
+ * Wraps a source to collect the versions. The results are complete once the contents of the
+ * returned source are read.
+ */
 export function notingVersions(source: RestoreSource): {
   readonly source: RestoreSource;
   versions(): NeededVersions[];

@@ -1,5 +1,7 @@
-// Chooses the partitions of the new cluster; pure. Every hash goes to the best stage that has it,
-// so it gets exactly one owner, however far the survivors had come with splits and merges
+// During the recovery from a lost quorum, chooses the partitions of the new cluster from what the
+// survivors (the nodes whose stores remain) have; pure. A stage is one candidate state: a replica's
+// log up to a split, a merge or its end (`stages.ts`). Every key hash goes to the best stage that
+// has it, so it gets exactly one owner, however far the survivors had come with splits and merges
 // (docs/internals/storage.md#recovery).
 
 import { must } from '../../base/assert.ts';
@@ -32,11 +34,11 @@ export interface Choice {
   readonly version: number;
 }
 
-/** Hashes that no known range divides. */
+/** An interval of hashes with no boundary of any known range inside it. */
 interface Piece {
   readonly fromHash: number;
   endHash: number;
-  /** In the newest map. */
+  /** The owner in the newest map. */
   ownerId: PartitionId;
   stage: Stage | undefined;
 }
@@ -55,7 +57,7 @@ export function choose(survivors: readonly Survivor[]): Choice {
     ...survivors.flatMap(({ replicas }) => [...replicas.keys()]),
   ];
   const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newest.nextPartitionId);
-  const keyed = named(united(piecesOf(history, stages)), { best, freeId });
+  const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), { best, freeId });
   const partitions = [...keyless, ...keyed].sort((a, b) => a.partitionId - b.partitionId);
   return {
     history,
@@ -124,22 +126,22 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   // those that nobody else has.
   for (const stage of stages) {
     const range = rangeOf(history, stage);
-    const own = range
+    const claimedPieces = range
       ? within(range)
       : everIn(stage).filter((piece) => !piece.stage && wasLastIn(stage, piece));
-    for (const piece of own) piece.stage ??= stage;
+    for (const piece of claimedPieces) piece.stage ??= stage;
   }
   for (const stage of stages.filter((each) => isUnplaced(history, each))) {
     for (const piece of everIn(stage)) piece.stage ??= stage;
   }
-  // The other pieces are in hash spaces that the cluster has removed.
+  // The other pieces are in the hash spaces of state machines that the cluster has removed.
   return pieces.filter(({ ownerId }) => ownerId !== 0);
 }
 
 /**
  * Joins neighbouring pieces that have the same stage, or that have no stage and had the same owner.
  */
-function united(pieces: readonly Piece[]): Piece[] {
+function joinNeighbours(pieces: readonly Piece[]): Piece[] {
   const result: Piece[] = [];
   for (const piece of pieces) {
     const last = result.at(-1);
@@ -154,7 +156,7 @@ function united(pieces: readonly Piece[]): Piece[] {
  * An id stays with the best log that has it. Other pieces take the id of their log or of their last
  * owner if it is free.
  */
-function named(
+function assignPartitionIds(
   pieces: readonly Piece[],
   {
     best,
@@ -164,7 +166,7 @@ function named(
   const chosen = new Map<PartitionId, Chosen>();
   const unnamed = new Set(pieces);
   let nextId = freeId;
-  const wishes: ((piece: Piece) => PartitionId | undefined)[] = [
+  const idPreferences: ((piece: Piece) => PartitionId | undefined)[] = [
     ({ stage }) =>
       stage && best.get(stage.replica.partitionId) === stage
         ? stage.replica.partitionId
@@ -173,9 +175,9 @@ function named(
     ({ ownerId }) => ownerId,
     () => nextId++,
   ];
-  for (const wish of wishes) {
+  for (const preferredId of idPreferences) {
     for (const piece of unnamed) {
-      const partitionId = wish(piece);
+      const partitionId = preferredId(piece);
       if (partitionId === undefined || chosen.has(partitionId)) continue;
       const { fromHash, endHash, stage } = piece;
       chosen.set(partitionId, { partitionId, range: { fromHash, endHash }, stage });

@@ -1,6 +1,9 @@
-// Produces what the stores of the new members hold: the same logs for all, wholly committed, with
-// the new members as voters. Terms stay, and each log is moved up to the end of the gap. Entries
-// about the old cluster's members and map become empty ones.
+// During the recovery from a lost quorum, produces what the stores of the new members hold: the
+// same logs for all, wholly committed, with the new members as voters. They are copied from the
+// survivors (the nodes whose stores remain). Terms stay, and each log's indexes are raised to the
+// end of the index gap, the range that is skipped because lost entries may have used it. Entries
+// about the old cluster's members and map become empty ones. A step is an entry of a split or
+// merge.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../base/assert.ts';
@@ -76,7 +79,7 @@ function keptIndexOf({ parts }: NewLog): LogIndex {
   return parts.at(-1)?.throughIndex ?? 0;
 }
 
-/** The sealed source of a merge takes no new entries, and stays where it is. */
+/** The source of a merge is sealed: it takes no new entries, so its indexes are not raised. */
 function shiftOf({ gapEnd }: Contents, log: NewLog): number {
   return log.sealedFor === undefined ? gapEnd - keptIndexOf(log) : 0;
 }
@@ -92,7 +95,9 @@ export async function writeSnapshots(contents: Contents, target: SnapshotStore):
   }
 }
 
-/** The records and runs of all logs. The runs of each are together. */
+/**
+ * The Raft state and the runs (blocks of entries) of all logs. The runs of each log are together.
+ */
 export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
   // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
   const shared = new Map<Survivor, Map<PartitionId, NewLog>>();
@@ -110,7 +115,7 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
     }
     for (const part of log.parts) {
       for await (const item of part.survivor.store.items(part.replica.partitionId)) {
-        if (item.kind === 'run') yield* copied(contents, { log, part }, item.entries);
+        if (item.kind === 'run') yield* copiedItems(contents, { log, part }, item.entries);
       }
     }
     yield* endOf(contents, log);
@@ -120,7 +125,7 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
       if (item.kind !== 'run') continue;
       const log = logs.get(item.partitionId);
       if (log?.parts[0] !== undefined)
-        yield* copied(contents, { log, part: log.parts[0] }, item.entries);
+        yield* copiedItems(contents, { log, part: log.parts[0] }, item.entries);
     }
   }
 }
@@ -176,22 +181,22 @@ function stateOf(
       descriptor: { ...descriptor, stored: { ...old.stored, name } },
       pieces: snapshotPieces(store, old.stored),
     };
-  const own = new Map([[machinePart, encodeSystemState(system)]]);
-  if (systemSessionTable !== undefined) own.set(sessionTablePart, systemSessionTable);
-  const bytes = Buffer.concat([...own.values()]);
-  const parts = [...own].map(([part, { byteLength }]) => ({ name: part, byteLength }));
+  const systemParts = new Map([[machinePart, encodeSystemState(system)]]);
+  if (systemSessionTable !== undefined) systemParts.set(sessionTablePart, systemSessionTable);
+  const bytes = Buffer.concat([...systemParts.values()]);
+  const parts = [...systemParts].map(([part, { byteLength }]) => ({ name: part, byteLength }));
   const stored = { name, byteLength: bytes.byteLength, checksum: crc32(bytes) };
   return { descriptor: { ...descriptor, stored, parts }, pieces: [bytes] };
 }
 
-function* copied(
+function* copiedItems(
   contents: Contents,
   { log, part }: { readonly log: NewLog; readonly part: Prefix },
   run: readonly Entry[],
 ): Generator<StoreItem> {
   const entries = run
     .filter(({ index }) => index > part.replica.start.index && index <= part.throughIndex)
-    .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : ownEntry(contents, log, entry)));
+    .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : libraryEntry(contents, log, entry)));
   if (entries.length > 0) yield runOf(contents, log, entries);
 }
 
@@ -200,7 +205,7 @@ function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
   assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
   const term = lastTermOf(log);
   for (let index = throughIndex + 1; index <= log.lastIndex; index++)
-    yield runOf(contents, log, [ownEntry(contents, log, { index, term })]);
+    yield runOf(contents, log, [libraryEntry(contents, log, { index, term })]);
 }
 
 function runOf(contents: Contents, log: NewLog, old: readonly Entry[]): StoreItem {
@@ -210,8 +215,8 @@ function runOf(contents: Contents, log: NewLog, old: readonly Entry[]): StoreIte
   return { kind: 'run', partitionId, entries, byteLength: payloadBytesOf(entries) };
 }
 
-/** The log's step at this place, or an empty entry. */
-function ownEntry(
+/** The library's entry at this index: a step, an entry of messages, or an empty entry. */
+function libraryEntry(
   { clock: timestamp }: Contents,
   { steps, messageSteps }: NewLog,
   { index, term }: Position,
@@ -227,8 +232,8 @@ function ownEntry(
 }
 
 /**
- * A ticket is named after the partition that applies its entry. Without the new name, a ticket that
- * was decided would be open again.
+ * A ticket (a write that awaits commit or rollback) is named after the partition that applies its
+ * entry. Without the new name, a ticket that was decided would be open again.
  */
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;

@@ -1,5 +1,6 @@
-// The directories of a recovery: those of the survivors, which are only read, and those of the new
-// members. Planning produces the new logs once, only to take their digests.
+// The file work of a recovery from a lost quorum. It uses the directories of the surviving nodes,
+// which are only read, and those of the new members. Planning produces the new logs once, only to
+// take their digests.
 
 import { rm } from 'node:fs/promises';
 import { resolve } from 'node:path';

@@ -1,6 +1,7 @@
-// Finds which keys each partition had at each version of its range; pure. A stored state names only
-// the version. The ranges come from the maps that the survivors have or can compute, and from the
-// steps in their logs.
+// During the recovery from a lost quorum, finds which keys each partition had at each version of
+// its range; pure. A stored state names only the version. The ranges come from the partition maps
+// that the survivors (the nodes whose stores remain) have or can compute, and from the steps
+// (entries of splits and merges) in their logs.
 
 import { must } from '../../base/assert.ts';
 import { decode } from '../../base/codec.ts';
@@ -24,7 +25,7 @@ export interface History {
   readonly ranges: Ranges;
   /** The newest map that is known to be committed. */
   readonly committed: PartitionMap;
-  /** The committed map, or a later map from the tail of partition 0. */
+  /** The committed map, or a later map from the uncommitted end of partition 0's log. */
   readonly newest: PartitionMap;
 }
 
@@ -74,7 +75,7 @@ function* mapsOf(
 }
 
 /**
- * Applies an entry of partition 0 as a node does. The roster decides whether some commands are
+ * Applies an entry of partition 0 as a node does. The membership decides whether some commands are
  * refused.
  */
 function nextSystem(
@@ -105,8 +106,8 @@ function noteChanges(ranges: Ranges, map: PartitionMap): void {
 }
 
 /**
- * The new partition of a split has exactly the range that is handed over, and so has the sealed
- * source of a merge.
+ * The new partition of a split has exactly the range that is handed over, and so has the source of
+ * a merge once it is sealed (frozen for the merge).
  */
 function noteHandover(ranges: Ranges, step: Pick<RangeStep, keyof RangeStep>): void {
   const partitionId = step.kind === 'split' ? step.targetId : step.sourceId;

@@ -1,6 +1,8 @@
-// Turns the choice into the map and the logs of the new cluster; pure. No state machine is at hand,
-// so the new nodes make the states at their first start. A split without members only deletes its
-// range: that is how a log gives up keys.
+// During the recovery from a lost quorum, turns the chosen partitions (`choice.ts`) into the
+// partition map and the logs of the new cluster; pure. No state machine is available, so the new
+// nodes compute the states at their first start. A step is a log entry of a split or merge. To make
+// a log give up keys, a split without members is added, which only deletes its range. A stage is
+// the part of a surviving replica's log that was chosen.
 
 import { type Hashes, spaceAround, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { checkedMap, isReopening, type RangeStep } from '../../cluster/map-format.ts';
@@ -19,8 +21,8 @@ import { type Prefix, stepsThrough } from './stages.ts';
 export interface NewLog {
   readonly partitionId: PartitionId;
   /**
-   * The first part gives the base, and each further part continues the part before it. Without
-   * parts, the log is empty.
+   * The first part gives the starting state, and each further part continues the part before it.
+   * Without parts, the log is empty.
    */
   readonly parts: readonly Prefix[];
   /** Entries after the last part are empty, or steps. */
@@ -39,7 +41,7 @@ export interface NewLog {
 export interface Layout {
   readonly map: PartitionMap;
   readonly logs: readonly NewLog[];
-  /** The hash spaces of the logs that the map does not list. */
+  /** The hash spaces (one per state machine) of the logs that the map does not list. */
   readonly spaces: ReadonlyMap<PartitionId, number>;
 }
 
@@ -101,7 +103,7 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
     rangeVersion = ++draft.version;
     steps.set(
       ++lastIndex,
-      deletion(draft, { sourceId: partitionId, range: surplus, version: rangeVersion }),
+      deletionStep(draft, { sourceId: partitionId, range: surplus, version: rangeVersion }),
     );
   }
   draft.logs.push({ partitionId, parts, lastIndex, steps, sealedFor: undefined });
@@ -152,16 +154,16 @@ function stepsOf(
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
         // From here on it is the log of the split's target, which has the upper hashes.
         const range = { ...spaceAround(step.range.fromHash), endHash: step.range.fromHash };
-        steps.set(index, deletion(draft, { ...own, range }));
+        steps.set(index, deletionStep(draft, { ...own, range }));
       } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {
         steps.set(index, { ...own, voters: [], learners: [] });
-      } else steps.set(index, deletion(draft, own));
+      } else steps.set(index, deletionStep(draft, own));
     }
   }
   return steps;
 }
 
-function deletion(
+function deletionStep(
   draft: LayoutDraft,
   step: Pick<RangeStep, 'sourceId' | 'range' | 'version'>,
 ): RangeStep {

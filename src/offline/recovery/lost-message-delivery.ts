@@ -1,5 +1,9 @@
 // What a recovery does about lost messages: it hands them to their receivers in entries at the end
 // of the new logs, tells the workflows that writes are lost, and warns the operator.
+//
+// A recovery forms a new cluster after the loss of a quorum, and may lose the last writes of a
+// partition. A message is a command that another command has sent. It is unsettled if only one side
+// is kept, its sending or its receipt. A prospect says what the recovery keeps of one partition.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import {
@@ -33,7 +37,7 @@ export function withRecoverySteps(
   return logs.map((log) => {
     const prospect = byId.get(log.partitionId);
     if (prospect?.writtenAt === undefined) return log;
-    const groups = grouped(unreceived.get(log.partitionId) ?? []);
+    const groups = groupBySize(unreceived.get(log.partitionId) ?? []);
     const steps = groups.map((messages) => encodeMessageStep({ kind: 'recovery', messages }));
     if (prospect.machine === workflowsName)
       steps.push(encodeMessageStep({ kind: 'recovery', messages: [], hasLostWrites }));
@@ -42,17 +46,17 @@ export function withRecoverySteps(
   });
 }
 
-function grouped(messages: readonly LostMessage[]): LostMessage[][] {
+function groupBySize(messages: readonly LostMessage[]): LostMessage[][] {
   const groups: LostMessage[][] = [];
-  let room = 0;
+  let remainingLength = 0;
   for (const message of messages) {
     const { length } = JSON.stringify(message);
-    if (length > room || groups.at(-1)?.length === messageLimits.countMax) {
+    if (length > remainingLength || groups.at(-1)?.length === messageLimits.countMax) {
       groups.push([]);
-      room = stepLengthMax;
+      remainingLength = stepLengthMax;
     }
     groups.at(-1)?.push(message);
-    room -= length;
+    remainingLength -= length;
   }
   return groups;
 }
@@ -102,12 +106,12 @@ function warningOf(
 ): Warning {
   const { partitionId, command, from, to, input, answer, run } = message;
   const [name, sender, receiver] = [command, from, to].map((text) => JSON.stringify(text));
-  const said = [
+  const details = [
     input && `with ${shortened(input)}`,
     answer && `and the answer ${shortened(answer)}`,
     run && `of the run ${JSON.stringify(run)}`,
   ];
-  const subject = [`the message ${name} from ${sender} to ${receiver}`, ...said.filter(Boolean)];
+  const subject = [`the message ${name} from ${sender} to ${receiver}`, ...details.filter(Boolean)];
   const again = chained.has(message) ? `; a retry of a message to ${sender} may send it again` : '';
   const text = `${subject.join(' ')} ${fateOf(message, emptied.has(partitionId))}${again}`;
   return { partitionIds: [partitionId], text };

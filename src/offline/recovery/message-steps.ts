@@ -1,4 +1,5 @@
-// Reads the entries that send and receive messages from the logs that a recovery keeps.
+// Reads the entries that send and receive messages (commands sent by other commands) from the logs
+// that are kept in a recovery from a lost quorum.
 
 import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';

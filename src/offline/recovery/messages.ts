@@ -1,6 +1,9 @@
 // Finds the messages of which a recovery keeps one side, the sending or the receipt, and loses the
 // other. No state machine runs here, so it finds only the messages that the kept logs name
 // (docs/internals/messages.md#backups-and-recovery).
+//
+// A recovery forms a new cluster after the loss of a quorum, and may lose the last writes of a
+// partition. A message is a command that another command has sent, possibly to another partition.
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { hasPayload } from '../../node/shared/formats/session-entries.ts';
@@ -67,12 +70,13 @@ export interface Losses {
 
 /**
  * Limits the messages that are found, because the plan of a recovery lists them all, and is held in
- * memory as one text.
+ * memory as one string.
  */
 export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
 
 /**
- * A message as a kept entry names it. Its hashes are relative to the hash spaces of their machines.
+ * A message as a kept entry names it. Its hashes are relative to the hash spaces (the key ranges)
+ * of their state machines.
  */
 interface MessageReference extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
   readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
@@ -90,7 +94,7 @@ export async function lossesOf(
   const found = new Map<string, LocatedMessage>();
   const firstTimes = new Map<NewLog, Timestamp>();
   let hasMessages = false;
-  let isCut = false;
+  let isTruncated = false;
   let length = 0;
   for await (const { log, entries } of timelines.size === 0 ? [] : keptEntries(contents))
     for (const entry of entries.filter(hasPayload)) {
@@ -98,12 +102,12 @@ export async function lossesOf(
       const step = messageStepIn(entry);
       hasMessages ||= step !== undefined;
       for (const named of namedIn(step, { contents, space: spaceOfLog(contents, log) })) {
-        const partitionId = loserOf(contents, named);
+        const partitionId = otherSidePartition(contents, named);
         if (partitionId === undefined || !isLost(timelines.get(partitionId), named.timestamp))
           continue;
         const id = idOf(named.lost, named.message);
-        isCut ||= found.size >= lossLimits.countMax || length >= lossLimits.lengthMax;
-        if (isCut || found.has(id)) continue;
+        isTruncated ||= found.size >= lossLimits.countMax || length >= lossLimits.lengthMax;
+        if (isTruncated || found.has(id)) continue;
         found.set(id, { ...named, partitionId });
         length += (named.message.input?.length ?? 0) + (named.message.refusal?.length ?? 0);
       }
@@ -111,10 +115,10 @@ export async function lossesOf(
   const all = [...found.values()].sort((one, other) => one.timestamp - other.timestamp);
   const repeated = await keptReceipts(contents, all);
   return {
-    unsettled: all.flatMap((each) => (repeated.has(each) ? [] : listed(contents, each))),
+    unsettled: all.flatMap((each) => (repeated.has(each) ? [] : unsettledMessageOf(contents, each))),
     unreceived: unreceivedOf(all),
     hasMessages,
-    isComplete: !isCut && !contents.logs.some((log) => mayHide(log, firstTimes, timelines)),
+    isComplete: !isTruncated && !contents.logs.some((log) => mayHideMessages(log, firstTimes, timelines)),
   };
 }
 
@@ -124,22 +128,22 @@ export async function lossesOf(
  */
 function namedIn(
   step: MessageStep | undefined,
-  own: { readonly contents: Contents; readonly space: number },
+  logContext: { readonly contents: Contents; readonly space: number },
 ): MessageReference[] {
   if (step?.kind === 'forget') {
-    const sender = { service: step.service ?? '', space: own.space };
+    const sender = { service: step.service ?? '', space: logContext.space };
     return step.messages.map((each) => forgotten(each, sender));
   }
-  return step?.kind === 'batch' ? step.messages.flatMap((each) => received(each, step, own)) : [];
+  return step?.kind === 'batch' ? step.messages.flatMap((each) => received(each, step, logContext)) : [];
 }
 
 function forgotten(
   delivered: Delivered,
   sender: Pick<Batch, 'service' | 'space'>,
 ): MessageReference {
-  const [position, from, command, key, place, timestamp, said] = delivered;
+  const [position, from, command, key, place, timestamp, content] = delivered;
   const hashes = { hash: place % hashEnd, fromHash: 0 };
-  const message = { ...sender, position, from, command, key, ...hashes, ...said };
+  const message = { ...sender, position, from, command, key, ...hashes, ...content };
   return { lost: 'receipt', timestamp, message, receiverSpace: spaceOfHash(place) };
 }
 
@@ -150,11 +154,11 @@ function forgotten(
 function received(
   relayed: Relayed,
   { service, space }: Batch,
-  own: { readonly contents: Contents; readonly space: number },
+  logContext: { readonly contents: Contents; readonly space: number },
 ): MessageReference[] {
   const { timestamp, asked, answers, from, key, fromHash, hash, input, refusal } = relayed;
   if (asked !== undefined && answers !== undefined) {
-    const sender = { service: own.contents.system.map.machines[own.space] ?? '', space: own.space };
+    const sender = { service: logContext.contents.system.map.machines[logContext.space] ?? '', space: logContext.space };
     const ends = { from: key, key: from, fromHash: hash, hash: fromHash };
     const message = { ...sender, ...asked, ...ends, position: answers, tag: input };
     return [{ lost: 'receipt', timestamp, message, receiverSpace: space }];
@@ -163,13 +167,13 @@ function received(
   if (answers !== undefined && !hasTakenEffect(String(propertyOf(valueIn(refusal), '0'))))
     return [];
   const { command, position, tag } = relayed;
-  const said = { command, input, tag, refusal };
-  const message = { service, space, position, from, key, fromHash, hash, ...said };
-  return [{ lost: 'sending', timestamp, message, receiverSpace: own.space }];
+  const content = { command, input, tag, refusal };
+  const message = { service, space, position, from, key, fromHash, hash, ...content };
+  return [{ lost: 'sending', timestamp, message, receiverSpace: logContext.space }];
 }
 
 /** The partition that has the other side of the message; undefined if its machine was removed. */
-function loserOf({ system }: Contents, named: MessageReference): PartitionId | undefined {
+function otherSidePartition({ system }: Contents, named: MessageReference): PartitionId | undefined {
   const { lost, message, receiverSpace } = named;
   const [space, hash] =
     lost === 'sending' ? [message.space, message.fromHash] : [receiverSpace, message.hash];
@@ -212,7 +216,7 @@ async function keptReceipts(
   return kept;
 }
 
-function listed({ system }: Contents, found: LocatedMessage): UnsettledMessage {
+function unsettledMessageOf({ system }: Contents, found: LocatedMessage): UnsettledMessage {
   const { lost, partitionId, timestamp, message, receiverSpace } = found;
   const { from, key: to, command, input, tag, refusal: answer } = message;
   const [sender, receiver] = [message.space, receiverSpace].map((at) => system.map.machines[at]);
@@ -220,8 +224,8 @@ function listed({ system }: Contents, found: LocatedMessage): UnsettledMessage {
   const ofSender = sender === workflowsName ? tag : undefined;
   const run = runIn(valueIn(receiver === workflowsName ? input : ofSender));
   const machine = lost === 'sending' ? sender : receiver;
-  const said = { command, input, answer, run };
-  return { lost, partitionId, machine, sender, receiver, from, to, ...said, timestamp };
+  const content = { command, input, answer, run };
+  return { lost, partitionId, machine, sender, receiver, from, to, ...content, timestamp };
 }
 
 function unreceivedOf(all: readonly LocatedMessage[]): Losses['unreceived'] {
@@ -239,7 +243,7 @@ function unreceivedOf(all: readonly LocatedMessage[]): Losses['unreceived'] {
  * Whether the log's snapshot may hide messages: it covers entries from after the time at which
  * another log begins to lose writes.
  */
-function mayHide(
+function mayHideMessages(
   log: NewLog,
   firstTimes: ReadonlyMap<NewLog, Timestamp>,
   timelines: ReadonlyMap<PartitionId, Timeline>,

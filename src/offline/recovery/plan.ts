@@ -1,6 +1,6 @@
-// The plan of a recovery, and its file. It has a digest of every new log, so a directory can be
-// checked against it on any machine. Its id is a hash of all the rest: a confirmation cannot fit
-// another plan.
+// The plan of a recovery from a lost quorum, which an operator confirms, and its file. It has a
+// digest of every new log, so a directory can be checked against it on any host. Its id is a hash
+// of all the rest: a confirmation cannot fit another plan.
 
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';

@@ -1,5 +1,6 @@
-// Says what a recovery keeps and what it may lose; pure. It calls a partition complete only where
-// Raft proves that.
+// Reports what a recovery from a lost quorum keeps of each partition and what it may lose; pure. It
+// calls a partition complete only where Raft proves that. Survivors are the nodes whose stores
+// remain. A stage is a replica's log up to a step (an entry of a split or merge) or to its end.
 
 import { type Hashes, plainHashes, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { isBorrowed, machinePart, partOf } from '../../node/shared/formats/snapshot-descriptor.ts';
@@ -65,7 +66,7 @@ export function isRangeDoubted(history: History, stage: Stage): boolean {
   if (version > 0 && rangeOf(history, stage) === undefined) return true;
   // A machine's own store, or a snapshot of it, may have passed the step.
   return (
-    isClosed && (isInOwnStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
+    isClosed && (isInMachineStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
   );
 }
 
@@ -105,7 +106,7 @@ function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
   return isCut || isSuspect || !hasState;
 }
 
-function isInOwnStore({ descriptor }: Replica): boolean {
+function isInMachineStore({ descriptor }: Replica): boolean {
   return (
     descriptor !== undefined &&
     !isBorrowed(descriptor) &&
@@ -174,6 +175,6 @@ function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator
   if (isRangeDoubted(history, stage)) yield 'the copy may lack a part of its range altogether';
   if (replica.hasEarlyGap)
     yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
-  if (isInOwnStore(replica))
+  if (isInMachineStore(replica))
     yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
 }

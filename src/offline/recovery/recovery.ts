@@ -1,5 +1,5 @@
-// Makes a new cluster of what the survivors of an old one have
-// (docs/internals/storage.md#recovery). directories.ts does the work with files.
+// After the loss of a quorum, makes a new cluster from what the survivors (the nodes whose stores
+// remain) have (docs/internals/storage.md#recovery). directories.ts does the work with files.
 
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -37,13 +37,14 @@ export interface Recovery {
     readonly path: string;
     readonly incarnation: number;
   }[];
-  /** The other nodes of the newest roster. */
+  /** The other nodes of the newest membership. */
   readonly missing: readonly NodeId[];
   /** Ascending, with partition 0. */
   readonly partitions: readonly Prospect[];
   readonly warnings: readonly Warning[];
+  /** The messages between services of which only the sending or only the receipt is kept. */
   readonly unsettledMessages: readonly UnsettledMessage[];
-  /** If not, a warning says so. */
+  /** Whether `unsettledMessages` is complete. If not, a warning says so. */
   readonly hasAllUnsettled: boolean;
   /** The logs that every new member gets. */
   logs(): AsyncIterable<StoreItem>;
@@ -85,10 +86,10 @@ export async function prepareRecovery(
   const losses = await lossesOf(kept, await timelinesOf(kept, partitions));
   const contents = { ...kept, logs: withRecoverySteps(kept.logs, partitions, losses) };
   const gaps = gapTableOf(contents);
-  const informed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
-  const oldClusterId = clusterIdOf(informed.genesis);
+  const bestInformed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
+  const oldClusterId = clusterIdOf(bestInformed.genesis);
   const genesisOf = ({ nodeId, contentHash }: Member): Genesis => {
-    const origin = recoveryOrigin(informed, contentHash);
+    const origin = recoveryOrigin(bestInformed, contentHash);
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
   };
   const first = must(roster.members[0], 'a cluster has a member');
@@ -99,7 +100,7 @@ export async function prepareRecovery(
       path,
       incarnation,
     })),
-    missing: informed.roster.members
+    missing: bestInformed.roster.members
       .map(({ nodeId }) => nodeId)
       .filter((nodeId) => !survivors.some((each) => each.nodeId === nodeId)),
     partitions,

@@ -1,6 +1,9 @@
 // Summarises one replica of a surviving node from the items of its store: how far its log is
 // intact, and what it says about splits, merges and members. Memory does not grow with the number
 // of writes.
+//
+// This is part of the recovery from a lost quorum. The base is the log position of the replica's
+// stored state. A step is an entry of a split or merge.
 
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { stepIn } from '../../node/replica/range-versions.ts';
@@ -34,7 +37,9 @@ export interface Replica {
   readonly partitionId: PartitionId;
   base: LogBase;
   descriptor: SnapshotDescriptor | undefined;
-  /** The entries from here to the base are intact and hold no step. They are kept for feeds. */
+  /**
+   * The entries from here to the base are intact and hold no step. They are kept for change feeds.
+   */
   start: Position;
   /** The end of the intact log. */
   last: Position;

@@ -1,5 +1,6 @@
-// Names the run of a workflow to which a message belongs. The service of the workflows has a fixed
-// name, and its messages name their run in one of a few fields.
+// For the report of a recovery, finds the workflow run (one execution) to which a message belongs.
+// The service of the workflows has a fixed name, and its messages name their run in one of a few
+// fields.
 
 import { propertyOf } from '../../services/commands/thrown.ts';
 

@@ -1,5 +1,5 @@
-// A recovery reads a survivor's log as that node has applied it: without the entries that an
-// operator has decided to skip. The new cluster then needs no such decisions.
+// A recovery from a lost quorum reads a surviving node's log as that node has applied it: without
+// the entries that an operator has decided to skip. The new cluster then needs no such decisions.
 
 import { gapsOf } from '../../node/shared/formats/gaps.ts';
 import { decodeGenesis } from '../../node/shared/formats/genesis-record.ts';

@@ -1,6 +1,8 @@
-// Lists the states that can be made of the survivors' logs, the best first; pure. A *stage* is a
-// log up to its next committed split or merge, or to its end. A step that is not known to be
-// committed has no write after it, and is left out.
+// During the recovery from a lost quorum, lists the states that can be made from the logs of the
+// survivors (the nodes whose stores remain), the best first; pure. A *stage* is a log up to its
+// next committed split or merge, or to its end. A *step* is an entry of a split or merge, such as
+// the seal that freezes a merge's source. A step that is not known to be committed has no write
+// after it, and is left out.
 
 import { isReopening } from '../../cluster/map-format.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
@@ -46,7 +48,7 @@ export function stagesOf(survivors: readonly Survivor[]): Stage[] {
   return stages.filter(isOfThisCluster).sort((a, b) => compareStages(b, a));
 }
 
-/** The logs of a recovered cluster begin with states that the recovery has passed over. */
+/** The logs of a recovered cluster begin with states that the recovery has discarded. */
 function isOfThisCluster({ survivor, replica: { partitionId }, version }: Stage): boolean {
   const { map } = survivor.genesis.record;
   return (
@@ -63,8 +65,8 @@ function compareStages(one: Stage, other: Stage): number {
     by(({ replica }) => replica.descriptor?.range?.sealedFor === undefined) ||
     by((stage) => !isSuspect(stage)) ||
     by(({ isClosed }) => isClosed) ||
-    // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced
-    // (§5.4.2).
+    // Without a quorum, Raft's rule alone could prefer uncommitted entries that a committed entry
+    // has replaced (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
     compareEnds(one.replica, other.replica) ||
     by(({ parent }) => parent === undefined) ||
@@ -72,18 +74,18 @@ function compareStages(one: Stage, other: Stage): number {
   );
 }
 
-type Held = Pick<Prefix, 'survivor' | 'replica'>;
+type ReplicaCopy = Pick<Prefix, 'survivor' | 'replica'>;
 
-function stagesIn(survivors: readonly Survivor[], held: Held): Stage[] {
-  const { replica } = held;
-  const commitIndex = knownCommit(survivors, replica);
+function stagesIn(survivors: readonly Survivor[], copy: ReplicaCopy): Stage[] {
+  const { replica } = copy;
+  const commitIndex = knownCommitIndex(survivors, replica);
   const steps = stepsThrough(replica, commitIndex).filter(
     ({ step }) => step.kind !== 'seal' || isReopening(step),
   );
   const pending = replica.steps.find(({ index }) => index > commitIndex);
   return [...steps, undefined].flatMap((end, at) => {
     const throughIndex = ((end ?? pending)?.index ?? replica.last.index + 1) - 1;
-    const prefix = prefixOf(survivors, held, throughIndex);
+    const prefix = prefixOf(survivors, copy, throughIndex);
     if (prefix === undefined) return [];
     return {
       ...prefix,
@@ -104,7 +106,7 @@ export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): 
  * Logs that share an entry are equal up to it, so what one replica knows to be committed holds for
  * the other replica too.
  */
-function knownCommit(survivors: readonly Survivor[], replica: Replica): LogIndex {
+function knownCommitIndex(survivors: readonly Survivor[], replica: Replica): LogIndex {
   const shared = replicasOf(survivors, replica.partitionId).map(({ replica: other }) => {
     const index = Math.min(other.commitIndex, other.last.index, replica.last.index);
     const isTrusted = other === replica || (isUsable(other) && !other.isSuspect);
@@ -120,7 +122,7 @@ function termAt({ termRuns, base }: Replica, index: LogIndex): Term | undefined 
 }
 
 /** What the survivors have of a partition, usable or not. */
-export function replicasOf(survivors: readonly Survivor[], partitionId: PartitionId): Held[] {
+export function replicasOf(survivors: readonly Survivor[], partitionId: PartitionId): ReplicaCopy[] {
   return survivors.flatMap((survivor) => {
     const replica = survivor.replicas.get(partitionId);
     return replica === undefined ? [] : { survivor, replica };
@@ -137,30 +139,30 @@ function isUsable({ hasState, last, descriptor }: Replica): boolean {
  */
 function prefixOf(
   survivors: readonly Survivor[],
-  held: Held,
+  copy: ReplicaCopy,
   throughIndex: LogIndex,
 ): Prefix | undefined {
-  const { replica } = held;
+  const { replica } = copy;
   if (!isUsable(replica)) return undefined;
-  const parent = isBorrowed(replica.descriptor) ? parentOf(survivors, held) : undefined;
+  const parent = isBorrowed(replica.descriptor) ? parentOf(survivors, copy) : undefined;
   if (isBorrowed(replica.descriptor) && parent === undefined) return undefined;
   const sources = new Map<LogIndex, Prefix>();
   for (const merge of stepsThrough(replica, throughIndex)) {
     if (merge.step.kind !== 'merge') continue;
-    const source = sourceOf(survivors, held.survivor, merge);
+    const source = sourceOf(survivors, copy.survivor, merge);
     if (source === undefined) return undefined;
     sources.set(merge.index, source);
   }
-  return { ...held, throughIndex, parent, sources };
+  return { ...copy, throughIndex, parent, sources };
 }
 
 function parentOf(
   survivors: readonly Survivor[],
-  { replica: { partitionId, base } }: Held,
+  { replica: { partitionId, base } }: ReplicaCopy,
 ): Prefix | undefined {
   const isSplit = ({ index, step }: LoggedStep): boolean =>
     index === base.index && step.kind === 'split' && step.targetId === partitionId;
-  return soundest(
+  return preferIntact(
     survivors.flatMap((survivor) =>
       [...survivor.replicas.values()]
         .filter(
@@ -174,12 +176,12 @@ function parentOf(
 }
 
 /**
- * A stored final state, or else a log up to the seal. On `own`, which has the merge, the seal is
- * the committed one.
+ * A stored final state, or else a log up to the seal. On the survivor whose log has the merge, the
+ * seal is the committed one.
  */
 function sourceOf(
   survivors: readonly Survivor[],
-  own: Survivor,
+  mergingSurvivor: Survivor,
   { step }: LoggedStep,
 ): Prefix | undefined {
   const copies = replicasOf(survivors, step.sourceId);
@@ -187,18 +189,18 @@ function sourceOf(
     ({ replica }) => isUsable(replica) && replica.descriptor?.range?.version === step.version,
   );
   if (stored !== undefined) return prefixOf(survivors, stored, stored.replica.base.index);
-  return soundest(
-    copies.map((held) => {
-      const commitIndex = held.survivor === own ? Infinity : knownCommit(survivors, held.replica);
-      const seal = stepsThrough(held.replica, commitIndex).find(
+  return preferIntact(
+    copies.map((copy) => {
+      const commitIndex = copy.survivor === mergingSurvivor ? Infinity : knownCommitIndex(survivors, copy.replica);
+      const seal = stepsThrough(copy.replica, commitIndex).find(
         (each) => each.step.version === step.version,
       );
-      return seal && prefixOf(survivors, held, seal.index);
+      return seal && prefixOf(survivors, copy, seal.index);
     }),
   );
 }
 
-function soundest(prefixes: readonly (Prefix | undefined)[]): Prefix | undefined {
+function preferIntact(prefixes: readonly (Prefix | undefined)[]): Prefix | undefined {
   return (
     prefixes.find((each) => each && !isSuspect(each)) ?? prefixes.find((each) => each !== undefined)
   );
@@ -213,8 +215,8 @@ export function isSuspect({ replica, parent, sources }: Prefix): boolean {
  * Whether committed entries cannot be applied, because no survivor has the other partition of a
  * split or merge.
  */
-export function isStranded(survivors: readonly Survivor[], held: Held): boolean {
+export function isStranded(survivors: readonly Survivor[], copy: ReplicaCopy): boolean {
   return (
-    isUsable(held.replica) && prefixOf(survivors, held, held.replica.commitIndex) === undefined
+    isUsable(copy.replica) && prefixOf(survivors, copy, copy.replica.commitIndex) === undefined
   );
 }

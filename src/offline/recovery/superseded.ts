@@ -1,8 +1,8 @@
-// Leaves out the unconfirmed entries that a later leader has replaced. They were never
-// acknowledged. If they were kept, their messages would get the same positions as messages of the
-// later leader, and receivers would drop them as repetitions. A replacement can be proved from the
-// batches of messages that the later leader has sent, because each batch names the terms in that
-// leader's log.
+// During the recovery from a lost quorum, leaves out the uncommitted entries that a later leader
+// has replaced. They were never acknowledged. If they were kept, their messages (commands sent to
+// other partitions) would get the same positions as messages of the later leader, and receivers
+// would drop them as duplicates. A replacement can be proved from the batches of messages that the
+// later leader has sent, because each batch names the terms in that leader's log.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -27,11 +27,11 @@ export async function withoutSuperseded(choice: Choice, contents: Contents): Pro
       for (const [index, term] of history?.terms ?? [])
         terms?.set(term, Math.min(index, terms.get(term) ?? index));
     }
-  const cut = ({ stage, ...chosen }: Chosen): Chosen => {
+  const truncate = ({ stage, ...chosen }: Chosen): Chosen => {
     const terms = stage && known.get(stage.replica.partitionId);
     return { ...chosen, stage: terms ? { ...stage, throughIndex: endOf(stage, terms) } : stage };
   };
-  return { ...choice, partitions: choice.partitions.map(cut) };
+  return { ...choice, partitions: choice.partitions.map(truncate) };
 }
 
 /**
@@ -41,10 +41,10 @@ export async function withoutSuperseded(choice: Choice, contents: Contents): Pro
 function endOf({ replica, commitIndex, throughIndex }: Stage, terms: FirstIndexByTerm): LogIndex {
   let end = throughIndex;
   for (const [term, index] of terms) {
-    const own = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
+    const replicaTerm = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
     // An index up to `commitIndex` proves nothing: it may be from before an earlier recovery, after
     // which the terms began lower.
-    if (index > commitIndex && own !== undefined && own < term) end = Math.min(end, index - 1);
+    if (index > commitIndex && replicaTerm !== undefined && replicaTerm < term) end = Math.min(end, index - 1);
   }
   return end;
 }

@@ -1,5 +1,6 @@
-// Takes the builds that the survivors have kept into the directory of a new member, whose image may
-// not carry the code that its log needs.
+// During the recovery from a lost quorum, copies the builds (frozen bundles of service code) from
+// the surviving nodes into the directory of a new member, whose deployment may lack the code that
+// its log needs.
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';

@@ -1,5 +1,5 @@
-// Reads what the stores of surviving nodes have, checking every byte, and refuses those that do not
-// belong together.
+// For the recovery from a lost quorum, reads what the stores of the surviving nodes have, checking
+// every byte, and refuses those that do not belong together.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
@@ -38,7 +38,10 @@ import { decidedItems } from './skips.ts';
 export interface OldStore {
   readonly path: string;
   readonly snapshots: Pick<SnapshotStore, 'open'>;
-  /** The records of a partition come before its runs, which are together and ascend. */
+  /**
+   * A partition's Raft state comes before its runs (blocks of entries), which are together and
+   * ascend.
+   */
   items(only?: PartitionId): AsyncIterable<StoreItem>;
 }
 
@@ -59,7 +62,7 @@ interface Identity extends Admission {
 export interface Survivor extends Identity {
   readonly store: OldStore;
   readonly replicas: ReadonlyMap<PartitionId, Replica>;
-  /** The two parts of the state at the base of partition 0. */
+  /** The two parts of the state in the snapshot of partition 0. */
   readonly system: SystemState;
   readonly systemSessionTable: Uint8Array | undefined;
 }
@@ -73,7 +76,7 @@ export async function survivorsIn(stores: readonly OldStore[]): Promise<Survivor
   for (const store of stores) {
     const items = await decidedItems((only) => store.items(only));
     const survivor = await survivorIn({ path: store.path, snapshots: store.snapshots, items });
-    for (const other of survivors) checkTogether(other, survivor);
+    for (const other of survivors) checkSameCluster(other, survivor);
     survivors.push(survivor);
   }
   return survivors.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
@@ -137,7 +140,7 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
   const genesis = record && decodeGenesis(record);
   const admission = genesis?.admissions.get(nodeId);
   if (genesis?.isComplete !== true || admission === undefined)
-    throw unusable(
+    throw unusableStoreError(
       path,
       'has never taken part in a cluster, or its record of that is damaged; leave it out',
     );
@@ -180,7 +183,7 @@ async function systemParts(
   });
 }
 
-function checkTogether(one: Survivor, other: Survivor): void {
+function checkSameCluster(one: Survivor, other: Survivor): void {
   const [expected, actual] = [clusterIdOf(one.genesis), clusterIdOf(other.genesis)];
   if (expected !== actual || !isSameHistory(one, other)) {
     const which =
@@ -193,7 +196,7 @@ function checkTogether(one: Survivor, other: Survivor): void {
     );
   }
   if (one.nodeId === other.nodeId)
-    throw unusable(
+    throw unusableStoreError(
       other.store.path,
       `belongs to node ${one.nodeId}, as ${one.store.path} does; give only the newer one`,
     );
@@ -206,7 +209,7 @@ function isSameHistory(one: Survivor, other: Survivor): boolean {
   return noncesOf(one).some((nonce) => noncesOf(other).includes(nonce));
 }
 
-function unusable(path: string, problem: string): KommanderError {
+function unusableStoreError(path: string, problem: string): KommanderError {
   return new KommanderError(`${path} ${problem}`, {
     code: 'INVALID_ARGUMENT',
     details: { argument: 'DIR', path },

@@ -1,5 +1,6 @@
-// Tells by the timestamp of an entry whether a recovery keeps it. A message has the timestamps of
-// the entries that have sent and received it.
+// Decides by the timestamp of an entry whether a recovery from a lost quorum keeps it. This serves
+// to find lost messages between partitions: a message has the timestamps of the entries that have
+// sent and received it.
 
 import { must } from '../../base/assert.ts';
 import { isWrite, sessionEntryIn, visitCommands } from '../../node/shared/formats/session-entries.ts';
@@ -31,8 +32,8 @@ export async function timelinesOf(
   contents: Contents,
   prospects: readonly Prospect[],
 ): Promise<Map<PartitionId, Timeline>> {
-  const doubted = new Map(prospects.filter(isDoubted).map((each) => [each.partitionId, each]));
-  const logs = contents.logs.filter((log) => doubted.has(log.sealedFor ?? log.partitionId));
+  const uncertain = new Map(prospects.filter(isDoubted).map((each) => [each.partitionId, each]));
+  const logs = contents.logs.filter((log) => uncertain.has(log.sealedFor ?? log.partitionId));
   const timelines = new Map<PartitionId, Timeline>();
   for (const { partitionId, parts } of logs) {
     const committedAt = parts[0]?.replica.descriptor?.clock ?? 0;
@@ -41,7 +42,7 @@ export async function timelinesOf(
   const timelineOf = (id: PartitionId): Timeline => must(timelines.get(id), 'its log is read');
   for await (const { log, entries } of keptEntries(contents, logs)) {
     const timeline = timelineOf(log.partitionId);
-    const commitIndex = contents.gapEnd - (doubted.get(log.partitionId)?.unconfirmedCount ?? 0);
+    const commitIndex = contents.gapEnd - (uncertain.get(log.partitionId)?.unconfirmedCount ?? 0);
     for (const entry of entries.filter(isWrite)) {
       if (entry.index <= commitIndex) timeline.committedAt = payloadTimestamp(entry);
       else {
@@ -56,7 +57,7 @@ export async function timelinesOf(
     const target = timelineOf(sealedFor);
     target.committedAt = Math.max(target.committedAt, timelineOf(partitionId).committedAt);
   }
-  return new Map([...timelines].filter(([partitionId]) => doubted.has(partitionId)));
+  return new Map([...timelines].filter(([partitionId]) => uncertain.has(partitionId)));
 }
 
 export function isLost(timeline: Timeline | undefined, timestamp: Timestamp): boolean {

@@ -58,7 +58,7 @@ export async function* repairedItems(
     if (ongoing === undefined) yield item;
     else if (item.kind === 'run') {
       current = ongoing;
-      yield* aroundDamages(ongoing, item.entries);
+      yield* replaceDamagedRanges(ongoing, item.entries);
     } else if (item.kind === 'hardState') yield { ...item, hardState: hardStateAfter(ongoing) };
     else {
       if (item.kind === 'compaction') ongoing.compactedIndex = item.mark.index;
@@ -77,7 +77,7 @@ export function hardStateAfter({ need, committed }: PartitionRepair): HardState 
   return { term: committed.term, votedFor: undefined, commitIndex };
 }
 
-async function* aroundDamages(
+async function* replaceDamagedRanges(
   ongoing: OngoingRepair,
   entries: readonly Entry[],
 ): AsyncGenerator<StoreItem> {
@@ -88,45 +88,45 @@ async function* aroundDamages(
     if (committed !== undefined && entry.index > need.commitIndex) break;
     const [range] = ongoing.ranges;
     if (range !== undefined && range.from <= entry.index) {
-      yield* given(ongoing, kept);
+      yield* checkedRun(ongoing, kept);
       kept = [];
-      yield* fetched(ongoing, range);
+      yield* fetchedRuns(ongoing, range);
       ongoing.ranges = ongoing.ranges.slice(1);
       skipThrough = range.last;
     }
     if (entry.index > skipThrough) kept.push(entry);
   }
-  yield* given(ongoing, kept);
+  yield* checkedRun(ongoing, kept);
 }
 
 /** What was damaged at the end of the partition, and the committed entries after it. */
 async function* restOf(ongoing: OngoingRepair): AsyncGenerator<StoreItem> {
-  for (const range of ongoing.ranges) yield* fetched(ongoing, range);
+  for (const range of ongoing.ranges) yield* fetchedRuns(ongoing, range);
   const from = Math.max(ongoing.last?.index ?? 0, ongoing.compactedIndex) + 1;
   const last = ongoing.committed?.index ?? 0;
-  if (from <= last) yield* fetched(ongoing, { from, last });
+  if (from <= last) yield* fetchedRuns(ongoing, { from, last });
 }
 
-async function* fetched(ongoing: OngoingRepair, range: IndexRange): AsyncGenerator<StoreItem> {
+async function* fetchedRuns(ongoing: OngoingRepair, range: IndexRange): AsyncGenerator<StoreItem> {
   const { need, peer, last } = ongoing;
   const { partitionId } = need;
   // Starts one entry earlier: if two logs have the same entry, they are the same up to it (§5.3).
   const peerFirst = (peer.partitions.get(partitionId)?.compactedIndex ?? 0) + 1;
-  const isProven = last !== undefined && last.index === range.from - 1 && last.index >= peerFirst;
-  const from = isProven ? last.index : range.from;
-  let isFirst = isProven;
+  const hasOverlap = last !== undefined && last.index === range.from - 1 && last.index >= peerFirst;
+  const from = hasOverlap ? last.index : range.from;
+  let isFirst = hasOverlap;
   for await (const entries of fetchEntries(peer, partitionId, { ...range, from })) {
     const [first, ...others] = entries;
     if (isFirst && (first === undefined || last === undefined || !isSame(first, last)))
       throw refused(
         `${peer.nodeId} has another entry ${range.from - 1} in partition ${partitionId} than this store, although both are committed`,
       );
-    yield* given(ongoing, isFirst ? others : entries);
+    yield* checkedRun(ongoing, isFirst ? others : entries);
     isFirst = false;
   }
 }
 
-function* given(ongoing: OngoingRepair, entries: readonly Entry[]): Generator<StoreItem> {
+function* checkedRun(ongoing: OngoingRepair, entries: readonly Entry[]): Generator<StoreItem> {
   const { partitionId } = ongoing.need;
   for (const entry of entries) {
     const { last } = ongoing;
@@ -141,6 +141,6 @@ function* given(ongoing: OngoingRepair, entries: readonly Entry[]): Generator<St
 }
 
 function isSame(one: Entry, other: Entry): boolean {
-  const isPlace = one.index === other.index && one.term === other.term && one.kind === other.kind;
-  return isPlace && Buffer.compare(payloadOf(one), payloadOf(other)) === 0;
+  const isSamePosition = one.index === other.index && one.term === other.term && one.kind === other.kind;
+  return isSamePosition && Buffer.compare(payloadOf(one), payloadOf(other)) === 0;
 }

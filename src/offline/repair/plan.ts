@@ -71,7 +71,7 @@ function needOf(partition: SurveyedPartition, damages: readonly StoreDamage[]): 
     from: index,
     last,
   }));
-  const ranges = united(
+  const ranges = mergeRanges(
     found
       .filter(({ from }) => from <= commitIndex)
       .map(({ from, last }) => ({ from, last: Math.min(last, commitIndex) })),
@@ -90,7 +90,7 @@ function needOf(partition: SurveyedPartition, damages: readonly StoreDamage[]): 
   return { partitionId, hardState, commitIndex, ranges, end };
 }
 
-function united(ranges: readonly IndexRange[]): IndexRange[] {
+function mergeRanges(ranges: readonly IndexRange[]): IndexRange[] {
   const result: IndexRange[] = [];
   for (const range of ranges.toSorted((one, other) => one.from - other.from)) {
     const before = result.at(-1);
@@ -110,7 +110,7 @@ export function peerFor(need: PartitionNeed, peers: readonly LogPeer[]): LogPeer
   const from = ranges[0]?.from ?? commitIndex + 1;
   const last = end === undefined ? (ranges.at(-1)?.last ?? commitIndex) : commitIndex;
   const reasons: string[] = [];
-  const able = peers.filter(({ nodeId, partitions }) => {
+  const capablePeers = peers.filter(({ nodeId, partitions }) => {
     const positions = partitions.get(partitionId);
     if (positions === undefined) reasons.push(`${nodeId} has no such partition`);
     else if (positions.compactedIndex >= from)
@@ -120,7 +120,7 @@ export function peerFor(need: PartitionNeed, peers: readonly LogPeer[]): LogPeer
     else return true;
     return false;
   });
-  const [best] = able.toSorted(
+  const [best] = capablePeers.toSorted(
     (one, other) => appliedBy(other, partitionId) - appliedBy(one, partitionId),
   );
   if (best !== undefined) return best;

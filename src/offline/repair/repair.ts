@@ -69,7 +69,7 @@ export async function repairStore(
       repairedItems(store.items(), repairs),
       entryCounter('written', progress),
     );
-    const check = (found: StoreSurvey): string[] => mistakesIn(found, survey, repairs);
+    const check = (found: StoreSurvey): string[] => problemsIn(found, survey, repairs);
     await buildStore({ engine: store.engine, draft, source: store.path, items, check });
     const keptAs = await swap(target, draft);
     return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
@@ -83,16 +83,16 @@ async function isFinished(draft: string): Promise<boolean> {
 /** The repair of each damaged partition, and the peer that provides its entries. */
 async function repairsOf(
   { survey, node, states }: WalReport,
-  given: RepairPeers,
+  repairPeers: RepairPeers,
 ): Promise<PartitionRepair[]> {
   const needs = needsOf(survey);
   if (node?.clusterId === undefined) throw refused('the node that it belongs to cannot be read');
   const peers: LogPeer[] = [];
-  for (const url of given.urls) {
-    const peer = await given.describe(url);
-    const isOther = peer.clusterId !== node.clusterId;
-    if (isOther || peer.nodeId === node.nodeId) {
-      const why = isOther ? `belongs to cluster ${peer.clusterId}` : 'is the damaged node itself';
+  for (const url of repairPeers.urls) {
+    const peer = await repairPeers.describe(url);
+    const isOtherCluster = peer.clusterId !== node.clusterId;
+    if (isOtherCluster || peer.nodeId === node.nodeId) {
+      const why = isOtherCluster ? `belongs to cluster ${peer.clusterId}` : 'is the damaged node itself';
       throw new KommanderError(
         `${url} ${why}: give the peers of node ${node.nodeId} in cluster ${node.clusterId}`,
         { code: 'WRONG_CLUSTER', details: { url } },
@@ -161,7 +161,7 @@ async function termAt(peer: LogPeer, partitionId: number, index: LogIndex): Prom
 }
 
 /** What is wrong with the new store. Only the repaired parts may differ from the damaged one. */
-function mistakesIn(
+function problemsIn(
   found: StoreSurvey,
   before: StoreSurvey,
   repairs: readonly PartitionRepair[],

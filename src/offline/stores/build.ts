@@ -1,6 +1,10 @@
 // How the tools create a store: in a temporary directory, marked as unfinished until everything is
 // written, read again and compared. If a tool is interrupted, it leaves nothing that a node could
 // mistake for its log.
+//
+// A survey is the summary of a store that a full read gives. A base is where a partition's stored
+// log begins, with the state there. The mark is the file that identifies a directory as a finished
+// store.
 
 import { constants, cp, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -111,8 +115,8 @@ export function namesIn(path: string): Promise<readonly string[] | undefined> {
 }
 
 /**
- * The differences between two stores, in words. Only the division of the entries into runs may
- * differ.
+ * The differences between two stores, in words. Only the division of the entries into runs (stored
+ * blocks) may differ.
  */
 export function differences(expected: StoreSurvey, found: StoreSurvey): string[] {
   const problems: string[] = [];

@@ -1,6 +1,6 @@
 // Copies the store of a stopped node to a new directory, in the format of any engine. The source is
-// only read. At the end both are read again and compared: metadata, hard states, bases, marks and
-// every entry.
+// only read. At the end both are read again and compared: metadata, hard states, the positions at
+// which the logs begin or are compacted, and every entry.
 
 import { resolve, sep } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';

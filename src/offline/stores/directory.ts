@@ -31,22 +31,22 @@ export interface DirectoryFacts {
 
 /**
  * @param path absolute
- * @param named undefined: the engine that suits the directory
+ * @param requestedEngine undefined: the engine that suits the directory
  * @throws the error of the library or of the file system with which a start would fail
  */
 export async function describeDirectory(
   path: string,
-  named: DurableEngineName | undefined,
+  requestedEngine: DurableEngineName | undefined,
 ): Promise<DirectoryFacts> {
-  const engine = named ?? (await chooseEngine(path)).engine;
-  const present = nearestPresent(path);
-  await access(present, constants.W_OK | constants.X_OK);
-  const state = present === path ? await stateOf(path, engine) : 'new';
+  const engine = requestedEngine ?? (await chooseEngine(path)).engine;
+  const existingPath = nearestPresent(path);
+  await access(existingPath, constants.W_OK | constants.X_OK);
+  const state = existingPath === path ? await stateOf(path, engine) : 'new';
   if (engine === 'rocksdb') checkRocksDb(state === 'new' ? 'beginStore' : 'open');
-  const figures = diskFiguresAt(present);
+  const figures = diskFiguresAt(existingPath);
   const space = figures && diskSpaceOf(figures);
   const reserveBytes = engine === 'rocksdb' ? reserveBytesByDefault : freeBytesMin;
-  return { state, engine, present, space, reserveBytes, fileSystemType: figures?.type ?? 0 };
+  return { state, engine, present: existingPath, space, reserveBytes, fileSystemType: figures?.type ?? 0 };
 }
 
 /** A link that leads nowhere counts as present: a directory cannot be created in its place. */

@@ -12,12 +12,13 @@ export interface WalReport {
   readonly survey: StoreSurvey;
   /** Undefined: the metadata of the node cannot be read, which `survey` lists as well. */
   readonly node: NodeFacts | undefined;
-  /** What each readable base says about its state. */
+  /** What each readable base (the start of a partition's stored log) says about its state. */
   readonly states: ReadonlyMap<PartitionId, BaseFacts>;
 }
 
 /**
- * Surveys the store. Invalid metadata, incomplete snapshots and missing votes count as damage, too.
+ * Reads and summarises the whole store. Invalid metadata, incomplete snapshots and missing votes
+ * count as damage, too.
  */
 export async function reportOf(
   store: ClosedStore,
@@ -46,15 +47,15 @@ function missingVotes(
   { partitions, damages }: StoreSurvey,
   { partitionIds }: NodeFacts,
 ): StoreDamage[] {
-  const anything = damages.filter(({ lost }) => lost === 'anything');
+  const unboundedDamages = damages.filter(({ lost }) => lost === 'anything');
   const found = new Map(partitions.map((each) => [each.partitionId, each]));
   const missing: StoreDamage[] = [];
   for (const partitionId of partitionIds) {
     // Another damaged place may already explain the missing hard state.
-    const isTold = anything.some((each) => (each.partitionId ?? partitionId) === partitionId);
+    const isAlreadyReported = unboundedDamages.some((each) => (each.partitionId ?? partitionId) === partitionId);
     const { hardState, base, termRuns } = found.get(partitionId) ?? {};
     const logTerm = Math.max(base?.term ?? 0, termRuns?.at(-1)?.term ?? 0);
-    if (isTold || (hardState !== undefined && hardState.term >= logTerm)) continue;
+    if (isAlreadyReported || (hardState !== undefined && hardState.term >= logTerm)) continue;
     const what = `there is no hard state of term ${logTerm} or later`;
     missing.push({ ...wholeDamage(what, undefined), partitionId });
   }

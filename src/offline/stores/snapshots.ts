@@ -1,5 +1,6 @@
-// Checks the snapshots that belong to the bases of a closed store. A node reads a snapshot only
-// when it needs it; the tools read all of them completely. Nothing is written.
+// Checks the snapshots that belong to the bases (the positions at which the stored logs begin) of a
+// closed store. A node reads a snapshot only when it needs it; the tools read all of them
+// completely. Nothing is written.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';

@@ -1,8 +1,8 @@
 // The half of the SQL driver that runs in the replicas: one command and one query.
 //
-// A frozen version imports this file instead of bundling it, and logs are replayed with it. So the
-// input of `sqlWrite`, its effects, its results and whether it fails must never change. Whatever
-// can be decided by the caller belongs into `driver.ts`.
+// A frozen version (the bundled code of a service) imports this file instead of bundling it, and
+// logs are replayed with it. So the input of `sqlWrite`, its effects, its results and whether it
+// fails must never change. Whatever can be decided by the caller belongs into `driver.ts`.
 
 import { FreeKommanderError, invalidOption } from '../../base/errors.ts';
 import type { Schema } from '../../base/operation-types.ts';
@@ -46,7 +46,7 @@ interface SqlCalls<IsPublic> {
   };
 }
 
-/** All copies of the package share these keys. The port asks for the first. */
+/** All copies of the package share these keys. The HTTP port checks the first. */
 const fullAccessKey = Symbol.for('kommander.fullAccess');
 const sqlCallKey = Symbol.for('kommander.sqlCall');
 
@@ -72,8 +72,8 @@ export function sqlCalls<IsPublic extends boolean = false>(
     { ...options },
     { owner: 'sqlCalls()' },
   );
-  const own = { ...settings, input: stepsSchema, [fullAccessKey]: true, [sqlCallKey]: true };
-  const sqlWrite = command(own as object, (database: Database, steps: Steps) =>
+  const callOptions = { ...settings, input: stepsSchema, [fullAccessKey]: true, [sqlCallKey]: true };
+  const sqlWrite = command(callOptions as object, (database: Database, steps: Steps) =>
     // The details of a refusal would be stored, but the texts of errors differ between replicas.
     runAll(database, steps, (details) => {
       throw new FreeKommanderError(details.reason, {
@@ -82,7 +82,7 @@ export function sqlCalls<IsPublic extends boolean = false>(
       });
     }),
   );
-  const sqlRead = query(own as object, (database: Database, steps: Steps, { refuse }) =>
+  const sqlRead = query(callOptions as object, (database: Database, steps: Steps, { refuse }) =>
     runAll(database, steps, (details) => refuse(details.sqliteCode, details) as never),
   );
   return { commands: { sqlWrite }, queries: { sqlRead } } as never;

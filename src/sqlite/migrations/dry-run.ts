@@ -1,6 +1,7 @@
-// Tries a migration in a process. A dry run usually runs on a copy of the database, while entries
-// go on being applied. It runs on the database itself if there is no room for a copy. So does the
-// last dry run before the switch, for which the writes wait anyway.
+// Runs the dry run of a migration in a child process. It usually runs on a copy of the database,
+// while entries continue to be applied. It runs on the database itself if there is no space for a
+// copy. So does the last dry run before the switch (the entry at which the replicas migrate), for
+// which the writes wait anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
@@ -14,32 +15,32 @@ import type { MigrationSeed } from './remote.ts';
 export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
   const { database } = job;
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
-  const moment = { entry, timeMs: database.own.summary.header.timeMs };
-  if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, moment))) return;
+  const seed = { entry, timeMs: database.own.summary.header.timeMs };
+  if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, seed))) return;
   await database.log.lending((dropUncommitted) =>
-    inPlace(job, { moment, dropUncommitted }, (remote) =>
+    inPlace(job, { moment: seed, dropUncommitted }, (remote) =>
       remote.runStages(dryRunStages(database, job), job.onStep),
     ),
   );
 }
 
-/** @returns false if the disk had no room */
-async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
+/** @returns false if the disk was full */
+async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
   const { database, withRemote, onStep } = job;
   const { files, log } = database;
-  let hasRoom = true;
+  let hasSpace = true;
   const work = async (): Promise<void> => {
     await removeFile(files, files.triedPath);
     await withRemote(async (remote) => {
       try {
         await log.reading(async () => {
-          await remote.open(files.path, moment, true);
+          await remote.open(files.path, seed, true);
           onStep('copying the database');
           await remote.exec(['PRAGMA synchronous = OFF']);
           await remote.run('VACUUM INTO ?', [[files.triedPath]]);
           await remote.close();
         });
-        await remote.open(files.triedPath, moment);
+        await remote.open(files.triedPath, seed);
         await remote.exec([
           'PRAGMA journal_mode = OFF',
           'PRAGMA synchronous = OFF',
@@ -49,7 +50,7 @@ async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
         await remote.runStages(dryRunStages(database, job), onStep);
         await remote.close();
       } catch (error) {
-        hasRoom = !isFull(error, files);
+        hasSpace = !isFull(error, files);
         throw error;
       }
     });
@@ -63,9 +64,9 @@ async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
       }
     });
   } catch (error) {
-    if (hasRoom) throw error;
+    if (hasSpace) throw error;
   }
-  return hasRoom;
+  return hasSpace;
 }
 
 function dryRunStages({ versions }: OpenDatabase, { span }: Job): ReturnType<typeof stagesOf> {

@@ -1,5 +1,6 @@
-// Lets a process write to a partition's database, in one transaction, while the node's own
-// connection only reads. A process that is killed before its commit leaves nothing behind.
+// Lets a migration's child process write to a partition's database, in one transaction, while the
+// node's own connection only reads. A process that is killed before its commit leaves nothing
+// behind.
 
 import { fullError, isFull } from '../health.ts';
 import type { OpenDatabase } from '../open-database.ts';
@@ -8,7 +9,7 @@ import type { Span } from '../schema.ts';
 import { walSettings } from '../write-ahead-log.ts';
 import type { MigrationSeed, RemoteConnection } from './remote.ts';
 
-/** One attempt at a dry run or a switch. */
+/** One attempt at a dry run of a migration, or at the real one (the switch). */
 export interface Job {
   readonly database: OpenDatabase;
   readonly span: Span;
@@ -43,7 +44,7 @@ export async function inPlace(
         await remote.run(ownStatements.resetCounters);
         await work(remote);
       } catch (error) {
-        // Decides now that the disk was full. After the room is given back, the error of a quota
+        // Decides now that the disk was full. After the space is freed, the error of a quota
         // would look like damage.
         if (!isFull(error, files)) throw error;
         throw fullError((error as Error).message);

@@ -2,6 +2,9 @@
 // killed. A migration in SQL runs in a child process. One that is a function runs on the event
 // loop, and so does SQL where no process can be started, or under the clock of a test. Both ways
 // give the same database.
+//
+// A switch is the log entry at which the replicas migrate to a later version of the service. Each
+// replica first tries the migration in a dry run, whose result is discarded.
 
 import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
@@ -59,7 +62,7 @@ export class Migrator {
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
   readonly #file: DatabaseFile;
-  readonly #areEmpty = new Map<Version, boolean>();
+  readonly #isEmptyByVersion = new Map<Version, boolean>();
   readonly #canFail = new Map<Version, boolean>();
   #hasStartFailed = false;
   /** Ends the dry run that is under way. */
@@ -76,8 +79,8 @@ export class Migrator {
     const { migrate = '' } = version.definition;
     if (typeof migrate !== 'string') return 'blocking';
     const isEmpty =
-      this.#areEmpty.get(version) ?? statementsOf(migrate).every(({ effect }) => effect === 'none');
-    this.#areEmpty.set(version, isEmpty);
+      this.#isEmptyByVersion.get(version) ?? statementsOf(migrate).every(({ effect }) => effect === 'none');
+    this.#isEmptyByVersion.set(version, isEmpty);
     if (isEmpty) return 'none';
     return this.#wantsProcess() && processObstacle() === undefined ? 'concurrent' : 'blocking';
   }
@@ -107,13 +110,13 @@ export class Migrator {
     const isOvertaken = (): boolean =>
       database !== this.#file.found() || database.own.summary.header.version !== span.from;
     try {
-      const isDone = await this.#remotely(span, dryRun.signal, (job) => {
-        if (isOvertaken()) throw overtaken();
+      const isDone = await this.#runInProcess(span, dryRun.signal, (job) => {
+        if (isOvertaken()) throw databaseChangedError();
         return tryRemotely(job, isLast);
       });
       if (!isDone) await this.#tryInline(database, to);
     } catch (error) {
-      if (isOvertaken()) throw overtaken();
+      if (isOvertaken()) throw databaseChangedError();
       if (isLocked(error))
         throw new FreeKommanderError('another program holds the write lock of the database', {
           code: 'PARTITION_BUSY',
@@ -130,7 +133,7 @@ export class Migrator {
   applying(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
     const span = this.#switchIn(database, batch.entries);
     if (span === undefined) return batch.apply();
-    this.#dryRun?.abort(overtaken());
+    this.#dryRun?.abort(databaseChangedError());
     return this.#switch(span, batch);
   }
 
@@ -160,14 +163,14 @@ export class Migrator {
     const attempt = (job: Job): Promise<void> =>
       switchRemotely(job, {
         entry,
-        rehearse: (standIn) => this.#standingIn(standIn, () => batch.outcomeOf(entry)),
+        rehearse: (standIn) => this.#withStandIn(standIn, () => batch.outcomeOf(entry)),
         apply: (standIn) => {
           hasApplied = true;
-          outcomes = this.#standingIn(standIn, batch.apply);
+          outcomes = this.#withStandIn(standIn, batch.apply);
         },
         holdQueries: () => this.#holdQueries(),
       });
-    return this.#remotely(span, undefined, attempt).then(
+    return this.#runInProcess(span, undefined, attempt).then(
       () => outcomes ?? this.#whenWritable(batch.apply),
       (error: unknown) => {
         if (hasApplied) throw error;
@@ -175,16 +178,16 @@ export class Migrator {
         const fail: StandIn = () => {
           throw error;
         };
-        return this.#whenWritable(() => this.#standingIn(fail, batch.apply));
+        return this.#whenWritable(() => this.#withStandIn(fail, batch.apply));
       },
     );
   }
 
   /**
-   * Runs `attempt`, and repeats it if its process is killed.
+   * Runs `attempt`, and retries it if its process is killed.
    * @returns false if the migration must run on the event loop
    */
-  async #remotely(
+  async #runInProcess(
     span: Span,
     unwanted: AbortSignal | undefined,
     attempt: (job: Job) => Promise<void>,
@@ -239,7 +242,7 @@ export class Migrator {
     while (log.hold !== undefined) await log.hold;
     database.transaction.commit();
     // A transaction that is still open belongs to a split or merge.
-    if (connection.raw.isTransaction) throw overtaken();
+    if (connection.raw.isTransaction) throw databaseChangedError();
     try {
       holding(this.#instance, { kind: 'migration', name: String(to) }, () =>
         tryVersion(database, to),
@@ -256,7 +259,7 @@ export class Migrator {
     return write();
   }
 
-  #standingIn<Result>(standIn: StandIn, apply: () => Result): Result {
+  #withStandIn<Result>(standIn: StandIn, apply: () => Result): Result {
     this.standIn = standIn;
     try {
       return apply();
@@ -289,7 +292,7 @@ export class Migrator {
   }
 }
 
-function overtaken(): Error {
+function databaseChangedError(): Error {
   return new FreeKommanderError('the database has changed during the dry run; try again', {
     code: 'PARTITION_BUSY',
   });

@@ -1,5 +1,5 @@
 // Runs the stages of a migration in a child process, one statement after the other. The process has
-// no logic of its own: it is a connection whose statements do not hold the event loop.
+// no logic of its own: it is a connection whose statements do not block the event loop.
 
 import { failedAfter, namingFile, noteFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -130,7 +130,7 @@ export class RemoteConnection {
 
   /**
    * Refuses a sequence at the highest rowid. AUTOINCREMENT would then fail with the error of a full
-   * disk, although there is room.
+   * disk, although there is space.
    */
   async #checkSequences(): Promise<void> {
     const sql = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'";

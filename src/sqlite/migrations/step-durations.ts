@@ -8,11 +8,11 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { Connection } from '../connection.ts';
 import { describedStatement } from '../plans.ts';
 
-/** The timing of one dry run or switch. It starts at construction. */
+/** The timing of one migration, or of its dry run. It starts at construction. */
 export class MigrationTiming {
   readonly #connection: Connection;
   readonly #beganMs = systemClock.monotonicMs();
-  #present: { readonly sql: string | undefined; readonly sinceMs: number } | undefined;
+  #currentStep: { readonly sql: string | undefined; readonly sinceMs: number } | undefined;
   #slowest: (SlowStatement & { readonly elapsedMs: number }) | undefined;
 
   /**
@@ -25,8 +25,8 @@ export class MigrationTiming {
   /** Ends the step before. @param sql undefined if the next step is no statement */
   step(sql: string | undefined): void {
     const sinceMs = systemClock.monotonicMs();
-    const before = this.#present;
-    this.#present = { sql, sinceMs };
+    const before = this.#currentStep;
+    this.#currentStep = { sql, sinceMs };
     if (before?.sql === undefined) return;
     const elapsedMs = sinceMs - before.sinceMs;
     if (elapsedMs > (this.#slowest?.elapsedMs ?? 0))

@@ -1,7 +1,8 @@
-// Applies a switch whose migration runs in a process. The tables, the timers and the summary must
-// change in one transaction, and that transaction belongs to the process. So the entry is applied
-// twice. First comes a rehearsal without the SQL, which shows what else the process must write.
-// After the commit, the entry is applied again, to bring the state in memory up to date.
+// Applies a switch (the log entry that upgrades a service's version) whose migration runs in a
+// child process. The tables, the timers and the summary (the library's row with the applied index)
+// must change in one transaction, and that transaction belongs to the process. So the entry is
+// applied twice. First comes a rehearsal without the SQL, which shows what else the process must
+// write. After the commit, the entry is applied again, to bring the state in memory up to date.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -28,14 +29,16 @@ export interface SwitchEntry {
   rehearse(standIn: StandIn): void;
   /** Applies and commits it. */
   apply(standIn: StandIn): void;
-  /** Makes queries wait. @returns the function that lets them go on */
+  /** Makes queries wait. @returns the function that lets them continue */
   holdQueries(): () => void;
 }
 
 interface Rehearsal {
   readonly summary: Summary;
   readonly timeMs: number;
-  /** The timers that change, by key and id. One without `timer` is deleted. */
+  /**
+   * The timers that change, by key and id, which `place` holds too. One without `timer` is deleted.
+   */
   readonly timers: ReadonlyMap<string, { readonly place: Values; readonly timer?: Timer }>;
 }
 
@@ -43,19 +46,19 @@ interface Rehearsal {
  * Entries wait meanwhile. Queries see the old version until the commit.
  * @throws what the migration throws, a `ProcessFailure`, or the reason of the signal
  */
-export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
+export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
   const { connection, own, versions, log } = database;
   return log.lending(async (dropUncommitted) => {
-    const rehearsal = rehearsed(job, given);
-    const moment = { entry: given.entry, timeMs: rehearsal.timeMs };
+    const rehearsal = rehearsed(job, switchEntry);
+    const moment = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
     // Removes our triggers now. That is no longer possible once the process has dropped their
     // table.
     unwatch(connection, own.summary);
     let isWatched = false;
     const adopt: StandIn = () => {
       own.reload();
-      assert(own.summary.index === given.entry.index, 'the node sees the commit of its process');
+      assert(own.summary.index === switchEntry.entry.index, 'the node sees the commit of its process');
       own.summary.sums = rehearsal.summary.sums;
       connection.forgetStatements();
       watch(connection, tablesOf(versions, own.summary), own.summary);
@@ -64,17 +67,17 @@ export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
     try {
       await inPlace(job, { moment, dropUncommitted }, async (remote) => {
         // A child process from before a restart may have outlived its node, and committed.
-        assert(own.storedIndex() < given.entry.index, 'a migration runs once');
+        assert(own.storedIndex() < switchEntry.entry.index, 'a migration runs once');
         await remote.runStages(stagesOf(versions, span), onStep);
         onStep('committing');
         await writeOwnTables(remote, rehearsal);
         // The code of one version must never see the tables of another.
-        const letQueriesGo = given.holdQueries();
+        const releaseQueries = switchEntry.holdQueries();
         try {
-          await commit(database, remote, given.entry);
-          given.apply(adopt);
+          await commit(database, remote, switchEntry.entry);
+          switchEntry.apply(adopt);
         } finally {
-          letQueriesGo();
+          releaseQueries();
         }
       });
     } finally {
@@ -84,10 +87,10 @@ export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
   });
 }
 
-function rehearsed({ database, span }: Job, given: SwitchEntry): Rehearsal {
+function rehearsed({ database, span }: Job, switchEntry: SwitchEntry): Rehearsal {
   const { connection, own, versions } = database;
   const timers = new Map<string, { readonly place: Values; readonly timer?: Timer }>();
-  const noting: TimerTable = {
+  const recordingTimers: TimerTable = {
     ...own.timers,
     set(timer) {
       const place = [timer.key, timer.id];
@@ -102,16 +105,16 @@ function rehearsed({ database, span }: Job, given: SwitchEntry): Rehearsal {
   let timeMs: number | undefined;
   begin(database);
   try {
-    given.rehearse((sources) => {
+    switchEntry.rehearse((sources) => {
       timeMs = sources.timeMs;
       own.summary.header.version = span.to;
-      migrateTimers(versions, noting, span);
+      migrateTimers(versions, recordingTimers, span);
     });
     noteSums(connection, own.summary);
     const summary = structuredClone(own.summary);
     const known = new Map(summary.sums);
     summary.sums = tablesOf(versions, summary).map(({ name }) => [name, known.get(name) ?? 0]);
-    summary.index = given.entry.index;
+    summary.index = switchEntry.entry.index;
     return { summary, timers, timeMs: must(timeMs, 'the entry is a switch') };
   } catch (error) {
     // Unwraps the error, because applying the entry will wrap it again.

@@ -49,10 +49,10 @@ export async function planChanges(reading: SqlReading, sql: string): Promise<Cha
   if (texts.length > changedRowsMax)
     throw refusal(`a statement may change ${changedRowsMax} rows; divide it with WHERE`);
   const rows = texts.map((text) => {
-    const [own, ...cells] = JSON.parse(text) as [string | null, ...SqlCell[]];
-    if (own === null && key !== undefined) throw refusal(`${table.key} must not be NULL`);
+    const [rowKey, ...cells] = JSON.parse(text) as [string | null, ...SqlCell[]];
+    if (rowKey === null && key !== undefined) throw refusal(`${table.key} must not be NULL`);
     const row = {
-      key: own,
+      key: rowKey,
       at: cells.splice(0, at.length),
       values: cells.splice(0, values.length),
     };

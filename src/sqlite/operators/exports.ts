@@ -1,5 +1,5 @@
 // Reads a partition of any size for an export. A replica opens a cursor: a process that keeps one
-// read transaction, beside which the writes go on. The node that the operator asks fetches its
+// read transaction, beside which the writes continue. The node that the operator asks fetches its
 // pages one by one, so that neither holds more than a page.
 
 import { KommanderError } from '../../base/errors.ts';
@@ -21,7 +21,10 @@ import { schemaOf } from '../schema.ts';
 import { refusal } from './statements.ts';
 
 export const exportLimits = {
-  /** The cursors of this process. They are no readers, which they would keep for long. */
+  /**
+   * The most cursors at a time. They do not use the shared pool of reader processes, which they
+   * would occupy for long.
+   */
   countMax: 4,
   pageBytes: 524_288,
   /** A cursor ends if no page is fetched for this long, because it holds back checkpoints. */
@@ -37,7 +40,7 @@ interface Cursor {
   readonly process: SqlProcess;
   readonly ended: PromiseWithResolvers<void>;
   timer: Timer | undefined;
-  /** The last page is kept, because a read may be repeated on its way. */
+  /** The last page is kept, because a read may be retried. */
   number: number;
   page: Promise<SqlPage>;
 }

@@ -1,6 +1,6 @@
-// Finds the rows and columns that a statement needs from each partition, so that it can run once on
-// the rows of all. It may ask for too much, but never for too little: a table or column counts as
-// needed wherever its name appears in the statement.
+// Finds the rows and columns that an operator's SQL statement needs from each partition, so that it
+// can run once on the rows of all. It may ask for too much, but never for too little: a table or
+// column counts as needed wherever its name appears in the statement.
 
 import { rowidNames } from '../ranges.ts';
 import type { Schema, Table } from '../schema.ts';
@@ -32,8 +32,8 @@ export function extractsFor(
   schema: Schema,
   sql: string,
 ): { readonly extracts: Extract[]; readonly views: string[] } {
-  const own = tokensIn(sql);
-  const tokens = [...own];
+  const statementTokens = tokensIn(sql);
+  const tokens = [...statementTokens];
   const views = new Set<string>();
   const allViews = [...schema.definitions].filter(([, text]) => /^CREATE VIEW/i.test(text));
   // The loop also visits the tokens that it adds.
@@ -47,7 +47,7 @@ export function extractsFor(
   const names = [...new Map(tokens.map((token) => [token.value, token])).values()];
   const isMentioned = (name: string): boolean => names.some((token) => isNamed(token, name));
   const needsAll = tokens.some((_, at) => usesAllColumns(tokens, at));
-  const single = singleTableOf(schema, sql, own);
+  const single = singleTableOf(schema, sql, statementTokens);
   const tables = single ? [single.table] : schema.tables.filter(({ name }) => isMentioned(name));
   const extracts = tables.map((table) => {
     const columns = columnsOf(schema, table).filter(({ name }) => needsAll || isMentioned(name));
@@ -113,7 +113,7 @@ function singleTableOf(
   if (table === undefined) return undefined;
   // A condition that draws random numbers must not be tested twice: in each partition, and then on
   // the gathered rows.
-  const isDrawn = tokens.some(({ value }) => value === 'random' || value === 'randomblob');
+  const usesRandom = tokens.some(({ value }) => value === 'random' || value === 'randomblob');
   const source = `FROM ${from?.text}${where ? ` WHERE ${where.text}` : ''}`;
   const [, count, offset = 0] =
     /^\s*(\d{1,9})(?:\s+offset\s+(\d{1,9}))?$/i.exec(limit?.text ?? '') ?? [];
@@ -128,7 +128,7 @@ function singleTableOf(
       : []),
     `SELECT ${columns} ${source}`,
   ];
-  return { table, selectsOf: isDrawn ? () => [] : selectsOf };
+  return { table, selectsOf: usesRandom ? () => [] : selectsOf };
 }
 
 /** A cache: the tables of a schema never change. */

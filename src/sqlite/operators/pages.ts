@@ -1,5 +1,5 @@
-// Answers an operator's statement from one replica. The rows may be more than a frame takes, so
-// they are kept for a moment, and fetched in pages.
+// Answers an operator's SQL statement from one replica. The rows may not fit into one network
+// message, so they are kept for a moment, and fetched in pages.
 
 import type { Timer } from '../../ports/clock.ts';
 import type { SqlPage, SqlRequest, SqlRows } from '../../services/service/tables.ts';
@@ -11,7 +11,7 @@ import { readingIn, refusal } from './statements.ts';
 
 export const pageLimits = { bytesMax: 524_288, keptCountMax: 4, keptMs: 10_000 };
 
-const kept = new Map<string, { readonly rows: SqlRows; readonly timer: Timer }>();
+const pendingResults = new Map<string, { readonly rows: SqlRows; readonly timer: Timer }>();
 
 /** @throws REQUEST_REFUSED */
 export async function pageOf(database: OpenDatabase, request: SqlRequest): Promise<SqlPage> {
@@ -19,7 +19,7 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
   const { connection, files, log } = database;
   const { id } = request;
   const from = 'from' in request ? request.from : 0;
-  let rows = kept.get(id)?.rows;
+  let rows = pendingResults.get(id)?.rows;
   if (!('from' in request)) {
     const { sql, timeoutMs, bytesMax, lastCount, label } = request;
     readingIn(sql);
@@ -36,14 +36,14 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
   const end = from + pageLimits.bytesMax;
   drop(id);
   if (end < lines.byteLength) {
-    const [oldest = ''] = kept.keys();
-    if (kept.size >= pageLimits.keptCountMax) drop(oldest);
-    kept.set(id, { rows, timer: systemClock.setTimer(pageLimits.keptMs, () => drop(id)) });
+    const [oldest = ''] = pendingResults.keys();
+    if (pendingResults.size >= pageLimits.keptCountMax) drop(oldest);
+    pendingResults.set(id, { rows, timer: systemClock.setTimer(pageLimits.keptMs, () => drop(id)) });
   }
   return { columns, lines: new Uint8Array(lines.subarray(from, end)), byteCount: lines.byteLength };
 }
 
 function drop(id: string): void {
-  kept.get(id)?.timer.cancel();
-  kept.delete(id);
+  pendingResults.get(id)?.timer.cancel();
+  pendingResults.delete(id);
 }

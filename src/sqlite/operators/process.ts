@@ -1,4 +1,5 @@
-// Runs the statements of operators in the reader processes, which can be killed within a statement.
+// Runs the statements of operators in the readers: shared child processes that can be killed within
+// a statement.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Selection, SqlRows } from '../../services/service/tables.ts';

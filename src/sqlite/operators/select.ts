@@ -22,12 +22,14 @@ type SelectRequest = Omit<Selection, 'timeoutMs'>;
 
 const planBytesMax = 1_048_576;
 
+/** Runs the statement once, over the rows of all partitions. */
 export async function selectWhole(reading: SqlReading, sql: string): Promise<SqlRows> {
   if (isPlanWanted(sql)) return await planOf(reading, sql);
   await checkValid(reading, sql, readingIn(sql).tokens);
   return await selectChecked(reading, { sql, bytesMax: sqlLimits.bytesMax });
 }
 
+/** Runs the statement in each partition, and labels the rows with its id. */
 export async function selectEach(reading: SqlReading, sql: string): Promise<SqlRows> {
   if (isPlanWanted(sql)) return await planOf(reading, sql);
   readingIn(sql);

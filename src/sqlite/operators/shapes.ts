@@ -86,6 +86,6 @@ function kindOf(type: string): ColumnShape['kind'] {
   if (/REAL|FLOA|DOUB/.test(type)) return 'real';
   // A BIT of several bits is a string of them.
   if (/BOOL|^(?:SMALL|BIG)?SERIAL[248]?\b|^BIT(?:\s*\(\s*1\s*\))?$/.test(type)) return 'integer';
-  // Such types as DATE and JSON have a numeric affinity too, but hold texts.
+  // Such types as DATE and JSON have a numeric affinity too, but hold strings.
   return /NUM|DEC|^(?:MONEY|SMALLMONEY|FIXED)\b/.test(type) ? 'real' : 'any';
 }

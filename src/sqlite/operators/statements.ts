@@ -35,7 +35,7 @@ export function statementIn(sql: string): SqlStatement {
     const [first, second] = statementsOf(sql);
     if (first === undefined || second !== undefined) throw new Error('give exactly one statement');
     checkAllowed(first, 'command');
-    // Refuses a parameter, which would be NULL, and a byte order mark, which SQLite takes for a
+    // Refuses a parameter, which would be NULL, and a byte order mark, which SQLite treats as a
     // space while `checkAllowed` does not.
     const odd = first.tokens.find(
       ({ kind, value }) => (kind === 'word' || kind === 'sign') && /^[?:@$#]|\ufeff/.test(value),
@@ -89,17 +89,17 @@ export function clausesOf(
   dividers: readonly string[],
 ): [divider: string, clause: Clause][] {
   const parts: [string, { tokens: Token[]; start: number }][] = [];
-  let own = { tokens: [] as Token[], start };
-  parts.push(['', own]);
+  let current = { tokens: [] as Token[], start };
+  parts.push(['', current]);
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
     const value = token.kind === 'word' || token.kind === 'sign' ? token.value : '';
     depth += Number(value === '(') - Number(value === ')');
     const isOperator = value === 'from' && wordOf(tokens[at - 1]) === 'distinct';
     if (depth === 0 && dividers.includes(value) && !isOperator) {
-      own = { tokens: [], start: token.end };
-      parts.push([value, own]);
-    } else own.tokens.push(token);
+      current = { tokens: [], start: token.end };
+      parts.push([value, current]);
+    } else current.tokens.push(token);
   }
   return parts.map(([divider, part]) => [
     divider,
@@ -109,8 +109,8 @@ export function clausesOf(
 
 /** Whether a token is this name. A token keeps the doubled quotes within a name. */
 export function isNamed({ value }: Token, name: string): boolean {
-  const [own, wanted] = [value.toLowerCase(), name.toLowerCase()];
-  return own === wanted || own.replace(/(["'`])\1/g, '$1') === wanted;
+  const [current, wanted] = [value.toLowerCase(), name.toLowerCase()];
+  return current === wanted || current.replace(/(["'`])\1/g, '$1') === wanted;
 }
 
 /** Whether the tokens are a name and perhaps an alias. */

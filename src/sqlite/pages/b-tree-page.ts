@@ -131,7 +131,7 @@ function eraseBetweenCells(
   { header, content, cellCount }: Record<'header' | 'content' | 'cellCount', number>,
 ): void {
   let freeBlock = page.readUInt16BE(header + 1);
-  let [metCount, fragmentBytes, at] = [0, 0, content];
+  let [seenCellCount, fragmentBytes, at] = [0, 0, content];
   while (at < pageBytes) {
     if (at === freeBlock) {
       demand(at <= pageBytes - 4, 'a free block begins within its page');
@@ -146,10 +146,10 @@ function eraseBetweenCells(
       fragmentBytes += 1;
     } else {
       at = ends[at] as number;
-      metCount += 1;
+      seenCellCount += 1;
     }
   }
-  const isDisjoint = at === pageBytes && metCount === cellCount && freeBlock === 0;
+  const isDisjoint = at === pageBytes && seenCellCount === cellCount && freeBlock === 0;
   demand(isDisjoint, 'no byte of a page has two uses');
   demand(fragmentBytes === page[header + 7], 'a page counts its fragments');
 }

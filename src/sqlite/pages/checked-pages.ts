@@ -1,7 +1,7 @@
 // Reads a database's file once for a snapshot: its pages are checked, and cleared of the remains of
 // deleted rows, as they pass. `VACUUM INTO` and `quick_check` do the same with a temporary copy and
-// several reads (`../copies.ts`). They remain the judges of damage, and take the files that are
-// refused here, so a refusal says only that a file is not known to be sound.
+// several reads (`../copies.ts`). Only they decide whether a file is damaged, and they handle the
+// files that are refused here. So a refusal says only that a file is not known to be intact.
 
 import { assert } from '../../base/assert.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
@@ -42,7 +42,7 @@ const treesQuery = `
   )) AS trees FROM sqlite_schema AS tree WHERE rootpage > 0`;
 
 /**
- * The bytes of the file, in chunks that share one buffer. They are sound only if the iteration ends
+ * The bytes of the file, in chunks that share one buffer. They are valid only if the iteration ends
  * without an error. There is no chunk if this way of reading does not suit the file.
  *
  * @throws MalformedBytesError the file may be damaged

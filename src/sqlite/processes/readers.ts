@@ -1,5 +1,6 @@
-// The processes that read databases for slow queries and for operators, and the queue of those who
-// wait for one. All nodes of a process share them, because they share its processors.
+// The pool of readers: child processes that read databases for slow queries and for operators. It
+// queues the callers who wait for one. All nodes of a process share the pool, because they share
+// its processors.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -65,7 +66,7 @@ class Readers {
   ): Promise<Result> {
     const party = this.#parties.get(name) ?? { waiting: new Set(), runningCount: 0, isSlow: false };
     this.#parties.set(name, party);
-    await this.#turn(party, signal);
+    await this.#awaitTurn(party, signal);
     const beganMs = systemClock.monotonicMs();
     let reader: SqlProcess | undefined;
     try {
@@ -80,11 +81,11 @@ class Readers {
       else await reader?.end();
       party.runningCount -= 1;
       this.#runningCount -= 1;
-      this.#admit();
+      this.#assignReaders();
     }
   }
 
-  #turn({ waiting }: Party, signal: AbortSignal): Promise<void> {
+  #awaitTurn({ waiting }: Party, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const { waitingCountMax: callsMax } = readerLimits;
     if (waiting.size >= callsMax)
@@ -103,7 +104,7 @@ class Readers {
       };
       signal.addEventListener('abort', leave);
       waiting.add(begin);
-      this.#admit();
+      this.#assignReaders();
     });
   }
 
@@ -111,7 +112,7 @@ class Readers {
    * Gives free readers to the parties in turn. The last reader is reserved for a quick query that
    * has no reader yet, so that such a query never waits behind slow ones.
    */
-  #admit(): void {
+  #assignReaders(): void {
     while (this.#runningCount < readerLimits.countMax) {
       const isLast = this.#runningCount > 0 && this.#runningCount === readerLimits.countMax - 1;
       const [name, party] =
@@ -163,7 +164,7 @@ const checkMs = 100;
 
 /**
  * Runs `work` with a signal that fires with whatever `check` throws. `check` returns the
- * milliseconds that are left. It is called every `checkMs`, and when that time is over.
+ * milliseconds that are left. It is called every `checkMs`, and when that time has run out.
  */
 export async function watched<Result>(
   check: () => number,
@@ -172,21 +173,21 @@ export async function watched<Result>(
 ): Promise<Result> {
   const stop = new AbortController();
   let timer: Timer | undefined;
-  const look = (): void => {
+  const runCheck = (): void => {
     timer?.cancel();
     try {
       outer?.throwIfAborted();
-      timer = systemClock.setTimer(Math.max(0, Math.min(checkMs, check())), look);
+      timer = systemClock.setTimer(Math.max(0, Math.min(checkMs, check())), runCheck);
     } catch (error) {
       stop.abort(error);
     }
   };
-  outer?.addEventListener('abort', look);
-  look();
+  outer?.addEventListener('abort', runCheck);
+  runCheck();
   try {
     return await work(stop.signal);
   } finally {
     timer?.cancel();
-    outer?.removeEventListener('abort', look);
+    outer?.removeEventListener('abort', runCheck);
   }
 }

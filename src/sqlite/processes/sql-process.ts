@@ -1,6 +1,6 @@
-// A child process with SQLite, for statements that must not hold the event loop. A thread would not
-// do: node:sqlite cannot interrupt a statement, and a thread cannot be ended within one. What the
-// process does is decided by the program that its owner gives it.
+// A child process with SQLite, for statements that must not block the event loop. A thread would
+// not do: node:sqlite cannot interrupt a statement, and a thread cannot be ended within one. What
+// the process does is decided by the program that its owner gives it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { assert } from '../../base/assert.ts';

@@ -1,4 +1,5 @@
-// Runs the statement of an operator in a reader process, and gives its rows as lines of JSON.
+// Runs the statement of an operator in a reader (a child process that only reads), and gives its
+// rows as lines of JSON.
 
 import { DatabaseSync, type SQLInputValue, type SQLOutputValue } from 'node:sqlite';
 import type { Job } from '../operators/process.ts';

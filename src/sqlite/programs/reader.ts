@@ -1,6 +1,7 @@
-// The program of a reader process. It runs the job of an operator in one step. For a slow query, it
-// opens the database, begins one transaction, runs any number of statements, and closes it (see
-// `Session` in `queries/session.ts`).
+// The program of a reader: a child process that runs statements which would block the node. It runs
+// the SQL of an operator in one step. For a slow query, it opens the database, begins one
+// transaction, runs any number of statements, and closes it (see `Session` in
+// `queries/session.ts`).
 
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { serialize } from 'node:v8';

@@ -1,7 +1,8 @@
-// Runs the statements of a query on the event loop, and stops them when the query has had its time.
-// A query plan does not tell a slow statement from a quick one, so each is tried. It runs with
-// ticks: conditions that `interrupt-points.ts` adds, at which it can be stopped. A statement that
-// cannot be stopped is not even begun, unless it is known to be quick.
+// Runs the statements of a query on the event loop, and stops them when the query has used up its
+// time budget. A query plan does not tell a slow statement from a quick one, so each is tried. It
+// runs with ticks: interrupt points, which `interrupt-points.ts` adds as conditions. A statement
+// that cannot be stopped is not even begun, unless it is trusted, that is, known to be quick. A
+// stopped query begins again with a reader, a child process that runs its slow statements.
 
 import type { StatementSync } from 'node:sqlite';
 import { assert, must } from '../../base/assert.ts';
@@ -23,7 +24,7 @@ import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
 import { withHiddenValues } from './parameters.ts';
 
 export const guardLimits = {
-  /** The time that the statements of a query may take in one piece. */
+  /** The time that the statements of a query may take without yielding. */
   sliceMs: 10,
   /**
    * Until a query has read this many rows, it is stopped only after `pauseMs`. Otherwise a pause of
@@ -36,7 +37,7 @@ export const guardLimits = {
 };
 
 /** The clock is read once in so many rows. */
-const rowsPerLook = 32;
+const rowsPerClockCheck = 32;
 
 /**
  * What a stopped statement throws. The query may catch it, so only `Guard.stop` tells reliably
@@ -76,7 +77,7 @@ export class Guard implements SelectRunner {
   /** The time of the statements that have ended in this run of the query. */
   #spentMs = 0;
   #rowCount = 0;
-  #lookedAtRowCount = 0;
+  #rowCountAtClockCheck = 0;
   #beganMs = 0;
   #isOverdue = false;
   /** The bytes of the rows since the last look at the heap. */
@@ -100,12 +101,12 @@ export class Guard implements SelectRunner {
     this.#mayRefuse = mayRefuse;
     this.#spentMs = 0;
     this.#rowCount = 0;
-    this.#lookedAtRowCount = 0;
+    this.#rowCountAtClockCheck = 0;
     this.#isOverdue = false;
   }
 
   first(select: Select): object | undefined {
-    const guarded = this.#admitted(select);
+    const guarded = this.#guardedOrStop(select);
     const cells = this.#timed(select, guarded, () =>
       forCells(guarded.prepared, select).get(...select.values),
     ) as unknown[] | undefined;
@@ -115,7 +116,7 @@ export class Guard implements SelectRunner {
   }
 
   all(select: Select): object[] {
-    const guarded = this.#admitted(select);
+    const guarded = this.#guardedOrStop(select);
     return this.#timed(select, guarded, () => {
       const rows: object[] = [];
       let byteCount = 0;
@@ -139,12 +140,12 @@ export class Guard implements SelectRunner {
 
   /** Not a generator, which could not be closed once a brief attempt has been ended inside it. */
   iterate(select: Select): IterableIterator<object> {
-    const kept = this.#admitted(select);
+    const guarded = this.#guardedOrStop(select);
     // The same statement may be used again while this one is under way.
     const { raw } = this.connection;
-    const statement = raw.prepare(kept.prepared.statement.sourceSQL);
-    const own = { ...kept.prepared, statement, readsBigInts: undefined };
-    const rows = this.#timed(select, kept, () => forCells(own, select).iterate(...select.values));
+    const statement = raw.prepare(guarded.prepared.statement.sourceSQL);
+    const separateStatement = { ...guarded.prepared, statement, readsBigInts: undefined };
+    const rows = this.#timed(select, guarded, () => forCells(separateStatement, select).iterate(...select.values));
     let isDone = false;
     const end = (): IteratorResult<object> => {
       isDone = true;
@@ -158,13 +159,13 @@ export class Guard implements SelectRunner {
         if (isDone) return end();
         // A statement that has failed or ended would begin again.
         isDone = true;
-        const next = this.#timed(select, kept, () => rows.next());
+        const next = this.#timed(select, guarded, () => rows.next());
         if (next.done === true) return end();
         isDone = false;
         const cells = next.value as unknown as unknown[];
         this.#noteRow(select, cells, 0);
-        // This use of `own` keeps its statement from the garbage collector.
-        return { value: rowIn(own, select, cells) };
+        // This use keeps the statement from the garbage collector.
+        return { value: rowIn(separateStatement, select, cells) };
       },
       return: end,
     };
@@ -182,7 +183,7 @@ export class Guard implements SelectRunner {
   }
 
   /**
-   * Stops the run unless the heap has room for a second copy of the statement's rows.
+   * Stops the run unless the heap has space for a second copy of the statement's rows.
    * @param heldBytes its earlier rows, if the query gets them all at once
    * @returns the bytes of this row
    */
@@ -197,10 +198,10 @@ export class Guard implements SelectRunner {
     throw stopped;
   }
 
-  #admitted(select: Select): Guarded {
+  #guardedOrStop(select: Select): Guarded {
     if (this.stop !== undefined) throw stopped;
     const guarded = this.#guardedFor(select.sql);
-    if (this.#isOver(this.#spentMs)) throw this.#stopAt(undefined);
+    if (this.#isOverBudget(this.#spentMs)) throw this.#stopAt(undefined);
     this.#rowCount += guardLimits.statementRowCount;
     if (this.#mayRefuse && !this.#mayBegin(guarded, select)) throw this.#stopAt(select);
     return guarded;
@@ -209,9 +210,9 @@ export class Guard implements SelectRunner {
   #mayBegin(guarded: Guarded, select: Select): boolean {
     const { overruns } = this.trust;
     if (overruns.size > 0 && overruns.has(select.sql)) return false;
-    const isBlind = guarded.gap === 'any';
-    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select), isBlind)) return true;
-    if (isBlind || !this.trust.isSmall()) return false;
+    const hasNoTicks = guarded.gap === 'any';
+    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select), hasNoTicks)) return true;
+    if (hasNoTicks || !this.trust.isSmall()) return false;
     if (guarded.gap === 'pass') this.trust.grant(select.sql);
     return true;
   }
@@ -238,14 +239,14 @@ export class Guard implements SelectRunner {
 
   #tick(rowCount: number): number {
     this.#rowCount += rowCount;
-    if (this.#rowCount - this.#lookedAtRowCount < rowsPerLook) return 1;
-    this.#lookedAtRowCount = this.#rowCount;
-    this.#isOverdue = this.#isOver(this.#spentMs + this.#clock.monotonicMs() - this.#beganMs);
+    if (this.#rowCount - this.#rowCountAtClockCheck < rowsPerClockCheck) return 1;
+    this.#rowCountAtClockCheck = this.#rowCount;
+    this.#isOverdue = this.#isOverBudget(this.#spentMs + this.#clock.monotonicMs() - this.#beganMs);
     if (this.#isOverdue) throw stopped;
     return 1;
   }
 
-  #isOver(spentMs: number): boolean {
+  #isOverBudget(spentMs: number): boolean {
     if (spentMs <= this.#budgetMs) return false;
     return this.#rowCount >= guardLimits.rowCountMin || spentMs > guardLimits.pauseMs;
   }
@@ -273,14 +274,14 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   const { raw } = connection;
   const relations = new Map<string, Relation | undefined>();
   const { sourceSQL } = original.statement;
-  const asItIs: Guarded = { prepared: original, gap: 'any' };
+  const unmodified: Guarded = { prepared: original, gap: 'any' };
   const plan = planOf(raw, sourceSQL);
-  if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...asItIs, gap: 'none' };
+  if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...unmodified, gap: 'none' };
   const ticked = withTicks(sourceSQL, (name) => {
     if (!relations.has(name)) relations.set(name, relationOf(connection, name));
     return relations.get(name);
   });
-  if (ticked === undefined) return asItIs;
+  if (ticked === undefined) return unmodified;
   const partial = connection.own('SELECT 1 FROM pragma_index_list(?) WHERE partial');
   const sql = withHiddenValues(ticked.sql, {
     compared: [...relations.keys()].every((name) => partial.get(name) === undefined),
@@ -292,10 +293,10 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   } catch (error) {
     // A keyword was used as a name, which has misled the rewriting.
     if (sqliteCodeOf(error) === undefined) throw error;
-    return asItIs;
+    return unmodified;
   }
   // The same loops in the same order give the same rows, in the same time.
-  if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return asItIs;
+  if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return unmodified;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const ownGap = hasPass ? 'pass' : 'none';
   assert(statement.columns().length === original.columnNames.length, 'ticks add no column');

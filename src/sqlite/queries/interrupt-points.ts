@@ -1,6 +1,7 @@
 // Rewrites a SELECT so that it can be stopped, which node:sqlite does not offer. Each of its loops
-// gets a tick: a condition that is always true, and that now and then calls a function which may
-// throw. SQLite has the last word: `guard.ts` uses the new text only if its plan is the same.
+// gets an interrupt point, called a tick: a condition that is always true, and that now and then
+// calls a function which may throw. SQLite has the last word: `guard.ts` uses the new text only if
+// its plan is the same.
 
 import { isSign, ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
@@ -75,7 +76,7 @@ export function withTicks(
     sql,
     tokens,
     closings,
-    ownNames: ownNamesIn(tokens, closings),
+    ownNames: cteNamesIn(tokens, closings),
     relationOf,
     replaced: new Map(),
     appended: new Map(),
@@ -254,7 +255,7 @@ function closingsIn(tokens: readonly Token[]): Map<number, number> {
 }
 
 /** Finds `name AS (` and `name (columns) AS (`, which may also be the name of a window. */
-function ownNamesIn(tokens: readonly Token[], closings: StatementDraft['closings']): Set<string> {
+function cteNamesIn(tokens: readonly Token[], closings: StatementDraft['closings']): Set<string> {
   const names = new Set<string>();
   for (const [at, { value }] of tokens.entries()) {
     const as = (closings.get(at + 1) ?? at) + 1;

@@ -1,5 +1,7 @@
 // Remembers which statements may run on the event loop although they cannot be stopped: those that
-// were quick the last time, while the tables have hardly changed since.
+// were quick the last time, while the tables have hardly changed since. Such a statement is called
+// trusted. A tick is an interrupt point, at which a statement can be stopped
+// (`interrupt-points.ts`).
 
 import { assert } from '../../base/assert.ts';
 import type { Connection } from '../connection.ts';
@@ -15,7 +17,7 @@ export const trustLimits = {
   blindChangeCountMax: 1_000,
   /** In a database up to this size, one pass over any table or index is quick. */
   smallBytesMax: 4_194_304,
-  /** The statements that are remembered. The oldest makes room. */
+  /** The statements that are remembered. The oldest is evicted. */
   countMax: 1_024,
   /** The most characters of a remembered statement, with its values. */
   keyLengthMax: 16_384,
@@ -43,14 +45,14 @@ export class Trust {
     return pragma('page_count') * pragma('page_size') <= trustLimits.smallBytesMax;
   }
 
-  /** @param isBlind the statement has no ticks at all */
-  has(key: string, isBlind: boolean): boolean {
+  /** @param hasNoTicks the statement has no ticks at all */
+  has(key: string, hasNoTicks: boolean): boolean {
     const known = this.#quick.get(key);
     if (known === undefined) return false;
     const changeCount = this.#changeCount();
     assert(known <= changeCount, 'trust is measured on one connection');
     const { changeCountMax, blindChangeCountMax } = trustLimits;
-    if (changeCount - known > (isBlind ? blindChangeCountMax : changeCountMax)) return false;
+    if (changeCount - known > (hasNoTicks ? blindChangeCountMax : changeCountMax)) return false;
     this.#quick.set(key, changeCount);
     return true;
   }

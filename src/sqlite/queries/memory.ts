@@ -1,14 +1,17 @@
-// What the rows of a query may take of the node's memory: no more than leaves room for a second
-// copy of them. The node measures that room, so it follows from the heap and from what is in it.
+// Limits the memory for the rows of a query: the heap must still have space for a second copy of
+// them. The node measures that space, so the limit follows from the heap's size and present use.
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 
 export const memoryLimits = {
-  /** The bytes of rows between two looks at the heap, and in one message of a reader. */
+  /**
+   * The bytes of rows between two checks of the heap, and in one message of a reader (child
+   * process).
+   */
   pieceBytes: 524_288,
   /**
-   * The rows that a call keeps only for its later runs. Every run goes through them again, so more
-   * would block the event loop again and again.
+   * The rows that a call keeps only for its later runs (`replay.ts`). Every run goes through them
+   * again, so more would block the event loop again and again.
    */
   keptBytesMax: 268_435_456,
 };
@@ -16,7 +19,7 @@ export const memoryLimits = {
 /** As `Instance.checkHeap`. */
 export type CheckHeap = (imminentBytes: number) => void;
 
-/** The MEMORY_FULL of a node that lacks room for so many further bytes. */
+/** The MEMORY_FULL of a node that has no memory for so many further bytes. */
 export function shortageOf(checkHeap: CheckHeap, byteCount: number): KommanderError | undefined {
   try {
     checkHeap(byteCount);

@@ -1,5 +1,7 @@
-// Drives the runs of one call that has a reader process, until the query has its answer or shows
-// that it cannot move. Meanwhile it tells the node how long the query takes.
+// Runs a slow query that has moved off the event loop: its slow statements go to a reader (a child
+// process). A query is synchronous, so it is run again after each fetch of rows (`replay.ts`),
+// until it has its answer or shows that it cannot move. Meanwhile this tells the node how long the
+// query takes.
 
 import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
@@ -31,7 +33,7 @@ export const queryLimits = {
   recheckMs: 1_000,
   /** After this time, a query is reported as slow although it has not ended. */
   runningMs: 1_000,
-  /** The time between its further reports, which keep its finding alive. */
+  /** The time between its further reports, which keep it listed as a problem. */
   reportMs: 60_000,
 };
 
@@ -105,7 +107,7 @@ export class MovedQuery<Result> {
         const fetching = this.#fetch(stop.wanted);
         const again = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
         if (again !== undefined && again.stop === undefined) return again.result;
-        this.#take(stop, await fetching);
+        this.#addFetched(stop, await fetching);
         await pausing;
       }
       signal.throwIfAborted();
@@ -141,17 +143,17 @@ export class MovedQuery<Result> {
     this.#running = { sql: wanted.sql, sinceMs: clock.monotonicMs() };
     return session.select(wanted, run.timeMs, (pieceBytes, earlierBytes) => {
       const keptBytes = this.#replay.byteCount;
-      const ownBytes = earlierBytes + pieceBytes;
+      const statementBytes = earlierBytes + pieceBytes;
       // On the event loop, an iterator would hold one row at a time.
       const isIterated = wanted.rowCountMax > 1 && wanted.rowCountMax < Infinity;
-      if (isIterated && !this.#mayKeep(keptBytes + ownBytes + pieceBytes))
+      if (isIterated && !this.#mayKeep(keptBytes + statementBytes + pieceBytes))
         throw new CannotMove('rows');
-      if (isIterated || ownBytes < memoryLimits.pieceBytes) return;
+      if (isIterated || statementBytes < memoryLimits.pieceBytes) return;
       // The event loop would need the rows of this statement too, but not those that are kept.
-      const shortage = shortageOf(checkHeap, Math.max(0, pieceBytes + ownBytes - keptBytes));
+      const shortage = shortageOf(checkHeap, Math.max(0, pieceBytes + statementBytes - keptBytes));
       if (shortage !== undefined) throw queryTooLarge(job, shortage);
       if (keptBytes < memoryLimits.pieceBytes) return;
-      if (shortageOf(checkHeap, pieceBytes + ownBytes + keptBytes)) throw new CannotMove('rows');
+      if (shortageOf(checkHeap, pieceBytes + statementBytes + keptBytes)) throw new CannotMove('rows');
     });
   }
 
@@ -166,7 +168,7 @@ export class MovedQuery<Result> {
     }
   }
 
-  #take(stop: Stop, fetched: Fetched): void {
+  #addFetched(stop: Stop, fetched: Fetched): void {
     this.#running = undefined;
     this.#replay.add(stop, fetched);
     if ('rows' in fetched)

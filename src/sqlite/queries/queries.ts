@@ -1,7 +1,7 @@
 // Runs the queries of one replica so that a slow one delays only its caller. Each is first tried on
-// the event loop. If its guard stops it, it begins again on a later state, with a reader process
-// for its slow statements. If it cannot move there, it runs to its end on the event loop after all
-// (docs/internals/state-machines.md#slow-queries).
+// the event loop. If it takes too long, `Guard` stops it, and it begins again on a later state,
+// with a reader (a child process) for its slow statements. If it cannot move there, it runs to its
+// end on the event loop after all (docs/internals/state-machines.md#slow-queries).
 
 import { mkdtempSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -44,7 +44,7 @@ interface Call<Result> extends Pick<Start<Result>, 'job' | 'slowSql'> {
   readonly source: QueriedDatabase;
   /** The replica's database, once the call reads it. */
   database?: OpenDatabase;
-  /** Present while it has a session. */
+  /** Present while it has a `Session`, which pins one state of the database. */
   moved?: MovedQuery<Result> | undefined;
 }
 
@@ -76,10 +76,10 @@ export class Queries {
     guard.beginRun(guardLimits.sliceMs / (1 + readers.countOf(job.name)), true);
     const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
-    return this.#runApart({ job, source, slowSql: guard.stop.select?.sql });
+    return this.#runWithReader({ job, source, slowSql: guard.stop.select?.sql });
   }
 
-  /** On the event loop, the guard can only end the query when its caller's time is over. */
+  /** On the event loop, the guard can only end the query when its caller's timeout has passed. */
   #runToTheEnd<Result>(guard: Guard, job: QueryJob<Result>): Result {
     const { deadlineMs, isBrief = false } = job.limits;
     const transaction = this.#host.file.found()?.transaction;
@@ -111,11 +111,11 @@ export class Queries {
     return this.#guard;
   }
 
-  async #runApart<Result>(call: Call<Result>): Promise<Result> {
+  async #runWithReader<Result>(call: Call<Result>): Promise<Result> {
     const { job } = call;
     assert(job.unmovable === undefined, 'a query that cannot move is not moved again');
     const { clock, file } = this.#host;
-    let lent: SqlProcess | undefined;
+    let lentReader: SqlProcess | undefined;
     const checkedRestMs = (): number => {
       file.check();
       // A database that is being closed refuses its connection, and then waits for its readers.
@@ -126,7 +126,7 @@ export class Queries {
       return restMs;
     };
     const withReader = (reader: SqlProcess, signal: AbortSignal): Promise<Result> => {
-      lent = reader;
+      lentReader = reader;
       const isInitial = call.source.own.summary.header.version === 0;
       return isInitial
         ? this.#inInitialState(call, { reader, signal })
@@ -142,9 +142,9 @@ export class Queries {
       const { database } = call;
       const isReplaced = database !== undefined && database.connection !== file.found()?.connection;
       if (error instanceof CannotMove) job.unmovable = error.reason;
-      else if (error instanceof ProcessFailure && lent?.hasAnswered !== true)
+      else if (error instanceof ProcessFailure && lentReader?.hasAnswered !== true)
         job.unmovable = 'process';
-      else if (!(error instanceof Replaced || isReplaced)) throw this.#errorFor(job, error);
+      else if (!(error instanceof DatabaseReplaced || isReplaced)) throw this.#errorFor(job, error);
       // On the event loop, the query would not notice that its caller has given up.
       job.limits.signal?.throwIfAborted();
       return await job.again();
@@ -155,11 +155,11 @@ export class Queries {
     const { file, instance } = this.#host;
     const { job } = call;
     const database = await file.attached();
-    if (database === undefined) throw new Replaced();
+    if (database === undefined) throw new DatabaseReplaced();
     call.database = database;
     const others = { isRead: () => this.#sessionCount > 0, isSlow: readers.isSlow(job.name) };
     await awaitGap(database, others, signal);
-    if (!database.log.isAttached()) throw new Replaced();
+    if (!database.log.isAttached()) throw new DatabaseReplaced();
     return await database.log.reading(async () => {
       const session = new Session(database.files.path, reader, signal);
       this.#sessionCount += 1;
@@ -180,7 +180,7 @@ export class Queries {
   async #inInitialState<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
     const { file, instance } = this.#host;
     const { job, source } = call;
-    if (instance.restoring || file.found()?.own.summary.header.version) throw new Replaced();
+    if (instance.restoring || file.found()?.own.summary.header.version) throw new DatabaseReplaced();
     const run: QueryRun<Result> = job.prepare();
     const { trust } = this.#guardOf(source);
     let directory: string | undefined;
@@ -188,7 +188,7 @@ export class Queries {
     try {
       try {
         directory = mkdtempSync(join(tmpdir(), 'kommander-initial-'));
-        session = new Session(copied(source.connection, directory), reader, signal);
+        session = new Session(copyToFile(source.connection, directory), reader, signal);
       } catch (error) {
         // The errors of the file system and of SQLite have a code.
         throw 'code' in Object(error) ? new CannotMove('process') : error;
@@ -238,10 +238,10 @@ export class Queries {
 }
 
 /** The database was closed to be restored or fixed, or has replaced the initial state. */
-class Replaced extends Error {}
+class DatabaseReplaced extends Error {}
 
 /** Writes a database to a file in the directory. @returns its path */
-function copied({ raw }: Connection, directory: string): string {
+function copyToFile({ raw }: Connection, directory: string): string {
   const path = join(directory, 'initial.sqlite');
   raw.prepare('VACUUM INTO ?').run(path);
   return path;

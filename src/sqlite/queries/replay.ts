@@ -1,7 +1,7 @@
-// Lets a query use the rows from a reader process. A query is synchronous, and so cannot wait for
-// them. Instead it is run again on the same state, and then gets the rows of its earlier runs at
-// once, but only for the very same statement and values. So each run gets further than the last, or
-// else shows that the query cannot move to a reader.
+// Lets a query use the rows from a reader (the child process that runs its slow statements). A
+// query is synchronous, and so cannot wait for them. Instead it is run again on the same state, and
+// then gets the rows of its earlier runs at once, but only for the very same statement and values.
+// So each run gets further than the last, or else shows that the query cannot move to a reader.
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../base/assert.ts';
@@ -33,13 +33,16 @@ export type Fetched = { readonly elapsedMs: number; readonly cpuMs: number } & (
 export interface Stop {
   /** The position of the statement among those of the run. */
   readonly at: number;
-  /** The statement that a process has to run. Without it, the run has only given way. */
+  /**
+   * The statement that a process has to run. Without it, the run has only yielded to the event
+   * loop.
+   */
   readonly wanted: RowRequest | undefined;
   /** An earlier run had another statement there, or other values. A further run would not help. */
   readonly isInVain: boolean;
 }
 
-interface Known {
+interface CachedStatement {
   readonly wanted: RowRequest;
   /** Throws what the statement has thrown. Absent while a process runs the statement. */
   readonly rows?: () => readonly (readonly unknown[])[];
@@ -48,7 +51,7 @@ interface Known {
   readonly byteCount: number;
 }
 
-type Answered = Known & Required<Pick<Known, 'rows'>>;
+type Answered = CachedStatement & Required<Pick<CachedStatement, 'rows'>>;
 
 /** The statements of one call of a query, on a connection that stays in one state. */
 export class Replay implements SelectRunner {
@@ -61,11 +64,11 @@ export class Replay implements SelectRunner {
   readonly #guard: Guard;
   readonly #clock: Clock;
   /** By the order in which the query makes its statements. Invariant: it has no gap. */
-  readonly #known: Known[] = [];
+  readonly #known: CachedStatement[] = [];
   /** In the same order, the number of rows to read ahead where `aheadCount` was too few. */
   readonly #aheadCounts = new Map<number, number>();
   /** The statements that were slow the last time, and are not tried on the event loop. */
-  readonly #slowTexts = new Set<string>();
+  readonly #slowSql = new Set<string>();
   #at = 0;
   #runBeganMs = 0;
   #isReplaying = true;
@@ -74,7 +77,7 @@ export class Replay implements SelectRunner {
   constructor(guard: Guard, clock: Clock, slowSql: string | undefined) {
     this.#guard = guard;
     this.#clock = clock;
-    if (slowSql !== undefined) this.#slowTexts.add(slowSql);
+    if (slowSql !== undefined) this.#slowSql.add(slowSql);
   }
 
   beginRun(): void {
@@ -89,8 +92,8 @@ export class Replay implements SelectRunner {
     const wanted = must(stop.wanted, 'only a wanted statement is fetched');
     const { elapsedMs, cpuMs } = fetched;
     const { sql } = wanted;
-    if (cpuMs > trustLimits.quickMs) this.#slowTexts.add(sql);
-    else this.#slowTexts.delete(sql);
+    if (cpuMs > trustLimits.quickMs) this.#slowSql.add(sql);
+    else this.#slowSql.delete(sql);
     if (elapsedMs >= (this.slowest?.elapsedMs ?? 0)) this.slowest = { sql, elapsedMs };
     const { connection } = this.#guard;
     const fail = (thrown: Thrown) => (): never =>
@@ -147,7 +150,7 @@ export class Replay implements SelectRunner {
       if (known.rows !== undefined) return known as Answered;
       throw this.#stopAt({ at, wanted, isInVain: false });
     }
-    const tried = this.#tried(wanted);
+    const tried = this.#tryOnEventLoop(wanted);
     if (typeof tried === 'object') return this.#keep(at, tried);
     const isInVain = known !== undefined && !isSame;
     throw this.#stopAt({ at, wanted: tried === 'slow' ? wanted : undefined, isInVain });
@@ -161,7 +164,7 @@ export class Replay implements SelectRunner {
   }
 
   /** Runs a statement here, unless it is slow, or the run is late before it begins. */
-  #tried(wanted: RowRequest): Answered | 'slow' | 'late' {
+  #tryOnEventLoop(wanted: RowRequest): Answered | 'slow' | 'late' {
     const guard = this.#guard;
     if (this.#isReplaying) {
       // A run does at least as much new work as it has repeated, which bounds the total time of the
@@ -170,7 +173,7 @@ export class Replay implements SelectRunner {
       guard.beginRun(Math.max(guardLimits.sliceMs, replayedMs), true);
       this.#isReplaying = false;
     }
-    if (this.#slowTexts.has(wanted.sql)) return 'slow';
+    if (this.#slowSql.has(wanted.sql)) return 'slow';
     try {
       return this.#knownOf(wanted, cellsOf(guard, { ...wanted, returnsArrays: true }));
     } catch (error) {
@@ -190,7 +193,7 @@ export class Replay implements SelectRunner {
     return { wanted, rows: () => rows, rowOf, byteCount };
   }
 
-  #keep<Kept extends Known>(at: number, known: Kept): Kept {
+  #keep<Kept extends CachedStatement>(at: number, known: Kept): Kept {
     assert(at <= this.#known.length, 'the statements before a kept one are kept');
     this.byteCount += known.byteCount - (this.#known[at]?.byteCount ?? 0);
     assert(this.byteCount >= known.byteCount, 'the bytes of all kept rows are counted');
@@ -216,7 +219,7 @@ function cellsOf(guard: Guard, wanted: RowRequest): unknown[][] {
 }
 
 /** A copy, because the query may change its rows. */
-function rowIn({ rowOf }: Known, cells: readonly unknown[]): object {
+function rowIn({ rowOf }: CachedStatement, cells: readonly unknown[]): object {
   const copy = cells.map((cell) => (cell instanceof Uint8Array ? new Uint8Array(cell) : cell));
   return rowOf === undefined ? copy : rowOf(copy);
 }

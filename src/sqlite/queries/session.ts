@@ -1,6 +1,6 @@
-// A session of a slow query keeps reading one state of a database while writes go on. Two
-// connections see that state: one in a reader process, for slow statements, and one in this
-// process, for quick ones.
+// A session of a slow query keeps reading one state of a database while writes continue. Two
+// connections see that state: one in a reader (a child process), for slow statements, and one in
+// this process, for quick ones.
 
 import { statSync } from 'node:fs';
 import process from 'node:process';
@@ -31,7 +31,7 @@ const sessionLimits = {
 /** The interval for polling a condition that has no event. */
 const pauseMs = 5;
 
-/** Some rows of a statement. They stay outside the heap until it is known to have room. */
+/** Some rows of a statement. They stay outside the heap until it is known to have space. */
 type Piece = Pick<Fetched, 'elapsedMs' | 'cpuMs'> &
   (
     | { readonly serialized: Uint8Array; readonly byteCount: number; readonly isLast: boolean }
@@ -74,10 +74,10 @@ export class Session {
       // Outside a transaction, what the replica keeps in memory is what the file has.
       const chosen = writer.raw.isTransaction ? undefined : choose();
       if (chosen !== undefined) {
-        const own = this.#beginHere();
-        assert(typeof own === 'string', 'every commit has a summary');
-        if (own !== state) state = await this.#beginThere(database);
-        if (own === state) return chosen;
+        const localState = this.#beginLocally();
+        assert(typeof localState === 'string', 'every commit has a summary');
+        if (localState !== state) state = await this.#beginInReader(database);
+        if (localState === state) return chosen;
       }
       await sleep(systemClock, pauseMs);
       this.#signal.throwIfAborted();
@@ -125,14 +125,14 @@ export class Session {
     timer.cancel();
   }
 
-  #beginHere(): unknown {
+  #beginLocally(): unknown {
     const { connection } = this;
     if (connection.raw.isTransaction) connection.step('COMMIT');
     connection.step('BEGIN');
     return connection.own(stateSql).get()?.json;
   }
 
-  async #beginThere({ log }: OpenDatabase): Promise<unknown> {
+  async #beginInReader({ log }: OpenDatabase): Promise<unknown> {
     const { promise, resolve } = Promise.withResolvers<void>();
     // Makes the entries wait, unless they already do: overlapping holds might never end.
     if (log.hold === undefined) log.holdUntil(promise);

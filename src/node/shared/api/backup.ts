@@ -1,4 +1,4 @@
-// What a node tells of its continuous backup.
+// The public status of a node's continuous backup.
 
 import type { NodeId } from '../../../ports/transport.ts';
 

@@ -212,7 +212,7 @@ export interface NodeStatus {
   /** Grows with every committed change of the partition map. */
   readonly mapVersion: number;
   readonly wal: WalStats;
-  /** The log store's disk is full. Until there is room, this node rejects what it must store. */
+  /** The log store's disk is full. Until there is space, this node rejects what it must store. */
   readonly diskFull: boolean;
   /**
    * This node cannot store, or one of its replicas is stuck or has lagged for long, while a peer

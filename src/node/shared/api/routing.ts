@@ -30,7 +30,7 @@ export interface RoutedAnswer extends ReadResult {
 }
 
 /**
- * Calls to the partition that owns a key. Until its timeout, a call is repeated after each error
+ * Calls to the partition that owns a key. Until its timeout, a call is retried after each error
  * that proves that the call had no effect, because the range or the leader has moved. Concurrent
  * calls may therefore take effect in any order.
  */

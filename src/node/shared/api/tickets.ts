@@ -17,7 +17,7 @@ export interface OpenTicket {
   readonly bytes: number;
 }
 
-/** Any node accepts these calls. A decision is repeated until its timeout, as with `retry`. */
+/** Any node accepts these calls. A decision is retried until its timeout, as with `retry`. */
 export interface TicketMethods {
   /**
    * Applies the entries of a ticket, at the position in the log where this decision is stored. A

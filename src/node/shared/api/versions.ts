@@ -1,4 +1,7 @@
 // The public types that describe the versions of machines.
+//
+// A switch is the log entry at which the replicas of a partition migrate to a later version. Each
+// replica first makes a dry run (`trial`). A build is the frozen, bundled code of a service.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -38,13 +38,16 @@ interface BackupPosition {
   readonly term: Term;
   /** Not below the timestamp of any entry in the copy. */
   readonly timestamp: Timestamp;
-  /** Present if the backed-up cluster had itself been restored or recovered. */
+  /**
+   * The skipped log indexes. Present if the backed-up cluster had itself been restored or
+   * recovered.
+   */
   readonly gaps?: Gaps;
 }
 
 /**
- * The last part of a state that is older than its backup's cut: the entries up to the cut, as runs.
- * Earlier releases save such a backup, and refuse to restore it.
+ * The last part of a state that is older than its backup's recovery point: the entries up to that
+ * point, as runs (encoded blocks). Earlier releases save such a backup, and refuse to restore it.
  */
 export const entriesPart = 'entries';
 
@@ -97,18 +100,18 @@ export function encodeManifest({ partitions, ...rest }: BackupManifest): Uint8Ar
   const head = JSON.stringify({ format: formatName, version, ...rest });
   const lines = partitions.map((each) => `  ${JSON.stringify(each)}`);
   const content = `${head.slice(0, -1)},"partitions":[\n${lines.join(',\n')}\n]`;
-  return utf8Bytes(content + sealOf(content));
+  return utf8Bytes(content + checksumSuffixOf(content));
 }
 
 /**
  * The end of a manifest: its own checksum. The log positions are stored nowhere else, so a changed
  * digit would go unnoticed.
  */
-function sealOf(content: string): string {
+function checksumSuffixOf(content: string): string {
   return `,"sha256":"${createHash('sha256').update(content).digest('hex')}"}\n`;
 }
 
-const sealBytes = sealOf('').length;
+const checksumSuffixBytes = checksumSuffixOf('').length;
 
 /** @throws BACKUP_CORRUPT it is not a manifest, was changed, or has a newer version */
 export function decodeManifest(bytes: Uint8Array): BackupManifest {
@@ -130,8 +133,8 @@ export function decodeManifest(bytes: Uint8Array): BackupManifest {
       `its format version is ${version}; this program reads versions ${formatVersion} and ${gapsVersion}`,
     );
   }
-  const content = text.slice(0, -sealBytes);
-  if (text !== content + sealOf(content))
+  const content = text.slice(0, -checksumSuffixBytes);
+  if (text !== content + checksumSuffixOf(content))
     throw corruptBackup('its manifest was changed: its checksum does not match');
   const partitions = manifest.list('partitions').map(partitionFrom);
   partitions.forEach(({ partition }, at) => {
@@ -150,7 +153,7 @@ export function decodeManifest(bytes: Uint8Array): BackupManifest {
 function partitionFrom(value: unknown): BackupPartition {
   const fields = fieldsOf(value);
   const kind = fields.text('kind');
-  const place = {
+  const position = {
     partition: fields.number('partition'),
     file: fields.text('file'),
     byteLength: fields.number('byteLength'),
@@ -160,15 +163,15 @@ function partitionFrom(value: unknown): BackupPartition {
     timestamp: fields.number('timestamp'),
     ...(fields.has('gaps') && { gaps: gapsFrom(fields.list('gaps')) }),
   };
-  if (!isFileName(place.file))
-    throw corruptBackup(`its manifest contains the invalid file name "${place.file}"`);
+  if (!isFileName(position.file))
+    throw corruptBackup(`its manifest contains the invalid file name "${position.file}"`);
   const baseOf = (): Pick<BackupLog, 'baseIndex' | 'baseTerm'> => {
     const baseIndex = fields.number('baseIndex');
-    if (baseIndex > place.index)
+    if (baseIndex > position.index)
       throw corruptBackup('its manifest has a log that ends before it begins');
     return { baseIndex, baseTerm: fields.number('baseTerm') };
   };
-  if (kind === 'log') return { kind, ...place, ...baseOf() };
+  if (kind === 'log') return { kind, ...position, ...baseOf() };
   if (kind !== 'state')
     throw corruptBackup(`its manifest has a partition of the unknown kind "${kind}"`);
   const parts = fields.list('parts').map((part) => {
@@ -176,7 +179,7 @@ function partitionFrom(value: unknown): BackupPartition {
     return { name: each.text('name'), byteLength: each.number('byteLength') };
   });
   const base = parts.at(-1)?.name === entriesPart && baseOf();
-  return { kind, ...place, machineIndex: fields.number('machineIndex'), parts, ...base };
+  return { kind, ...position, machineIndex: fields.number('machineIndex'), parts, ...base };
 }
 
 function gapsFrom(values: readonly unknown[]): Gaps {
@@ -310,25 +313,25 @@ export interface ByteSource {
 
 export function bytesOf(stream: AsyncIterable<Uint8Array>): ByteSource {
   const pieces = stream[Symbol.asyncIterator]();
-  let held: Uint8Array[] = [];
-  let heldBytes = 0;
+  let buffered: Uint8Array[] = [];
+  let bufferedBytes = 0;
 
   async function fill(byteLength: number): Promise<void> {
-    while (heldBytes < byteLength) {
+    while (bufferedBytes < byteLength) {
       const next = await pieces.next();
       if (next.done === true) return;
-      held.push(next.value);
-      heldBytes += next.value.byteLength;
+      buffered.push(next.value);
+      bufferedBytes += next.value.byteLength;
     }
   }
 
   async function take(byteLength: number): Promise<Uint8Array | undefined> {
     await fill(byteLength);
-    if (heldBytes === 0) return undefined;
-    if (heldBytes < byteLength) throw corruptBackup('it is truncated');
-    const all = held.length === 1 && held[0] !== undefined ? held[0] : Buffer.concat(held);
-    held = all.byteLength > byteLength ? [all.subarray(byteLength)] : [];
-    heldBytes -= byteLength;
+    if (bufferedBytes === 0) return undefined;
+    if (bufferedBytes < byteLength) throw corruptBackup('it is truncated');
+    const all = buffered.length === 1 && buffered[0] !== undefined ? buffered[0] : Buffer.concat(buffered);
+    buffered = all.byteLength > byteLength ? [all.subarray(byteLength)] : [];
+    bufferedBytes -= byteLength;
     return all.subarray(0, byteLength);
   }
 

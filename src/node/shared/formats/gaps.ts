@@ -20,7 +20,9 @@ export type Gaps = readonly Gap[];
 
 export const noGaps: Gaps = [];
 
-/** More entries than a partition can have lost. The recipes recognise a gap by this length. */
+/**
+ * More entries than a partition can have lost. The built-in recipes recognise a gap by this length.
+ */
 const gapLengthMin = 2 ** 40;
 /** A gap's length varies by up to this much, which keeps clusters of the same origin apart. */
 const spreadEnd = 2 ** 44;

@@ -1,6 +1,7 @@
-// The bootstrap record, which every first member of a cluster accepts, and the members that have
-// accepted it, each with the nonce of its data directory. `control/gossip` exchanges this state
-// between nodes.
+// The bootstrap record (`Genesis`): the first members and partition map, which every first member
+// of a cluster must accept. It is stored with the members that have accepted it, each with the
+// nonce (random id) of its data directory. `control/gossip` exchanges this state between nodes. The
+// roster is the membership as it has changed since.
 
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../base/assert.ts';
@@ -41,6 +42,7 @@ export interface Genesis {
   readonly recordHash: string;
   /** By member, including this node. Of two admissions, the higher replica id counts. */
   readonly admissions: Map<NodeId, Admission>;
+  /** All first members have accepted the record, as far as this node knows. */
   isComplete: boolean;
 }
 
@@ -56,12 +58,12 @@ const formedByMax = 2_000;
 
 /** Accepts a record on a node that starts with an empty directory. */
 export function newGenesis(record: SystemState, nodeId: NodeId, nonce: string): Genesis {
-  return accepted({ record, nodeId, nonce, origin: undefined });
+  return acceptedGenesis({ record, nodeId, nonce, origin: undefined });
 }
 
 /** Accepts a record on a node whose directory was restored from the backup `origin`. */
 export function restoredGenesis(acceptance: Acceptance & { readonly origin: string }): Genesis {
-  return accepted(acceptance);
+  return acceptedGenesis(acceptance);
 }
 
 /**
@@ -99,7 +101,7 @@ interface Acceptance {
   readonly nonce: string;
 }
 
-function accepted({ nodeId, nonce, ...content }: Acceptance): Genesis {
+function acceptedGenesis({ nodeId, nonce, ...content }: Acceptance): Genesis {
   const { record } = content;
   return {
     ...content,
@@ -177,7 +179,7 @@ export function formedBy(genesis: Genesis): string {
   return `${shown} with ${map.entries.size} partitions${routing}${restoredText(genesis)}`;
 }
 
-/** The origin of a cluster that is restored from a cut of a continuous backup. */
+/** The origin of a cluster that is restored from a recovery point of a continuous backup. */
 export function cutOrigin(clusterId: string, sequence: number, timestamp: Timestamp): string {
   return `${clusterId} ${sequence} ${timestamp}`;
 }

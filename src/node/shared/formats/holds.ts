@@ -1,5 +1,5 @@
-// The stored option `holdGeneration` of the other members, as they last told it
-// (`peers/releases.ts`).
+// The stored form of the other members' option `holdGeneration`, as they last reported it
+// (`peers/releases.ts`). A hold keeps the cluster from using the features of later releases.
 
 import {
   type Codec,

@@ -17,7 +17,10 @@ export const metaKeys = {
    * (`cluster/map-format.ts`).
    */
   map: 'partition-map',
-  /** The hash spaces of stored partitions that the map does not list (`spaces.ts`). */
+  /**
+   * The hash spaces (one per state machine) of stored partitions that the map does not list
+   * (`spaces.ts`).
+   */
   spaces: 'hash-spaces',
   /**
    * Present until a node that joins or forms a cluster has its bootstrap record
@@ -42,13 +45,16 @@ export const metaKeys = {
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */
   stops: 'stops',
-  /** The replicas that are in doubt (`divergence/stored-divergences.ts`). */
+  /** The replicas that may have diverged (`divergence/stored-divergences.ts`). */
   doubts: 'doubts',
-  /** The doubts that no comparison has decided yet, in the same form. */
+  /** The suspected divergences that no comparison has decided yet, in the same form. */
   openDoubts: 'open-doubts',
   /** What the cluster remembers of its continuous backup (`api/backup/memory-format.ts`). */
   backup: 'backup',
-  /** The cuts that the backup lacks, in pages whose numbers follow this key, and their maps. */
+  /**
+   * The recovery points that the backup lacks, in pages whose numbers follow this key, and their
+   * partition maps.
+   */
   backupCuts: 'backup-cuts',
   backupMaps: 'backup-maps',
   /** The level of release that all members are known to have (`peers/features.ts`). */
@@ -57,12 +63,16 @@ export const metaKeys = {
   holds: 'member-holds',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
   inheritedEndpoint: 'inherited-endpoint',
-  /** The mark of the last write, not below any timestamp of this node (`time/marks.ts`). */
+  /**
+   * The time watermark of the last write, not below any timestamp of this node (`time/marks.ts`).
+   */
   clockFloor: 'clock-floor',
-  /** Where the timestamps of the next start begin; present only while that is below the mark. */
+  /**
+   * Where the timestamps of the next start begin; present only while that is below `clockFloor`.
+   */
   clockSetBack: 'clock-set-back',
   /**
-   * The highest timestamp of an entry; written only while it is ahead
+   * The highest timestamp of an entry; written only while it is ahead of the node's time
    * (`time/monotonic-timestamps.ts`).
    */
   clockHighest: 'clock-highest',

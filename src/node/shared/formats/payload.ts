@@ -1,6 +1,6 @@
 // The payload of a normal entry: type length (u8), type (UTF-8), timestamp (u53), data. Only the
-// host reads it; the core, the log and the wire treat it as bytes. The first entry of a new leader
-// has no payload.
+// node layer reads it; the core, the log and the wire treat it as bytes. The first entry of a new
+// leader has no payload.
 
 import {
   ByteReader,
@@ -33,7 +33,10 @@ export class OutgoingPayload implements RunPayload {
   declare readonly end: number;
   declare timestamp: Timestamp;
   declare readonly byteLength: number;
-  /** Whether `source` can become a run that begins with this payload (`write-buffer.ts`). */
+  /**
+   * Whether `source` can become a run (a block of encoded entries) that begins with this payload
+   * (`write-buffer.ts`).
+   */
   declare beginsBlock: boolean;
 
   constructor(type: Uint8Array, source: Uint8Array, start = 0, end: number = source.byteLength) {
@@ -114,7 +117,7 @@ export interface DecodedPayload {
 export function decodePayload(entry: Entry): DecodedPayload {
   // Every replica decodes every entry, so this reads in place, without a `ByteReader`.
   const { bytes, start, end } = entry;
-  const timestampAt = timestampPlace(entry);
+  const timestampAt = timestampOffset(entry);
   return {
     type: typeText(bytes, start + 1, timestampAt),
     timestamp: readUint53(bytes, timestampAt),
@@ -124,27 +127,27 @@ export function decodePayload(entry: Entry): DecodedPayload {
 
 /** Where the data begins in `entry.bytes`. */
 export function payloadDataStart(entry: Entry): number {
-  return timestampPlace(entry) + timestampBytes;
+  return timestampOffset(entry) + timestampBytes;
 }
 
 /** Decodes only the type. */
 export function payloadType(entry: Entry): string {
-  return typeText(entry.bytes, entry.start + 1, timestampPlace(entry));
+  return typeText(entry.bytes, entry.start + 1, timestampOffset(entry));
 }
 
 /** Decodes only the timestamp. */
 export function payloadTimestamp(entry: Entry): Timestamp {
-  return readUint53(entry.bytes, timestampPlace(entry));
+  return readUint53(entry.bytes, timestampOffset(entry));
 }
 
-function timestampPlace({ bytes, start, end }: Entry): number {
+function timestampOffset({ bytes, start, end }: Entry): number {
   if (start === end) throw new MalformedBytesError('an entry without a payload has no type');
   const place = start + 1 + (bytes[start] as number);
   if (place + timestampBytes <= end) return place;
   throw new MalformedBytesError(`a payload of ${end - start} bytes ends before its timestamp does`);
 }
 
-/** An application has few types, so this many are cached, and decoding allocates no text. */
+/** An application has few types, so this many are cached, and decoding allocates no string. */
 const knownTypesMax = 32;
 const knownTypes: { readonly bytes: Uint8Array; readonly text: string }[] = [];
 let nextKnownType = 0;
@@ -167,9 +170,9 @@ export function typeText(bytes: Uint8Array, start: number, end: number): string 
     lastType = known;
     return known.text;
   }
-  const own = bytes.slice(start, end);
-  const text = utf8Text(own);
-  remember(own, text);
+  const copy = bytes.slice(start, end);
+  const text = utf8Text(copy);
+  remember(copy, text);
   return text;
 }
 

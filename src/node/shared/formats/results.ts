@@ -1,5 +1,7 @@
 // The results of a state machine in the form in which they are kept for retries and sent to nodes
 // without a replica.
+//
+// A receipt is the cached response to a write, which a retry of that write gets.
 
 import { block, type Codec, optional } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -9,12 +11,12 @@ import type { StateMachine } from '../../../ports/state-machine.ts';
 /** Bytes, or else JSON, which is empty for `undefined`. */
 export type PackedResult = Uint8Array | string;
 
-/** Stands for a result that is not kept. It is no JSON, so that no release can unpack it. */
+/** Stands for a result that is not kept. It is not valid JSON, so that no release can unpack it. */
 export const lostResult: PackedResult = '?';
 
 /** The result of a command that an operator has skipped. */
 export const skipped: unique symbol = Symbol('skipped');
-/** No JSON either. */
+/** Not valid JSON either. */
 const skippedResult: PackedResult = '!';
 
 /** A result in a receipt. */
@@ -170,7 +172,7 @@ export function packResult(
     const value = machine?.resultCodec === undefined ? result : machine.resultCodec.encode(result);
     return value instanceof Uint8Array ? new Uint8Array(value) : jsonOf(value);
   } catch {
-    // The write has taken effect, so the replica must go on. A caller that needs the copy gets
+    // The write has taken effect, so the replica must continue. A caller that needs the copy gets
     // RESULT_UNAVAILABLE.
     return undefined;
   }

@@ -1,5 +1,6 @@
-// The entries at which a node has stopped, those that an operator has decided to skip, and what a
-// skip makes of an entry. Stored logs never change: whoever reads committed entries passes them
+// Lets an operator skip a log entry that crashes the replicas. Defines the stored stops (entries at
+// which a replica has failed) and skips (entries that an operator has decided to skip), and
+// rewrites a skipped entry. Stored logs never change: whoever reads committed entries passes them
 // through `withoutSkipped` (docs/internals/state-machines.md#skipped-entries).
 
 import { utf8Bytes } from '../../../base/bytes.ts';
@@ -44,7 +45,7 @@ import { systemTypes } from './system-types.ts';
 /** The most skips that a node keeps, and also the most records of the type `Stop`. */
 export const skipsMax = 1_024;
 
-/** A command, timer, split, merge or switch of version in a log. */
+/** A command, timer, split, merge or version upgrade in a log. */
 export interface NamedEntry {
   readonly partitionId: PartitionId;
   /**
@@ -74,7 +75,7 @@ export interface Stop extends NamedEntry {
   readonly isSkipWanted: boolean;
 }
 
-const named = {
+const namedEntryFields = {
   partitionId: whole,
   index: whole,
   term: whole,
@@ -87,12 +88,12 @@ const named = {
 
 export const skipsCodec: Codec<readonly NamedEntry[]> = versioned(
   1,
-  list(record<NamedEntry>(named), skipsMax),
+  list(record<NamedEntry>(namedEntryFields), skipsMax),
 );
 
 export const stopsCodec: Codec<readonly Stop[]> = versioned(
   1,
-  list(record<Stop>({ ...named, fromIndex: optional(whole), isSkipWanted: flag }), skipsMax),
+  list(record<Stop>({ ...namedEntryFields, fromIndex: optional(whole), isSkipWanted: flag }), skipsMax),
 );
 
 /** @throws WAL_CORRUPT */
@@ -123,7 +124,7 @@ export function stopText(stop: Stop): string {
 }
 
 /**
- * The entries as every replica takes them. A command of a session or ticket keeps its place under
+ * The entries as every replica applies them. A command of a session or ticket keeps its place under
  * the type `_skipped`, an entry that runs timers or messages leaves the skipped ones out, and any
  * other skipped entry is empty.
  *
@@ -140,24 +141,24 @@ export function withoutSkipped(
   const terms = new Set(ahead.map(({ term }) => term));
   if (terms.size === 0) return entries;
   return entries.map((entry) =>
-    terms.has(entry.term) ? decided(ahead, originalIndex(gaps, entry.index), entry) : entry,
+    terms.has(entry.term) ? withSkipsApplied(ahead, originalIndex(gaps, entry.index), entry) : entry,
   );
 }
 
-function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): Entry {
+function withSkipsApplied(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): Entry {
   const at = (wanted: LogIndex): NamedEntry[] =>
     skips.filter((skip) => skip.index === wanted && skip.term === entry.term);
   const content = sessionEntryIn(entry);
   if (content !== undefined) {
     // The last command has the index of the entry.
-    const marks = effectsOf(content).map(
+    const skipFlags = effectsOf(content).map(
       (_, place, all) => at(index + place + 1 - all.length).length > 0,
     );
-    return withoutCommands(entry, content, marks);
+    return withoutCommands(entry, content, skipFlags);
   }
-  const own = at(index);
-  if (own.length === 0) return entry;
-  const timers = own.flatMap(({ timer }) => timer ?? []).slice(0, timersSkippedMax);
+  const entrySkips = at(index);
+  if (entrySkips.length === 0) return entry;
+  const timers = entrySkips.flatMap(({ timer }) => timer ?? []).slice(0, timersSkippedMax);
   if (timers.length === 0) return withPayload(entry, undefined);
   if (payloadType(entry) === messagesType) {
     const batch = { ...decodeMessageStep(decodePayload(entry).data), skipped: timers };
@@ -170,10 +171,10 @@ function decided(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): E
   return withPayload(entry, new OutgoingPayload(utf8Bytes(systemTypes.service), step));
 }
 
-function withoutCommands(entry: Entry, content: SessionEntry, marks: readonly boolean[]): Entry {
-  if (!('commands' in content) || !marks.includes(true)) return entry;
+function withoutCommands(entry: Entry, content: SessionEntry, skipFlags: readonly boolean[]): Entry {
+  if (!('commands' in content) || !skipFlags.includes(true)) return entry;
   const skipped = { type: systemTypes.skipped, data: new Uint8Array(0) };
-  const commands = content.commands.map((command, place) => (marks[place] ? skipped : command));
+  const commands = content.commands.map((command, place) => (skipFlags[place] ? skipped : command));
   return withPayload(entry, sessionPayload({ ...content, commands }));
 }
 

@@ -1,5 +1,6 @@
-// The description of a snapshot, without its bytes. It is the `data` of a log's base and of an
-// `installSnapshot` message (docs/internals/stored-formats.md#snapshots).
+// The description of a snapshot, without its bytes. It is the `data` of a log's base (the position
+// at which the stored log begins) and of an `installSnapshot` message
+// (docs/internals/stored-formats.md#snapshots).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { flag, optional, record, whole } from '../../../base/codec.ts';
@@ -46,6 +47,7 @@ export const sessionTablePart = 'ledger';
 export const borrowedPart = 'borrowed';
 const knownParts: readonly string[] = [machinePart, sessionTablePart, borrowedPart];
 
+/** Whether this is a split's target whose state is still stored only in the source's log. */
 export function isBorrowed(descriptor: SnapshotDescriptor | undefined): boolean {
   return descriptor?.stored === undefined && partOf(descriptor, borrowedPart) !== undefined;
 }
@@ -187,8 +189,8 @@ export function receivedPosition(
 ): { readonly partitionId: PartitionId; readonly index: LogIndex } | undefined {
   const match = /^p(\d+)-i(\d+)-b\d+-c[0-9a-f]+$/.exec(name);
   const [partitionId, index] = [Number(match?.[1]), Number(match?.[2])];
-  const isPlace = Number.isSafeInteger(partitionId) && Number.isSafeInteger(index);
-  return isPlace ? { partitionId, index } : undefined;
+  const isValid = Number.isSafeInteger(partitionId) && Number.isSafeInteger(index);
+  return isValid ? { partitionId, index } : undefined;
 }
 
 /** What splits and merges have made of a replica's state. Snapshots carry it. */

@@ -1,5 +1,8 @@
 // The stored hash spaces of the partitions that a store has and its partition map does not list
 // (`replica/ranges/spaces.ts`).
+//
+// Each state machine has its own numbered range of key hashes, its hash space. So a partition's
+// space says which machine it belongs to.
 
 import { type Codec, decode, encode, list, record, whole } from '../../../base/codec.ts';
 import { partitionIdMax } from '../../../cluster/hash-ranges.ts';

@@ -10,7 +10,7 @@ export const systemTypes = {
   genesis: '_genesis',
   /** Readmits a member that lost its disk: an encoded `Readmission`. Only in partition 0. */
   readmission: '_readmission',
-  /** The next version of the roster, encoded (`cluster/roster.ts`). Only in partition 0. */
+  /** The next version of the membership, encoded (`cluster/roster.ts`). Only in partition 0. */
   roster: '_roster',
   /** A command of the partition map, encoded (`cluster/map-format.ts`). Only in partition 0. */
   map: '_map',

@@ -1,6 +1,6 @@
 // Measures the memory of this thread, for all its nodes. Far from the limits, the gauge only
 // watches V8's own collections. Near the limits it asks for more collections, because between two
-// of its own V8 may let the heap grow by half of the remaining room.
+// of its own V8 may let the heap grow by half of the remaining space.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
@@ -46,7 +46,10 @@ interface Collection {
   readonly heapBytes: number;
   /** The share of the heap's growth before the collection that has survived. */
   readonly survivingShare: number;
-  /** It blocked, outside a snapshot. Other collections may keep what died while they ran. */
+  /**
+   * It was a blocking collection, and no snapshot was running. Other collections may keep what died
+   * while they ran.
+   */
   readonly isExact: boolean;
   /** It found more than the one before it, such as a large result that may be gone by now. */
   readonly hasGrown: boolean;
@@ -59,23 +62,24 @@ class ProcessGauge implements MemoryGauge {
   readonly _isDefault = true;
   readonly #heapLimitBytes = ownHeapLimit();
   #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
-  #last: Collection | undefined;
+  #lastCollection: Collection | undefined;
   /** The most that the heap has held since the last collection, garbage included. */
   #peakBytes = 0;
-  /** The spare heap that the last snapshot used. */
+  /** The temporary extra ("spare") heap that the last snapshot used. */
   #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
   /** When a restore last ran with half of the heap in use, if that was recent. */
   #restoredAtMs: number | undefined;
+  /** V8's abort on a nearly full heap is switched off (`tolerateFullHeap`). */
   #isTolerated = false;
   /** When the running collection was requested. */
-  #askedAtMs: number | undefined;
+  #requestedAtMs: number | undefined;
 
   constructor() {
     new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) {
         const { kind } = (entry as { readonly detail?: { readonly kind?: number } }).detail ?? {};
         // A blocking collection was already measured at its end, before new garbage arose.
-        const isNew = entry.startTime > (this.#last?.endedAtMs ?? 0);
+        const isNew = entry.startTime > (this.#lastCollection?.endedAtMs ?? 0);
         if (kind === constants.NODE_PERFORMANCE_GC_MAJOR && isNew) this.#noteCollection();
       }
     }).observe({ type: 'gc' });
@@ -107,7 +111,7 @@ class ProcessGauge implements MemoryGauge {
   }
 
   #reviewTolerance(): void {
-    const share = (this.#last?.heapBytes ?? 0) / this.#heapLimitBytes;
+    const share = (this.#lastCollection?.heapBytes ?? 0) / this.#heapLimitBytes;
     const isTolerated =
       this.#restoredAtMs !== undefined ||
       (share >= toleratedShares.min && share < toleratedShares.max);
@@ -135,9 +139,9 @@ class ProcessGauge implements MemoryGauge {
 
   #liveBytes(usedBytes: number): number {
     // Garbage must not make a new process look full.
-    if (this.#last === undefined) return this.#heapLimitBytes / 2;
-    const { heapBytes, survivingShare } = this.#last;
-    if (this.#askedAtMs === undefined) return heapBytes;
+    if (this.#lastCollection === undefined) return this.#heapLimitBytes / 2;
+    const { heapBytes, survivingShare } = this.#lastCollection;
+    if (this.#requestedAtMs === undefined) return heapBytes;
     // A large heap takes seconds to collect, and a growing state keeps growing meanwhile.
     const expectedBytes = heapBytes + survivingShare * (usedBytes - heapBytes);
     return Math.max(
@@ -148,7 +152,7 @@ class ProcessGauge implements MemoryGauge {
 
   /** @returns whether a collection has just ended */
   #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
-    const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#last ?? {};
+    const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#lastCollection ?? {};
     const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
     const worst = (): MemoryReading => withGarbage(reading);
     const fullness = (): number => {
@@ -161,31 +165,31 @@ class ProcessGauge implements MemoryGauge {
         : phase === 'writing' && fullness() >= urgentFullness;
     // A refusal ends only well below where it begins, so it should not begin because of garbage.
     const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
-    const isDoubted = phase === 'writing' && isFull && this.#last?.isExact === false;
-    if (isDoubted && usedHeap() <= smallHeapBytes) return this.#collectNow();
+    const mayBeGarbage = phase === 'writing' && isFull && this.#lastCollection?.isExact === false;
+    if (mayBeGarbage && usedHeap() <= smallHeapBytes) return this.#collectNow();
     const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
-    if (this.#askedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
+    if (this.#requestedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
     const isDue = isUrgent() && hasGrown();
     if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
       return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
     // A result that was refused is garbage by now, and must not have the next one refused too.
-    const isOutdated = this.#last?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
+    const isOutdated = this.#lastCollection?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
     if (phase === 'restoring' && isOutdated && exhaustedLimit(reading, imminentBytes) !== undefined)
       return this.#collectNow();
-    if (this.#askedAtMs !== undefined)
-      return nowMs - this.#askedAtMs >= collectionMsMax && this.#collectNow();
+    if (this.#requestedAtMs !== undefined)
+      return nowMs - this.#requestedAtMs >= collectionMsMax && this.#collectNow();
     const isWanted = phase === 'refusing' || (phase === 'writing' && fullness() >= 1);
     const pauseMs = Math.max(pauseFactor * durationMs, phase === 'refusing' ? refusingPauseMs : 0);
     if (!isDue && !(isWanted && nowMs - endedAtMs >= pauseMs)) return false;
     if (usedHeap() <= smallHeapBytes) return this.#collectNow();
-    this.#askedAtMs = nowMs;
+    this.#requestedAtMs = nowMs;
     collectSoon();
     return false;
   }
 
   #collectNow(): true {
-    this.#askedAtMs = systemClock.monotonicMs();
+    this.#requestedAtMs = systemClock.monotonicMs();
     collectNow('all');
     this.#noteCollection(true);
     return true;
@@ -194,23 +198,23 @@ class ProcessGauge implements MemoryGauge {
   #noteCollection(isAtOnce = false): void {
     const endedAtMs = systemClock.monotonicMs();
     const usedBytes = usedHeap();
-    const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#last ?? {};
-    const begunAtMs = this.#askedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
+    const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#lastCollection ?? {};
+    const begunAtMs = this.#requestedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
     // A snapshot's spare heap is subtracted, or every large checkpoint would look like a full node.
     const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
     const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
     const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
     const grownBytes = Math.max(1, this.#peakBytes - beforeBytes);
-    this.#last = {
+    this.#lastCollection = {
       heapBytes,
       survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
       isExact: isAtOnce && !isSpareHeld,
       hasGrown: heapBytes - beforeBytes >= growthShareMin * beforeBytes,
       endedAtMs,
-      durationMs: this.#askedAtMs === undefined ? durationMs : endedAtMs - this.#askedAtMs,
+      durationMs: this.#requestedAtMs === undefined ? durationMs : endedAtMs - this.#requestedAtMs,
     };
     this.#peakBytes = heapBytes;
-    this.#askedAtMs = undefined;
+    this.#requestedAtMs = undefined;
     this.#reviewTolerance();
   }
 }

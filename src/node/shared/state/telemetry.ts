@@ -8,6 +8,7 @@ interface CallObserver {
   readonly fail: (error: unknown) => void;
 }
 
+/** Counts one call when it ends, and may also time and trace it. */
 export interface Probe extends CallObserver {
   readonly trace: WriteTrace | undefined;
 }

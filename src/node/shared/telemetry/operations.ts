@@ -71,9 +71,9 @@ export class CallCounter {
 
 function meterOf({ meters }: Metering, machine: string, wanted: string): OperationMeter {
   meters.services ??= [];
-  const own = meters.services.filter((each) => each.machine === machine);
-  const name = own.length < meteredNamesMax ? wanted : '_OTHER';
-  const known = own.find((each) => each.name === wanted || each.name === name);
+  const machineMeters = meters.services.filter((each) => each.machine === machine);
+  const name = machineMeters.length < meteredNamesMax ? wanted : '_OTHER';
+  const known = machineMeters.find((each) => each.name === wanted || each.name === name);
   if (known !== undefined) return known;
   const outcomes = { succeeded: 0, refused: 0, bug: 0, failed: 0 };
   const meter = { machine, name, outcomes, duration: newHistogram() };

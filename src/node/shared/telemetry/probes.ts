@@ -1,6 +1,6 @@
-// Counts and times calls. Every call is counted. Under load only a sample is timed: two readings of
-// the clock and a histogram of OpenTelemetry cost too much for every write. The other calls share
-// one probe, and allocate nothing.
+// Counts and times calls with probes, which are told how a call has ended. Every call is counted.
+// Under load only a sample is timed: two readings of the clock and a histogram of OpenTelemetry
+// cost too much for every write. The other calls share one probe, and allocate nothing.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { CallCounts, DurationName, Meters } from '../api/metrics.ts';
@@ -10,7 +10,7 @@ import type { Probe, Sampler, Telemetry, WriteTrace } from '../state/telemetry.t
 import { addDuration } from './histogram.ts';
 import { newMeters } from './meters.ts';
 
-/** After each tick, this many writes and this many reads are all timed. */
+/** After each tick of the node's timer, this many writes and this many reads are all timed. */
 export const timedPerTick = 5;
 /** One in so many further calls is timed. It is prime, so that no caller in a cycle is missed. */
 export const timedStride = 1_009;
@@ -29,14 +29,14 @@ export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
 
 export function writeProbe(shared: Shared): Probe {
   const { writes, traceWrite } = shared.telemetry;
-  const probe = takeTurn(writes) ? timed(shared, 'write', writes.counting) : writes.counting;
+  const probe = sampleCall(writes) ? timed(shared, 'write', writes.counting) : writes.counting;
   const trace = traceWrite?.();
   return trace === undefined ? probe : traced(probe, trace);
 }
 
 export function readProbe(shared: Shared): Probe {
   const { reads } = shared.telemetry;
-  return takeTurn(reads) ? timed(shared, 'read', reads.counting) : reads.counting;
+  return sampleCall(reads) ? timed(shared, 'read', reads.counting) : reads.counting;
 }
 
 /**
@@ -79,7 +79,7 @@ function newSampler(counts: CallCounts): Sampler {
 }
 
 /** @returns whether this call is timed */
-function takeTurn(sampler: Sampler): boolean {
+function sampleCall(sampler: Sampler): boolean {
   const count = ++sampler.callCount;
   return count <= timedPerTick || count % timedStride === 0;
 }

@@ -1,17 +1,20 @@
-// A mark is the time that a node stores with every write. Marks never go back, even across
-// restarts: they tell an older copy of a data directory from the newest one, and they number
-// requests.
+// A mark is a time watermark that a node stores with every write to its log store. Marks never go
+// back, even across restarts: they tell an older copy of a data directory from the newest one, and
+// they number requests.
 //
-// A mark is normally the present timestamp. In two cases the store keeps a lower timestamp beside
-// the mark. One is after a wrong clock has set the timestamps back, until they have caught up with
-// the marks. The other is while no peer has confirmed the clock with which the node has started:
-// the next start must not mistake that clock's time for one that the log has reached.
+// A mark is normally the present timestamp. In two cases the store also keeps a second, lower
+// timestamp (`clockSetBack`), from which the next start resumes its clock. One is after a wrong
+// clock has set the timestamps back, until they have caught up with the marks. The other is while
+// no peer has confirmed the clock with which the node has started: the next start must not mistake
+// that clock's time for one that the log has reached.
 
 import type { Clock, HybridClock, Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs, timestampWallMs } from '../../../time/timestamp.ts';
 import { decodeNumber, encodeNumber, metaKeys } from '../formats/meta.ts';
 
-/** While marks are ahead of the timestamps, they count on from this mark. */
+/**
+ * While the clock is behind the last mark, new marks count up from this one, not from the clock.
+ */
 export interface LeadingMark {
   mark: Timestamp;
   /** On the monotonic clock. */
@@ -29,6 +32,7 @@ export interface StoredTime {
   readonly highest: Timestamp;
 }
 
+/** The fields of `Timekeeping` that marks need; `state.ts` describes them. */
 interface Marking {
   readonly clock: Clock;
   readonly hybrid: HybridClock;
@@ -40,7 +44,7 @@ interface Marking {
 
 /** Slower than time, so that timestamps catch up, but faster than a node can make requests. */
 const leadingMarksPerMs = timestampsPerMs / 4;
-/** Room for the requests that the previous run made after its last write. */
+/** Skips the numbers of the requests that the previous run made after its last write. */
 const restartMarks = 2 ** 32;
 
 /**

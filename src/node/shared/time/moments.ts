@@ -13,6 +13,7 @@ export interface ClockReading {
 const clockDriftMax = 0.05;
 const fastestToSlowest = (1 + clockDriftMax) / (1 - clockDriftMax);
 
+/** Reads both clocks now, so that `ageMs` can later bound the time that has passed. */
 export function momentOf(clock: Clock): ClockReading {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
 }
@@ -20,7 +21,7 @@ export function momentOf(clock: Clock): ClockReading {
 /**
  * The most milliseconds that any node's clock has counted since `moment`. The monotonic clock
  * stands still while a host is suspended, and the wall clock may be set back, so the one that
- * has counted more is believed.
+ * has counted more is used.
  */
 export function ageMs(clock: Clock, moment: ClockReading): number {
   const monotonicMs = clock.monotonicMs() - moment.monotonicMs;

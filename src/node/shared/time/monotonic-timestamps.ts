@@ -1,7 +1,7 @@
 // Timestamps that never fall. The hybrid clock goes back when a wrong time is corrected, so that
-// timers and schedules go on. But a program without timers or schedules may order its writes by
-// their timestamps. Its timestamps therefore count on from the highest that this node knows, until
-// the clock has caught up.
+// timers and schedules keep running. But a program without timers or schedules may order its writes
+// by their timestamps. Its timestamps therefore count up from the highest that this node knows,
+// until the clock has caught up.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import type { Timestamp } from '../../../ports/clock.ts';

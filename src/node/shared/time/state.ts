@@ -1,5 +1,8 @@
 // The time of a node, from which the timestamps of entries come. No single wall clock decides it:
 // see docs/internals/cluster.md#the-time-of-the-log.
+//
+// With every write, the node also stores a time watermark, called a mark, which never decreases
+// even if the clock is set back (`marks.ts`).
 
 import type { Clock, Timestamp } from '../../../ports/clock.ts';
 import { hybridClock, type NodeHybridClock } from '../../../time/hybrid-clock.ts';
@@ -15,33 +18,44 @@ export const driftMsMax = 60_000;
 
 export interface Timekeeping {
   readonly clock: Clock;
+  /** The node's time of day, which does not follow jumps of the host's wall clock. */
   readonly steady: SteadyClock;
+  /** The hybrid logical clock that issues timestamps, based on `steady`. */
   readonly hybrid: NodeHybridClock;
   /**
-   * The highest timestamp of any entry that this node knows, or that it has drawn
+   * The highest timestamp of any entry that this node knows, or that it has issued
    * (`monotonic-timestamps.ts`).
    */
   highest: Timestamp;
-  /** Present while the marks of the store are ahead of the timestamps. */
+  /**
+   * Present while the clock is behind the last stored mark, as after it was set back. New marks
+   * then count up from this value instead of following the clock.
+   */
   leadingMark: LeadingMark | undefined;
-  /** Whether the store may have a timestamp beside its mark. */
+  /**
+   * Whether the store may have the key `clockSetBack`: a timestamp below the mark, from which the
+   * next start resumes. It must be deleted once the clock has caught up.
+   */
   hasSecondTime: boolean;
   /** Present until another node has agreed with the time with which this one started. */
   start: UnconfirmedStart | undefined;
-  /** The last jump of this host's wall clock. `atMs` and `heldUntilMs` are monotonic times. */
+  /** The last jump of this host's wall clock. `atMs` is on the monotonic clock. */
   jump: { readonly byMs: number; readonly atMs: number } | undefined;
-  /** How often the time was moved since the start. */
+  /** How often the node's time was corrected since the start. */
   stepCount: number;
 }
 
-/** The time of a node's start, until another node agrees. `check` and `use` only advance. */
+/**
+ * The state of a node whose clock no peer has confirmed since its start. `check` and `use` each
+ * move through their values in the listed order, never back.
+ */
 interface UnconfirmedStart {
   /** Not below any timestamp of earlier starts. */
   readonly floor: Timestamp;
   /**
-   * - `undisputed`: no frame has disagreed with this time.
-   * - `disputed`: a frame has disagreed, and it is not known yet whose clock is wrong.
-   * - `compared`: a peer has told its wall clock, but no majority agrees with this time.
+   * - `undisputed`: no peer's message has disagreed with this time.
+   * - `disputed`: a message has disagreed, and it is not known yet whose clock is wrong.
+   * - `compared`: a peer has reported its wall clock, but no majority agrees with this time.
    */
   check: 'undisputed' | 'disputed' | 'compared';
   /**
@@ -50,8 +64,9 @@ interface UnconfirmedStart {
    * - `stamped`: an entry has got a timestamp.
    */
   use: 'unused' | 'held' | 'stamped';
-  /** The earliest time of a frame that disagreed, in milliseconds since 1970. */
+  /** The earliest time in a message that disagreed, in milliseconds since 1970. */
   disputedMs: number | undefined;
+  /** When entries stop waiting for the comparison of clocks, on the monotonic clock. */
   heldUntilMs: number | undefined;
 }
 

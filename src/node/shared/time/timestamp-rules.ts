@@ -1,5 +1,8 @@
 // When a node may give timestamps, how it merges the timestamps of its peers, and how its time is
 // moved. `control/time` decides on the moves, by comparing the wall clocks.
+//
+// `time.start` is present until a peer has confirmed the clock with which this node started
+// (`state.ts`).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -44,7 +47,7 @@ export function mayStamp({ time: { start, clock }, settings }: Timed): boolean {
   return true;
 }
 
-/** Notes that a frame with the time `peerMs` disagrees with this node's time. */
+/** Notes that a peer's message with the time `peerMs` disagrees with this node's time. */
 export function disputeStart({ start }: Timekeeping, peerMs: number): void {
   if (start === undefined) return;
   start.disputedMs = Math.min(start.disputedMs ?? peerMs, peerMs);
