@@ -1,6 +1,7 @@
-// A leader sends a peer no entry and no snapshot of a service with builds until that peer has
-// stored all numbers that the leader knows. So whatever a node has on its disk, its stored map says
-// which build each version there is. To Raft, this is a loss of messages.
+// A build is the bundled code of a service, and the partition map gives each build a version
+// number. A leader sends a peer no entry and no snapshot of such a service until that peer has
+// stored all build numbers that the leader knows. So a node's stored map always names the build for
+// every version on its disk. To Raft, this is a loss of messages.
 
 import { historyOf } from '../../cluster/builds.ts';
 import { spaceOf } from '../../cluster/partition-map.ts';
@@ -8,12 +9,12 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 
-/** Whether the member has said that it has stored this node's numbers. */
+/** Whether the member has said that it has stored all build numbers that this node knows. */
 export function hasNumbers({ cluster, peers, serviceSteps }: Replicas, nodeId: NodeId): boolean {
   const { replicaId, count = 0 } = serviceSteps.storedNumbers.get(nodeId) ?? {};
-  const wanted = cluster.map.builds?.numberedCount ?? 0;
+  const neededCount = cluster.map.builds?.numberedCount ?? 0;
   // A member that has lost its disk has another replica id.
-  return wanted === 0 || (count >= wanted && replicaId === peers.replicaIds.get(nodeId));
+  return neededCount === 0 || (count >= neededCount && replicaId === peers.replicaIds.get(nodeId));
 }
 
 export function passesBuildGate(replicas: Replicas, { id }: Partition, peer: NodeId): boolean {

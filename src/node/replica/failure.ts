@@ -17,24 +17,28 @@ import { watch } from './turns.ts';
 export function stopPartition(replicas: Replicas, partition: Partition, cause: unknown): void {
   // After closing, no caller waits and there is nothing left to protect.
   if (partition.stopped !== undefined || replicas.node.state === 'closed') return;
-  // The state machine failed or found no room, not the core, so its recorded inputs would not help.
-  const isOfMachine =
+  // The state machine failed or ran out of memory, not the core, so its recorded inputs would not
+  // help.
+  const isMachineFailure =
     isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'MEMORY_FULL');
-  const evidence = isOfMachine ? undefined : keepCrashReport(replicas, partition, cause);
-  const kept = evidence === undefined ? {} : { evidence };
-  const error = isOfMachine ? cause : replicaStopped(partition, cause, kept);
+  const evidence = isMachineFailure ? undefined : keepCrashReport(replicas, partition, cause);
+  const reportFields = evidence === undefined ? {} : { evidence };
+  const error = isMachineFailure ? cause : replicaStopped(partition, cause, reportFields);
   partition.stopped = error;
   watch(replicas, partition);
   replicas.observe({
     level: 'error',
     name: 'replica-stopped',
-    fields: { partitionId: partition.id, error, ...kept },
+    fields: { partitionId: partition.id, error, ...reportFields },
   });
   replicas.events.emit('replicationError', { partitionId: partition.id, error });
   failCallers(replicas, partition, error);
 }
 
-/** Keeps a replica that has not begun from running, which is no failure; or lets it begin. */
+/**
+ * Keeps a new replica from starting, without reporting a failure. An undefined `reason` lets it
+ * start.
+ */
 export function keepStopped(partition: Partition, reason: KommanderError | undefined): void {
   partition.stopped = reason;
 }
@@ -56,13 +60,13 @@ export function retirePartition(
 function replicaStopped(
   { id: partitionId }: Partition,
   cause: unknown,
-  kept: { readonly evidence?: string },
+  reportFields: { readonly evidence?: string },
 ): KommanderError {
   const reason = messageOf(cause);
-  const file = kept.evidence === undefined ? '' : `; see the crash report ${kept.evidence}`;
+  const file = reportFields.evidence === undefined ? '' : `; see the crash report ${reportFields.evidence}`;
   return new KommanderError(
     `partition ${partitionId} stopped on this node: ${reason}; see the cause, then restart the node${file}`,
-    { code: 'REPLICA_STOPPED', details: { partitionId, ...kept }, cause },
+    { code: 'REPLICA_STOPPED', details: { partitionId, ...reportFields }, cause },
   );
 }
 

@@ -8,14 +8,14 @@ export function machineFailed(
   { id: partitionId }: Partition,
   what: string,
   cause?: unknown,
-  place?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
+  location?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
 ): KommanderError {
   const version = lackedVersion(cause);
   return new KommanderError(
     `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${adviceFor(cause)}`,
     {
       code: 'APPLY_FAILED',
-      details: { partitionId, ...place, ...(version !== undefined && { version }) },
+      details: { partitionId, ...location, ...(version !== undefined && { version }) },
       cause,
     },
   );

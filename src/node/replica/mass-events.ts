@@ -1,6 +1,6 @@
-// Keeps the log readable when thousands of partitions do the same at once: on a crowded node, only
-// the first events of a name keep their level. The others are `debug`, and one line gives their
-// number.
+// Keeps the log readable when thousands of partitions do the same at once: on a node with many
+// partitions (`isCrowded`), only the first events of a name keep their level. The others are
+// `debug`, and one line gives their number.
 
 import type { ObservedEvent } from '../../ports/observer.ts';
 import { isCrowded } from './replicas.ts';

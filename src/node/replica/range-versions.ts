@@ -1,5 +1,6 @@
-// What the parts below `ranges` ask about splits and merges: the version of a range by which a
-// request was routed, the version that a replica has, and the entries that change that version.
+// Helpers for the version of a partition's key range, which every split or merge raises: the
+// version by which a request was routed, the version that a replica has, and the entries (steps)
+// that change it. They are for the modules that `ranges/` itself depends on.
 
 import { decode } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -21,7 +22,10 @@ export function routedVersion(replicas: Replicas, partitionId: PartitionId): num
   return replicas.cluster.map.entries.get(partitionId)?.rangeVersion ?? 0;
 }
 
-/** Whether the replica's state is that of this version of its range. */
+/**
+ * Whether the replica's state is that of this version of its range, and is not frozen (sealed) for
+ * a merge.
+ */
 export function isAtVersion(
   { ranging: { applied, isChanging } }: Partition,
   version: number,
@@ -46,8 +50,8 @@ export function partitionMoved(partitionId: PartitionId): KommanderError {
 }
 
 /**
- * Whether the target of a split depends on this replica's log. The base of the log must then stay
- * below the split.
+ * Whether the target of a split depends on this replica's log. The log must then not be compacted
+ * past the split's entry.
  */
 export function isNeededBySplit(
   { ranges: { splitSources } }: Replicas,

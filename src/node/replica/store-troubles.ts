@@ -1,7 +1,7 @@
-// Takes what the store of a service reports about itself. A replica whose store is damaged keeps
-// its log and its vote, so the partition has no fewer voters. If the store is unusable, the replica
-// skips the entries of the machine and leaves its callers to the leader, until a copy replaces its
-// state (`api/divergence/automatic-rebuild.ts`).
+// Handles the problems that a service's own database reports: damaged, unusable, full or locked. A
+// replica whose store is damaged keeps its log and its vote, so the partition has no fewer voters.
+// If the store is unusable, the replica skips the entries of the machine and leaves its callers to
+// the leader, until a copy replaces its state (`api/divergence/automatic-rebuild.ts`).
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -63,7 +63,7 @@ export function noteStoreTrouble(
   replicas.stores.troubled.add(partition);
   const fields = { partitionId, reason: trouble.message };
   observeMassEvent(replicas, { ...events[trouble.kind], fields });
-  if (trouble.kind === 'full') replicas.stores.failStart?.(noRoom(partition, trouble));
+  if (trouble.kind === 'full') replicas.stores.failStart?.(diskFullAtStart(partition, trouble));
   if (isDamaged(partition)) partition.snapshots.wait?.wait.fail(damageOf(partition));
   attendUnusable(replicas, partition);
 }
@@ -106,7 +106,7 @@ export function damageOf(partition: Partition): KommanderError {
 }
 
 /**
- * Runs a node's start, and fails it if a store is full: the store itself would wait for room.
+ * Runs a node's start, and fails it if a store is full: the store itself would wait for free space.
  * @throws DISK_FULL
  */
 export async function startUnlessFull(
@@ -122,7 +122,7 @@ export async function startUnlessFull(
   }
 }
 
-function noRoom({ id: partitionId }: Partition, { message }: StoreTrouble): KommanderError {
+function diskFullAtStart({ id: partitionId }: Partition, { message }: StoreTrouble): KommanderError {
   return new KommanderError(
     `${message}; nothing is lost: free some space, then start the node again`,
     {

@@ -1,5 +1,6 @@
-// Pauses the logs that this node leads for a moment, so that a backup finds a cut
-// (docs/internals/backups.md#cuts). The pause makes a cut more likely; a cut is correct without it.
+// Briefly stops appending to the logs that this node leads, so that a backup finds a consistent cut
+// across all partitions (docs/internals/backups.md#cuts). The pause makes a cut more likely; a cut
+// is correct without it.
 
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -21,7 +22,7 @@ export function resumeAppending(replicas: Replicas): void {
   appendPause.waiting.clear();
 }
 
-/** Whether the partition's proposals must wait. If so, it gets a turn after the pause. */
+/** Whether the partition's proposals must wait. If so, the main loop visits it after the pause. */
 export function awaitsPause({ appendPause }: Replicas, partition: Partition): boolean {
   if (appendPause.timer === undefined) return false;
   appendPause.waiting.add(partition);

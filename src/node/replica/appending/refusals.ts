@@ -18,10 +18,11 @@ export function checkAppendable(
   proposal: Proposal,
 ): void {
   const { systemType, rangeVersion, origin, request } = proposal;
-  // A step of a service changes the state, so it needs the range like a write.
+  // An entry that fires a service's timers or switches its version changes the state, so it is
+  // checked like a write. The library's other entries are not.
   if (systemType !== undefined && systemType !== systemTypes.service && request === undefined)
     return;
-  if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
+  if (!isAtVersion(partition, rangeVersion) && !hasCachedResult(partition, proposal))
     throw partitionMoved(partition.id);
   if (origin.kind !== 'peer') return;
   // A node whose replica leaves would not get the entry, and so could never tell its caller the
@@ -31,8 +32,11 @@ export function checkAppendable(
     throw senderLeaves(partition.id);
 }
 
-/** A write that took effect before the range changed still gets its result. */
-function isRecallable({ sessionTable, ranging }: Partition, { request }: Proposal): boolean {
+/**
+ * Whether this is the retry of a write that took effect before a split or merge changed the key
+ * range. Such a retry still gets its cached result.
+ */
+function hasCachedResult({ sessionTable, ranging }: Partition, { request }: Proposal): boolean {
   if (request === undefined || ranging.applied.sealedFor !== undefined) return false;
   return 'id' in request && hasReceipt(sessionTable, request.id);
 }

@@ -1,7 +1,8 @@
 // Applies committed entries to the state machine: in order, in batches, and never concurrently
-// within a partition. The entries of each `Ready` become a list of units; an asynchronous state
-// machine delays the units after it. An exception stops the replica (hazard 32), because skipping
-// an entry would make it diverge silently. Only an operator may decide that (`skips`).
+// within a partition. The entries of each `Ready` become a queue of units of work (`ApplyUnit`: a
+// batch of entries, a restore, a snapshot and so on); an asynchronous state machine delays the
+// units after it. An exception stops the replica (hazard 32), because skipping an entry would make
+// it diverge silently. Only an operator may decide that (`skips`).
 
 import { decode } from '../../../base/codec.ts';
 import { serviceStepCodec } from '../../../ports/service-steps.ts';
@@ -83,13 +84,13 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
 function executeOrSkip(
   replicas: Replicas,
   partition: Partition,
-  taken: ApplyUnit,
+  queuedUnit: ApplyUnit,
 ): Promise<void> | undefined {
-  if (partition.ranging.applied.isEmptied && needsState(taken)) return undefined;
+  if (partition.ranging.applied.isEmptied && needsState(queuedUnit)) return undefined;
   const unit: ApplyUnit =
-    taken.kind === 'entries'
-      ? { kind: 'entries', entries: nextBatch(replicas, partition, taken) }
-      : taken;
+    queuedUnit.kind === 'entries'
+      ? { kind: 'entries', entries: nextBatch(replicas, partition, queuedUnit) }
+      : queuedUnit;
   if (partition.machine?.recallsResults !== true || !usesStore(unit))
     return execute(replicas, partition, unit);
   const skip = (error?: unknown): undefined => {
@@ -137,8 +138,9 @@ function execute(
 }
 
 /**
- * Chooses the entries for one call of the state machine. Entries beyond its time, beyond a pause,
- * or beyond what fits into memory during a start, go back to the front of the queue.
+ * Chooses the entries for one call of the state machine. Entries beyond the call's time budget,
+ * beyond the index of a pause (`../pauses.ts`), or beyond what fits into memory during a start, go
+ * back to the front of the queue.
  */
 function nextBatch(
   replicas: Replicas,
@@ -171,11 +173,11 @@ function applyEntries(
   partition: Partition,
   committedEntries: readonly Entry[],
 ): Promise<void> | undefined {
-  const hasLedger = committedEntries.some(isSystemType);
-  const entries = hasLedger
+  const hasSessionEntries = committedEntries.some(isSystemType);
+  const entries = hasSessionEntries
     ? committedEntries
     : skipAlreadyApplied(replicas, partition, committedEntries);
-  const deliver = hasLedger ? deliverWithSessionTable : deliverPlain;
+  const deliver = hasSessionEntries ? deliverWithSessionTable : deliverPlain;
   const original = partition.gaps.length > 0 ? originalEntries(partition.gaps, entries) : entries;
   return deliver(replicas, partition, original, (results) =>
     finish(replicas, partition, entries, results),
@@ -266,8 +268,8 @@ function applyServiceStep(
 }
 
 /**
- * Replaces the state by a held snapshot, and ends the hold. Only a unit or a pause of the applier
- * may call this.
+ * Replaces the state by a snapshot that was pinned with `holdSnapshot`, and unpins it. Only a unit
+ * or a pause of the applier may call this.
  */
 export async function restoreApplied(
   replicas: Replicas,
@@ -309,7 +311,7 @@ function finish(
   if (last === undefined) return;
   countApplied(replicas, partition, entries);
   replicas.meters.appliedEntries += entries.length;
-  // A skipped entry is empty by now, and its caller must not take that for a success.
+  // A skipped entry is empty by now, and its caller must not see that as a success.
   for (const skip of replicas.skips.decided.get(partition.id)?.entries ?? noSkips) {
     if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
       settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');

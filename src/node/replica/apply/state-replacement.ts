@@ -12,8 +12,8 @@ import { enqueueCommit } from '../storage/queue.ts';
 import { restoreApplied } from './applier.ts';
 
 /**
- * Restores a stored copy, while the applier pauses at its index. The base is durable before the old
- * state is dropped, so a crash leaves one of the two states whole.
+ * Restores a stored copy, while the applier pauses at its index. The copy becomes the durable base
+ * of the log before the old state is dropped, so a crash leaves one of the two states intact.
  */
 export async function replaceByCopy(
   replicas: Replicas,

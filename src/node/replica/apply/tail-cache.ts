@@ -48,7 +48,7 @@ export function trimCache(partition: Partition, partitionCount: number): void {
     trimLog(partition.raft, throughIndex);
 }
 
-/** The index up to which no follower and no feed will ask for an entry. */
+/** The index up to which no follower and no feed (reader of the log) will ask for an entry. */
 function lastUnneeded({ raft, feeding }: Partition): LogIndex {
   if (feeding !== undefined) return 0;
   let index = raft.log.appliedIndex - spareEntries;

@@ -1,5 +1,5 @@
 // What a replica does with its entries while the store of its state machine is unusable
-// (`store-troubles.ts`). It skips those that need the store, but goes on through its log. So it
+// (`store-troubles.ts`). It skips those that need the store, but continues through its log. So it
 // still applies changes of members, and can install a copy of a later state.
 
 import type { LogIndex } from '../../../raft/types.ts';
@@ -18,8 +18,8 @@ const typesOfStore: readonly string[] = [
 ];
 
 /**
- * Whether the unit needs what the machine's store holds. Taking a snapshot does. Restoring one does
- * not, because it replaces the store's content.
+ * Whether this unit of the applier's work needs what the machine's store holds. Taking a snapshot
+ * does. Restoring one does not, because it replaces the store's content.
  */
 export function usesStore(unit: ApplyUnit): boolean {
   if (unit.kind === 'system') return typesOfStore.includes(unit.type);
@@ -27,7 +27,7 @@ export function usesStore(unit: ApplyUnit): boolean {
 }
 
 /**
- * Passes over a unit, even one that was begun. The log's base does not move past the unit, so its
+ * Skips a unit, even one that was begun. The log is not compacted past the unit, so its
  * entries stay in the log, and a restart applies them.
  * @returns the index of its last entry, if it has one
  */

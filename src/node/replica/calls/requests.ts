@@ -1,5 +1,6 @@
-// Submits checked writes, reads and queries to a replica of this node, for the version of its range
-// by which they were routed.
+// Submits checked writes, reads and queries to a replica of this node, and rejects them with
+// PARTITION_MOVED if a split or merge has changed its key range since they were routed
+// (`rangeVersion`).
 
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
@@ -59,7 +60,7 @@ export function checkServing(replicas: Replicas, partition: Partition): void {
     throw noReplica(replicas, partition);
 }
 
-/** @param probe ends with the promise @throws as `checkServing` */
+/** @param probe measures the call, and ends when the promise settles @throws as `checkServing` */
 export function writeHere(
   replicas: Replicas,
   partition: Partition,
@@ -183,7 +184,7 @@ async function answerOf(
       : await (machine.query as LimitedQuery).call(machine, query, limits);
   const answer = await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
     runQuery().then(
-      (given) => wait.succeed(given),
+      (value) => wait.succeed(value),
       (error: unknown) => wait.fail(refused('query', error)),
     );
   });

@@ -86,7 +86,7 @@ export function parseCrashReport(text: string): CrashReport {
       `the file has format version ${shownField(heading.version)}, but this program reads version ${version}; use kommander ${library}`,
     );
   }
-  checkSeal(text, lines);
+  checkTrailer(text, lines);
   // The checksum does not prove that this library wrote the file, so check the structure that a
   // replay relies on.
   const { format: _format, version: _version, config, ...report } = heading as Heading;
@@ -121,14 +121,14 @@ function isStep(step: unknown): boolean {
   return isObject(step) && 'input' in step && isObject(step.input);
 }
 
-function checkSeal(text: string, lines: readonly string[]): void {
+function checkTrailer(text: string, lines: readonly string[]): void {
   const [last = '', afterLast] = lines.slice(-2);
-  const seal: { readonly lines?: number; readonly crc32?: number } = parseLine(last);
-  if (afterLast !== '' || seal.crc32 === undefined) {
+  const trailer: { readonly lines?: number; readonly crc32?: number } = parseLine(last);
+  if (afterLast !== '' || trailer.crc32 === undefined) {
     throw malformed('the file is truncated; copy it again');
   }
   const before = text.slice(0, text.length - last.length - 1);
-  if (seal.lines === lines.length - 2 && seal.crc32 === crc32(before)) return;
+  if (trailer.lines === lines.length - 2 && trailer.crc32 === crc32(before)) return;
   throw malformed('the file was changed: its checksum does not match; copy it again');
 }
 

@@ -1,6 +1,8 @@
-// The pure rules for a replica whose outcomes differ from a peer's: how they differ, whether the
-// replica must stop answering, and from whom it may take its state. What callers were given counts
-// as right. The majority does not decide, because it may be wrong halfway through a deployment.
+// Pure rules for a replica that may have diverged, because a command had another outcome on a peer.
+// That suspicion is a doubt, and the peer is a dissenter. The rules decide how the outcomes differ,
+// whether the replica must stop answering (be fenced), and from whom it may take its state. What
+// callers were given counts as right. The majority does not decide, because it may be wrong halfway
+// through a deployment.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
@@ -26,7 +28,8 @@ const graceMs = 400;
 
 /**
  * Whether a caller got this outcome and may rely on it. A caller who is told of a bug is promised
- * nothing. For a mark, see `markBits`.
+ * nothing. A mark holds the status and flags of an outcome (`markBits`): `told` if a caller got it,
+ * and `misfit` if an SQL statement could not be prepared.
  */
 export function isBinding(mark: number): boolean {
   return (mark & markBits.told) !== 0 && (mark & markBits.status) !== statuses.bug;
@@ -34,15 +37,15 @@ export function isBinding(mark: number): boolean {
 
 /** What speaks against a replica whose outcome is not that of a peer; undefined if nothing does. */
 export function differenceOf(ownMark: number, peerMark: number): Difference | undefined {
-  const [own, peer] = [ownMark & markBits.status, peerMark & markBits.status];
-  if (own === statuses.unknown || peer === statuses.unknown) return undefined;
+  const [ownStatus, peerStatus] = [ownMark & markBits.status, peerMark & markBits.status];
+  if (ownStatus === statuses.unknown || peerStatus === statuses.unknown) return undefined;
   const isTold = isBinding(peerMark);
   const differing = ownMark ^ peerMark;
   if ((differing & ~(markBits.told | markBits.misfit)) === 0) return isTold ? 'result' : undefined;
   if (differing & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
-  if (peer === statuses.success && own !== peer && (isTold || own === statuses.bug))
+  if (peerStatus === statuses.success && ownStatus !== peerStatus && (isTold || ownStatus === statuses.bug))
     return 'lacking';
-  if (isTold) return own === peer ? 'effects' : 'surplus';
+  if (isTold) return ownStatus === peerStatus ? 'effects' : 'surplus';
   return ownMark & markBits.told ? undefined : 'untold';
 }
 
@@ -50,7 +53,7 @@ export function isWorse(one: Difference, other: Difference | undefined): boolean
   return other === undefined || differences.indexOf(one) > differences.indexOf(other);
 }
 
-/** When replicas speak against each other, a missing write weighs more than another value. */
+/** When replicas doubt each other, a missing write is stronger evidence than a different value. */
 export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
   return Math.max(1, differences.indexOf(difference) - differences.indexOf('effects'));
 }
@@ -82,36 +85,39 @@ function majorityOf(doubt: Doubt, { voters }: Circle): readonly NodeId[] | undef
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
   doubt: Doubt,
-  { dissenter, ...circle }: Circle & { readonly dissenter: NodeId },
+  { dissenter, ...replicaGroup }: Circle & { readonly dissenter: NodeId },
 ): boolean {
   if (!doubt.isChecked) return false;
-  const isInMajority = majorityOf(doubt, circle)?.includes(circle.nodeId);
-  if (isInMajority === true && !circle.voters.includes(dissenter)) return true;
+  const isInMajority = majorityOf(doubt, replicaGroup)?.includes(replicaGroup.nodeId);
+  if (isInMajority === true && !replicaGroup.voters.includes(dissenter)) return true;
   const excess = (weights.get(dissenter) ?? 0) - weightOf(doubt);
   return excess > 0 || (excess === 0 && isInMajority !== false);
 }
 
-/** `dropped`: the doubt ends. `open`: the replica goes on until more is known. */
+/**
+ * `dropped`: the doubt ends. `open`: the replica keeps serving until more is known. `fenced`: it
+ * stops serving.
+ */
 export function judge(
   { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
   doubt: Doubt,
-  { ageMs, ...circle }: Circle & { readonly ageMs: number },
+  { ageMs, ...replicaGroup }: Circle & { readonly ageMs: number },
 ): 'dropped' | 'open' | 'fenced' {
   const { difference, isChecked } = doubt;
   const undecided = isChecked ? 'dropped' : 'open';
-  if (difference === 'untold' || circle.voters.every((each) => each === circle.nodeId))
+  if (difference === 'untold' || replicaGroup.voters.every((each) => each === replicaGroup.nodeId))
     return undecided;
   const groups = groupsOf(doubt);
-  // If all replicas differ, none is the reference. But a statement that does not fit never happens
-  // by chance, so it counts even then.
+  // If all replicas differ, none is the reference. But an SQL statement never fails to prepare by
+  // chance, so it counts even then.
   if (difference !== 'misfit' && areAllAlone(groups)) return undecided;
   if (doubt.groups === undefined) {
     if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
     const mayBeHarmless = difference === 'result' && !doubt.isResumed;
     if (mayBeHarmless && (isChecked || ageMs < graceMs)) return undecided;
   }
-  const isOfValues = !isWorse(difference, 'effects');
-  if (doubt.isFenced || !isOfValues || groups.some(({ length }) => length > 1)) return 'fenced';
+  const differsOnlyInValues = !isWorse(difference, 'effects');
+  if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1)) return 'fenced';
   // If two replicas succeed differently, the service may be one on which all replicas differ. If
   // callers were given the outcomes of both, neither can serve as the reference for the other.
   const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
@@ -119,20 +125,20 @@ export function judge(
   // A third replica would decide. If none is in reach, this replica is fenced, so that it gives no
   // wrong answers meanwhile.
   const compared = groups.flat();
-  const isThirdNear = circle.reachable.some((nodeId) => !compared.includes(nodeId));
-  return isThirdNear && !isChecked ? 'open' : 'fenced';
+  const isThirdReachable = replicaGroup.reachable.some((nodeId) => !compared.includes(nodeId));
+  return isThirdReachable && !isChecked ? 'open' : 'fenced';
 }
 
 /**
  * The replicas whose state may replace this one without an operator: they are a majority, have what
  * callers were given, and lack no success that a caller got from here.
  */
-export function sourcesOf(outcomes: Outcomes, circle: Circle): NodeId[] {
+export function sourcesOf(outcomes: Outcomes, replicaGroup: Circle): NodeId[] {
   const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
   if (doubt === undefined || !doubt.isFenced || !doubt.isChecked || !doubt.isTold) return [];
-  const majority = majorityOf(doubt, circle) ?? [];
+  const majority = majorityOf(doubt, replicaGroup) ?? [];
   if (![...doubt.dissenters].every((dissenter) => majority.includes(dissenter))) return [];
-  if (majority.some((nodeId) => nodeId === circle.nodeId || contradicted.has(nodeId))) return [];
+  if (majority.some((nodeId) => nodeId === replicaGroup.nodeId || contradicted.has(nodeId))) return [];
   return majority.filter(
     (nodeId) => !weights.has(nodeId) && (comparedIndexes.get(nodeId) ?? -1) >= toldIndex,
   );

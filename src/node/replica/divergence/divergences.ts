@@ -1,8 +1,8 @@
-// The life of a replica's doubt about its own state. The doubt begins when a command has had
-// another outcome on a peer, which is then a dissenter. It ends if a comparison of states shows
-// that the difference was harmless. Meanwhile the rules (`divergence-rules.ts`) may fence the
-// replica: it then keeps its log and its vote and applies entries, but leaves its callers and the
-// leadership to others.
+// Tracks a replica's doubt: the suspicion that its state has diverged from that of its peers. The
+// doubt begins when a command has had another outcome on a peer, which is then a dissenter. It ends
+// if a comparison of states shows that the difference was harmless. Meanwhile the rules
+// (`divergence-rules.ts`) may fence the replica: it then keeps its log and its vote and applies
+// entries, but leaves its callers and the leadership to others.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -44,10 +44,11 @@ export interface Evidence {
   readonly difference: Difference;
   readonly index: LogIndex;
   readonly dissenter: NodeId;
+  /** Whether a caller got the dissenter's outcome. */
   readonly isTold: boolean;
 }
 
-/** Takes the worst difference in a peer's outcomes. `reviewDoubt` must follow. */
+/** Records the worst difference found in a peer's outcomes. `reviewDoubt` must follow. */
 export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: Evidence): void {
   const { difference, index, dissenter, isTold } = evidence;
   assert(dissenter !== replicas.settings.nodeId, 'a dissenter is another replica');
@@ -61,11 +62,11 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   if (difference === 'untold' && (former || verdict || !isLeading(replicas, partition))) return;
   let doubt = former;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
-    const kept = former?.difference === 'untold' ? undefined : former;
+    const inheritedDoubt = former?.difference === 'untold' ? undefined : former;
     doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
-    for (const each of kept?.dissenters ?? []) doubt.dissenters.add(each);
-    doubt.isFenced = kept?.isFenced ?? false;
-    doubt.isLogged = kept?.isLogged ?? false;
+    for (const each of inheritedDoubt?.dissenters ?? []) doubt.dissenters.add(each);
+    doubt.isFenced = inheritedDoubt?.isFenced ?? false;
+    doubt.isLogged = inheritedDoubt?.isLogged ?? false;
     doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
     if (isWorse(difference, outcomes.harmless)) outcomes.askAtMs = Number.NEGATIVE_INFINITY;
     outcomes.doubt = doubt;
@@ -82,11 +83,11 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
 
 export function newDoubt(
   replicas: Replicas,
-  given: Pick<Doubt, 'difference' | 'index' | 'sinceIndex'>,
+  fields: Pick<Doubt, 'difference' | 'index' | 'sinceIndex'>,
 ): Doubt {
   return {
-    ...given,
-    lastIndex: given.sinceIndex,
+    ...fields,
+    lastIndex: fields.sinceIndex,
     sinceMs: nowMs(replicas),
     dissenters: new Set(),
     isTold: false,
@@ -110,17 +111,17 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   if (replicas.partitions.get(partition.id) !== partition || !isRunning(partition))
     return forgetOutcomes(replicas, partition);
   assert(replicas.outcomes.doubted.has(partition), 'every doubt is listed, and so is stored');
-  const circle = circleOf(replicas, partition);
-  takeVerdict(replicas, partition, doubt);
+  const replicaGroup = replicaGroupOf(replicas, partition);
+  learnFromVerdict(replicas, partition, doubt);
   for (const dissenter of doubt.dissenters)
     if (
-      !circle.members.includes(dissenter) ||
-      isOverruled(outcomes, doubt, { ...circle, dissenter })
+      !replicaGroup.members.includes(dissenter) ||
+      isOverruled(outcomes, doubt, { ...replicaGroup, dissenter })
     )
       doubt.dissenters.delete(dissenter);
   const ageMs = nowMs(replicas) - doubt.sinceMs;
   const ruling =
-    doubt.dissenters.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...circle, ageMs });
+    doubt.dissenters.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...replicaGroup, ageMs });
   if (ruling === 'dropped') return endDoubt(replicas, partition);
   if (doubt.isStale && !outcomes.isAsking && nowMs(replicas) >= outcomes.askAtMs)
     void compareStates(replicas, partition, doubt);
@@ -149,7 +150,7 @@ export function isUndecided({ outcomes }: Partition): boolean {
 export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
   const { outcomes } = partition;
   if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
-  const sources = sourcesOf(outcomes, circleOf(replicas, partition));
+  const sources = sourcesOf(outcomes, replicaGroupOf(replicas, partition));
   assert(sources.length === 0 || outcomes.doubt.isFenced, 'only a fenced replica is replaced');
   assert(!sources.includes(replicas.settings.nodeId), 'a replica is not its own source');
   return sources;
@@ -178,7 +179,7 @@ export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
   );
 }
 
-function circleOf(replicas: Replicas, partition: Partition): Circle {
+function replicaGroupOf(replicas: Replicas, partition: Partition): Circle {
   const members = replicaNodes(replicas, partition);
   return {
     nodeId: replicas.settings.nodeId,
@@ -189,21 +190,21 @@ function circleOf(replicas: Replicas, partition: Partition): Circle {
 }
 
 /** Learns from the last comparison of states, whoever has asked for it. */
-function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
+function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
   const outcomes = outcomesOf(partition);
   const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
-  const own = groups.find((group) => group.includes(replicas.settings.nodeId));
-  if (own === undefined || index < doubt.sinceIndex) return;
+  const ownGroup = groups.find((group) => group.includes(replicas.settings.nodeId));
+  if (ownGroup === undefined || index < doubt.sinceIndex) return;
   const compared = groups.flat();
-  const equals = own.filter((nodeId) => doubt.dissenters.has(nodeId));
-  if (equals.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
+  const equalDissenters = ownGroup.filter((nodeId) => doubt.dissenters.has(nodeId));
+  if (equalDissenters.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
     outcomes.harmless = doubt.difference;
   // Equal states say nothing about a difference that came after them.
-  if (equals.length > 0 && index < doubt.lastIndex) {
+  if (equalDissenters.length > 0 && index < doubt.lastIndex) {
     doubt.isChecked = doubt.groups !== undefined;
     return;
   }
-  for (const nodeId of own) {
+  for (const nodeId of ownGroup) {
     doubt.dissenters.delete(nodeId);
     outcomes.contradicted.delete(nodeId);
   }
@@ -218,7 +219,7 @@ function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): vo
   doubt.isChecked = true;
 }
 
-/** Has the leader compare the states. Never rejects. */
+/** Asks the leader to compare the states. Never rejects. */
 async function compareStates(
   replicas: Replicas,
   partition: Partition,
@@ -226,7 +227,7 @@ async function compareStates(
 ): Promise<void> {
   const outcomes = outcomesOf(partition);
   assert(!outcomes.isAsking, 'a replica asks for one comparison at a time');
-  const known = comparisonsOf(replicas.comparisons, partition.id);
+  const comparisons = comparisonsOf(replicas.comparisons, partition.id);
   const ask = (isOnlyIfSmall: boolean): Promise<unknown> => {
     const timeoutMs = isOnlyIfSmall ? smallMsMax : verifyMsMax;
     const request = { partitionId: partition.id, timeoutMs, isOnlyIfSmall };
@@ -239,9 +240,9 @@ async function compareStates(
   outcomes.isAsking = true;
   doubt.isStale = false;
   try {
-    if (!known.isLarge) await ask(true);
+    if (!comparisons.isLarge) await ask(true);
     // A large state is read once for a doubt, and otherwise at its checkpoints.
-    if (known.isLarge && doubt.groups === undefined) await ask(false);
+    if (comparisons.isLarge && doubt.groups === undefined) await ask(false);
     doubt.isChecked = true;
     pauseMs = Math.max(pauseMs, Math.min(msMax, factor * (nowMs(replicas) - startMs)));
   } catch (error) {
@@ -255,7 +256,7 @@ async function compareStates(
     outcomes.askAtMs = nowMs(replicas) + pauseMs;
   if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
   // The dissenter may have been out of reach, so the comparison is repeated.
-  if (doubt.groups === undefined && !known.isLarge) doubt.isStale = true;
+  if (doubt.groups === undefined && !comparisons.isLarge) doubt.isStale = true;
 }
 
 export function endDoubt(replicas: Replicas, partition: Partition): void {

@@ -1,7 +1,9 @@
-// The leader's side of a comparison. The leader names the end of its log, and every replica takes
-// its sample when it has applied exactly that index. The request travels ahead of later entries, so
-// a replica is rarely past the index. Nothing is written to the log: a comparison wakes no
-// partition, needs no room on a disk, and is invisible to earlier releases.
+// Detects divergence by comparing the states of a partition's replicas; this is the leader's side.
+// A sample is a digest of a replica's state, or an outline of a part of it, which helps to locate a
+// difference. The leader names the end of its log, and every replica takes its sample when it has
+// applied exactly that index. The request travels ahead of later entries, so a replica is rarely
+// past the index. Nothing is written to the log: a comparison wakes no partition, needs no disk
+// space, and is invisible to earlier releases.
 
 import { assert } from '../../../base/assert.ts';
 import { MalformedBytesError } from '../../../base/bytes.ts';
@@ -51,26 +53,26 @@ interface ComparisonContext {
 
 type SampleOptions = Pick<SampleRequest, 'isOnlyIfSmall' | 'focus'>;
 
-interface Round {
+interface SampleSet {
   readonly index: LogIndex;
   readonly samples: ReadonlyMap<NodeId, Sample>;
 }
 
 /** Compares the replicas of a partition that this node leads, and tells them the verdict. */
 export async function compareReplicas(
-  work: ComparisonContext,
+  context: ComparisonContext,
   occasion: ComparisonTrigger,
 ): Promise<Comparison> {
-  const { replicas, partition } = work;
+  const { replicas, partition } = context;
   const nodeIds = replicaNodes(replicas, partition);
-  const wanted = { isOnlyIfSmall: occasion.kind === 'write', focus: undefined };
-  const round = await (occasion.kind === 'checkpoint'
-    ? sampleAt(work, nodeIds, { ...wanted, ...occasion, comparisonId: checkpointComparisonId })
-    : sampleSoon(work, nodeIds, wanted));
-  assert(round.samples.size === nodeIds.length, 'each replica is compared or skipped, once');
-  const verdict = await verdictOf(work, round, occasion);
-  await Promise.all(verdict.groups.flat().map((nodeId) => tell(replicas, nodeId, verdict)));
-  const skipped = [...round.samples].flatMap(([nodeId, sample]) =>
+  const options = { isOnlyIfSmall: occasion.kind === 'write', focus: undefined };
+  const sampleSet = await (occasion.kind === 'checkpoint'
+    ? sampleAt(context, nodeIds, { ...options, ...occasion, comparisonId: checkpointComparisonId })
+    : sampleSoon(context, nodeIds, options));
+  assert(sampleSet.samples.size === nodeIds.length, 'each replica is compared or skipped, once');
+  const verdict = await verdictOf(context, sampleSet, occasion);
+  await Promise.all(verdict.groups.flat().map((nodeId) => sendVerdict(replicas, nodeId, verdict)));
+  const skipped = [...sampleSet.samples].flatMap(([nodeId, sample]) =>
     sample.kind === 'taken' ? [] : { nodeId, reason: reasonOf(sample) },
   );
   const withoutDifference = skipped.length > 0 ? 'incomplete' : 'equal';
@@ -79,11 +81,11 @@ export async function compareReplicas(
 }
 
 async function verdictOf(
-  work: ComparisonContext,
-  { index, samples }: Round,
+  context: ComparisonContext,
+  { index, samples }: SampleSet,
   why: ComparisonTrigger,
 ): Promise<Verdict> {
-  const { id: partitionId } = work.partition;
+  const { id: partitionId } = context.partition;
   const taken = [...samples].flatMap(([nodeId, sample]) =>
     sample.kind === 'taken' ? { nodeId, ...sample } : [],
   );
@@ -94,76 +96,76 @@ async function verdictOf(
   const verdict = { partitionId, index, groups, agreedIndex: undefined, path: undefined };
   if (one === undefined || other === undefined) return verdict;
   const agreed = taken.flatMap(({ agreedIndex }) => agreedIndex ?? []);
-  const { difference } = comparisonsOf(work.replicas.comparisons, partitionId);
+  const { difference } = comparisonsOf(context.replicas.comparisons, partitionId);
   // The search reads the state several times, which is too much for every checkpoint.
   const isKnown = why.kind !== 'call' && areAlike(verdict, difference);
   return {
     ...verdict,
     agreedIndex: agreed.length === 0 ? undefined : Math.min(...agreed),
-    path: isKnown ? difference?.path : await differingPath(work, [one, other]),
+    path: isKnown ? difference?.path : await differingPath(context, [one, other]),
   };
 }
 
 /**
- * Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if
- * one ends the difference, the path ends where the search has got to.
+ * Follows the outlines of two replicas to the place where they differ. Writes continue meanwhile;
+ * if one ends the difference, the path ends where the search has got to.
  */
 async function differingPath(
-  work: ComparisonContext,
+  context: ComparisonContext,
   pair: readonly NodeId[],
 ): Promise<string | undefined> {
-  if (work.partition.machine?.stateOutline === undefined) return undefined;
-  let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
-  for (let count = 0; count < outlinesMax && place.focus !== undefined; count++) {
-    const { focus } = place;
-    const { samples } = await sampleSoon(work, pair, { isOnlyIfSmall: false, focus });
+  if (context.partition.machine?.stateOutline === undefined) return undefined;
+  let position: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
+  for (let count = 0; count < outlinesMax && position.focus !== undefined; count++) {
+    const { focus } = position;
+    const { samples } = await sampleSoon(context, pair, { isOnlyIfSmall: false, focus });
     const [one, other] = samples.values();
     if (one?.kind !== 'taken' || other?.kind !== 'taken') break;
     try {
       const next = narrowed(focus, one.bytes, other.bytes);
       if (next === undefined) break;
-      place = next;
+      position = next;
     } catch (error) {
       if (error instanceof MalformedBytesError) break;
       throw error;
     }
   }
-  return place.path;
+  return position.path;
 }
 
 async function sampleSoon(
-  work: ComparisonContext,
+  context: ComparisonContext,
   nodeIds: readonly NodeId[],
-  wanted: SampleOptions,
-): Promise<Round> {
-  const { replicas, partition } = work;
+  options: SampleOptions,
+): Promise<SampleSet> {
+  const { replicas, partition } = context;
   for (let attempt = 1; ; attempt++) {
     const { lastIndex: index } = partition.raft.log;
     const comparisonId = takeRequestId(replicas.node);
-    const round = await sampleAt(work, nodeIds, { ...wanted, index, comparisonId });
-    const isMissed = [...round.samples.values()].some(({ kind }) => kind === 'missed');
-    if (!isMissed || attempt === attemptsMax) return round;
+    const sampleSet = await sampleAt(context, nodeIds, { ...options, index, comparisonId });
+    const isMissed = [...sampleSet.samples.values()].some(({ kind }) => kind === 'missed');
+    if (!isMissed || attempt === attemptsMax) return sampleSet;
   }
 }
 
 async function sampleAt(
-  work: ComparisonContext,
+  context: ComparisonContext,
   nodeIds: readonly NodeId[],
-  wanted: Omit<SampleRequest, 'partitionId'>,
-): Promise<Round> {
-  const request = { ...wanted, partitionId: work.partition.id };
+  options: Omit<SampleRequest, 'partitionId'>,
+): Promise<SampleSet> {
+  const request = { ...options, partitionId: context.partition.id };
   const askings = nodeIds.map(
-    async (nodeId) => [nodeId, await ask(work, nodeId, request)] as const,
+    async (nodeId) => [nodeId, await requestSample(context, nodeId, request)] as const,
   );
   return { index: request.index, samples: new Map(await Promise.all(askings)) };
 }
 
-async function ask(
-  work: ComparisonContext,
+async function requestSample(
+  context: ComparisonContext,
   nodeId: NodeId,
   request: SampleRequest,
 ): Promise<Sample> {
-  const { replicas, deadlineMs } = work;
+  const { replicas, deadlineMs } = context;
   const isOwn = nodeId === replicas.settings.nodeId;
   for (let attempt = 0; ; attempt++) {
     if (!isOwn && !hasContact(replicas.peers, nodeId))
@@ -199,7 +201,7 @@ function callDeadlineMs(replicas: Replicas): number {
   return nowMs(replicas) + replicas.settings.electionMs + replicas.settings.proposalTimeoutMs;
 }
 
-async function tell(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {
+async function sendVerdict(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {
   const limits = { deadlineMs: callDeadlineMs(replicas), signal: undefined };
   try {
     await callPeer(replicas.peers, nodeId, { topic: verdictTopic, request, limits });
@@ -238,8 +240,8 @@ export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
   answer(replicas, { partitionId, timeoutMs, isOnlyIfSmall }) {
     const partition = ledPartition(replicas, partitionId);
     if (partition.machine?.stateDigest === undefined) return uncompared(partitionId);
-    const work = { replicas, partition, deadlineMs: nowMs(replicas) + leaderShare * timeoutMs };
-    return compareReplicas(work, { kind: isOnlyIfSmall ? 'write' : 'call' });
+    const context = { replicas, partition, deadlineMs: nowMs(replicas) + leaderShare * timeoutMs };
+    return compareReplicas(context, { kind: isOnlyIfSmall ? 'write' : 'call' });
   },
 };
 

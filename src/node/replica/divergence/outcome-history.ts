@@ -1,5 +1,7 @@
-// Keeps the hashes of a replica's latest outcomes, and which of them a caller got from this node.
-// This list is the replica's trail. For the mark of an outcome, see `markBits`.
+// Keeps the hashes of the outcomes of a replica's latest commands, so that peers can compare them
+// to detect divergence. This history is the replica's trail. Each outcome also has a mark
+// (`markBits`): its status, whether a caller got it from this node (`told`), and whether an SQL
+// statement could not be prepared (`misfit`).
 
 import { assert, must } from '../../../base/assert.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -37,7 +39,9 @@ export function hasOutcomes({ machine }: Partition): boolean {
   return machine?.stateDigest !== undefined && instanceOf(machine)?.hasher !== undefined;
 }
 
-/** Of a replica that has recorded an outcome, or has resumed a doubt. */
+/**
+ * Only for a replica that has recorded an outcome, or was suspected of divergence before a restart.
+ */
 export function outcomesOf({ outcomes }: Partition): Outcomes {
   return must(outcomes, 'only a replica with outcomes is compared');
 }
@@ -46,8 +50,7 @@ export function outcomesOf({ outcomes }: Partition): Outcomes {
  * Takes the hashes of the entries that the machine has just applied, before their callers are
  * answered.
  *
- * @returns the last command for which a caller here waits, and which has met a bug or a statement
- *   that does not fit
+ * @returns the last command for which a caller here waits, and which has hit a bug or a misfit
  */
 export function recordOutcomes(
   replicas: Replicas,
@@ -60,13 +63,13 @@ export function recordOutcomes(
   partition.outcomes ??= newOutcomes();
   const { outcomes } = partition;
   const isAwaited = partition.proposals.pending.length > 0;
-  const isTold = isAwaited ? tellerOf(partition, entries) : undefined;
+  const hasCaller = isAwaited ? tellerOf(partition, entries) : undefined;
   let chunk = outcomes.trail.at(-1);
   let suspectIndex: LogIndex | undefined;
   for (let at = 0; at < hashes.length; at += 3) {
     const index = hashes[at] as LogIndex;
     if (index <= outcomes.lastIndex) continue;
-    const mark = (hashes[at + 1] as number) | (isTold?.(index) ? markBits.told : 0);
+    const mark = (hashes[at + 1] as number) | (hasCaller?.(index) ? markBits.told : 0);
     if (chunk === undefined || (index - chunk.fromIndex) * outcomeBytes >= chunk.view.byteLength)
       chunk = addChunk(replicas, outcomes.trail, index);
     const offset = (index - chunk.fromIndex) * outcomeBytes;

@@ -1,5 +1,6 @@
-// Compares what a peer has told of its outcomes with this replica's, and raises the doubts that
-// follow.
+// Compares the outcomes of commands that a peer has reported with this replica's. A difference
+// raises a doubt (the suspicion that this replica has diverged), with that peer as its dissenter.
+// An outcome is "told" if a caller got it.
 
 import { assert } from '../../../base/assert.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -41,7 +42,7 @@ export interface OutcomesResponse {
   readonly doubtedOutcome: string | undefined;
   /** Present if the peer is fenced itself. */
   readonly doubt: DoubtFacts | undefined;
-  /** Whether a comparison of states has left that doubt standing. */
+  /** Whether a comparison of states has failed to clear that doubt. */
   readonly isChecked: boolean;
 }
 
@@ -63,7 +64,7 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
   comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
   if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
   else weights.delete(peer);
-  if (lacksForgotten(replicas, partition, answer)) noteContradiction(partition, peer);
+  if (majorityLacksForgottenOutcome(replicas, partition, answer)) noteContradiction(partition, peer);
   for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
     if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
       raiseDoubt(replicas, partition, evidence);
@@ -103,7 +104,7 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
  * before its restart. Only the doubts of those peers still show that, and they end if this replica
  * gets a worse doubt. So this replica must note it.
  */
-function lacksForgotten(
+function majorityLacksForgottenOutcome(
   { settings }: Replicas,
   partition: Partition,
   answer: OutcomesResponse,
@@ -116,8 +117,8 @@ function lacksForgotten(
 
 /**
  * Evidence for which the dissenter's outcome is not at hand: the doubt of a peer with the same
- * outcome as this replica, or a statement that does not fit here. It is needed because a dissenter
- * forgets its outcomes when it restarts, as it does in a deployment.
+ * outcome as this replica, or an SQL statement that cannot be prepared here. It is needed because a
+ * dissenter forgets its outcomes when it restarts, as it does in a deployment.
  */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;
@@ -134,13 +135,13 @@ function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evide
 function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
   const outcomes = outcomesOf(partition);
   let worst: Evidence | undefined;
-  for (const theirs of answer.stretches) {
-    const peerView = viewOf(theirs);
-    const afterIndex = theirs.fromIndex - 1;
+  for (const peerRange of answer.stretches) {
+    const peerView = viewOf(peerRange);
+    const afterIndex = peerRange.fromIndex - 1;
     const throughIndex = afterIndex + Math.floor(peerView.byteLength / outcomeBytes);
-    for (const own of stretchesOf(outcomes.trail, { afterIndex, throughIndex })) {
-      const view = viewOf(own);
-      const shift = (own.fromIndex - theirs.fromIndex) * outcomeBytes;
+    for (const ownRange of stretchesOf(outcomes.trail, { afterIndex, throughIndex })) {
+      const view = viewOf(ownRange);
+      const shift = (ownRange.fromIndex - peerRange.fromIndex) * outcomeBytes;
       for (let offset = 0; offset < view.byteLength; offset += outcomeBytes) {
         const mark = view.getInt32(offset, true);
         const peerMark = peerView.getInt32(shift + offset, true);
@@ -152,7 +153,7 @@ function worstDifference(partition: Partition, { peer, answer }: Reply): Evidenc
         const difference = differenceOf(mark, peerMark);
         if (difference === undefined) continue;
         const isTold = isBinding(peerMark);
-        const index = own.fromIndex + offset / outcomeBytes;
+        const index = ownRange.fromIndex + offset / outcomeBytes;
         const isFirstTold = difference === worst?.difference && isTold && !worst.isTold;
         if (isFirstTold || isWorse(difference, worst?.difference))
           worst = { difference, index, dissenter: peer, isTold };

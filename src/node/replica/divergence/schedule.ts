@@ -1,6 +1,6 @@
-// When replicas are compared without being asked: at every checkpoint, and half a minute after a
-// write while the state is small. The leader begins a comparison. A follower that was left out, for
-// example because it has restarted, asks for one.
+// Schedules the automatic comparisons of replicas' state digests, which detect divergence: at every
+// checkpoint, and half a minute after a write while the state is small. The leader begins a
+// comparison. A follower that was left out, for example because it has restarted, asks for one.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -31,8 +31,8 @@ export function noteChanged(replicas: Replicas, { id, machine, applying }: Parti
   // election.
   if (applying.machineIndex === 0) return;
   const index = applying.lastApplied;
-  const known = due.get(id);
-  if (known !== undefined) known.lastIndex = index;
+  const existing = due.get(id);
+  if (existing !== undefined) existing.lastIndex = index;
   else due.set(id, { lastIndex: index, atMs: nowMs(replicas) + comparisonDelayMs });
 }
 
@@ -45,11 +45,11 @@ export function compareAtCheckpoint(
   if (partition.machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   // Nobody asks for the checkpoints that a start applies again.
   if (replicas.node.isReplaying || partition.raft.progress.size < 2) return;
-  const wanted = { partitionId: partition.id, index, isOnlyIfSmall: false, focus: undefined };
-  void sampleOf(replicas, partition, { ...wanted, comparisonId: checkpointComparisonId });
+  const sampleRequest = { partitionId: partition.id, index, isOnlyIfSmall: false, focus: undefined };
+  void sampleOf(replicas, partition, { ...sampleRequest, comparisonId: checkpointComparisonId });
   if (!isLeading(replicas, partition)) return;
   const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
-  run(replicas, partition, compareReplicas(work, { kind: 'checkpoint', index }));
+  trackComparison(replicas, partition, compareReplicas(work, { kind: 'checkpoint', index }));
 }
 
 /** Begins the comparisons that are due. Called at every tick. */
@@ -62,29 +62,29 @@ export function tickComparisons(replicas: Replicas): void {
     if (comparisons.runningCount >= runningMax) return;
     comparisons.due.delete(id);
     const partition = replicas.partitions.get(id);
-    if (partition !== undefined && isRunning(partition)) begin(replicas, partition, due);
+    if (partition !== undefined && isRunning(partition)) beginComparison(replicas, partition, due);
   }
 }
 
-function begin(replicas: Replicas, partition: Partition, { lastIndex, awaitedIndex }: Due): void {
+function beginComparison(replicas: Replicas, partition: Partition, { lastIndex, awaitedIndex }: Due): void {
   const { comparisons } = replicas;
   const { comparedIndex, isLarge } = comparisonsOf(comparisons, partition.id);
   if (comparedIndex >= lastIndex || isLarge) return;
   const limits = limitsIn(replicas, smallMsMax);
   if (isLeading(replicas, partition)) {
     const work = { replicas, partition, deadlineMs: limits.deadlineMs };
-    run(replicas, partition, compareReplicas(work, { kind: 'write' }));
+    trackComparison(replicas, partition, compareReplicas(work, { kind: 'write' }));
   } else if (comparedIndex < (awaitedIndex ?? 0)) {
     const request = { partitionId: partition.id, timeoutMs: smallMsMax, isOnlyIfSmall: true };
     const call = { topic: compareTopic, request, limits };
-    run(replicas, partition, callLeader(replicas, partition, call));
+    trackComparison(replicas, partition, callLeader(replicas, partition, call));
   } else {
     const atMs = nowMs(replicas) + comparisonDelayMs;
     comparisons.due.set(partition.id, { lastIndex, atMs, awaitedIndex: lastIndex });
   }
 }
 
-function run(
+function trackComparison(
   replicas: Replicas,
   { id: partitionId }: Partition,
   comparing: Promise<unknown>,

@@ -1,5 +1,5 @@
-// Stores the doubts of replicas that are fenced, or may yet be: a restart keeps a wrong state, but
-// not the outcomes that have shown it.
+// Persists the doubt (the suspicion of divergence) of each replica that is fenced off from serving,
+// or may yet be. A restart keeps a wrong state, but not the outcomes that have shown it.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -28,7 +28,7 @@ import { hasOutcomes, outcomesOf } from './outcome-history.ts';
 /** What a fenced replica stores of its doubt, and tells its peers. */
 export interface DoubtFacts extends Pick<Doubt, 'difference' | 'index' | 'isTold'> {
   readonly dissenters: readonly NodeId[];
-  /** Its own outcome of the command. */
+  /** The fenced replica's own outcome of the command. */
   readonly outcome: string;
 }
 

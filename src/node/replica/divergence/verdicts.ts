@@ -1,5 +1,6 @@
-// What a replica makes of the verdict of a comparison: it remembers an agreement, and reports a
-// difference until a later comparison of the same nodes finds none.
+// Handles the verdict of a comparison of replicas' states, which groups the nodes by equal digests.
+// A replica remembers an agreement, and reports a difference until a later comparison of the same
+// nodes finds none.
 
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';

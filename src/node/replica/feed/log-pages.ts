@@ -1,5 +1,5 @@
-// Serves the applied part of this node's logs in pages, to its own feeds and to those of peers.
-// Nothing is kept for a feed between two pages.
+// Serves the applied part of this node's logs in pages, to the feeds (the application's readers of
+// the log) on this node and on peers. Nothing is kept for a feed between two pages.
 
 import {
   block,
@@ -132,15 +132,15 @@ export async function storedPage(
     };
     const timer = replicas.settings.clock.setTimer(waitMs, giveUp);
     // The end of the replica or the node must end the wait too.
-    const look = (): void => {
+    const check = (): void => {
       if (partition.stopped !== undefined || replicas.node.state !== 'running')
         wait.succeed(undefined);
     };
-    feeding.sleepers.add(look);
+    feeding.sleepers.add(check);
     appliedEntries(replicas, partition, fromIndex)
       .finally(() => {
         timer.cancel();
-        feeding.sleepers.delete(look);
+        feeding.sleepers.delete(check);
         if (isOverdue) feeding.overdueCount -= 1;
       })
       .then(
@@ -178,11 +178,11 @@ export async function untilApplied(
     );
   }
   let wake = (): void => {};
-  const look = (): void => {
-    if (isPatient && isFollowing(replicas, partition)) timer = clock.setTimer(waitMs, look);
+  const check = (): void => {
+    if (isPatient && isFollowing(replicas, partition)) timer = clock.setTimer(waitMs, check);
     else wake();
   };
-  let timer = clock.setTimer(waitMs, look);
+  let timer = clock.setTimer(waitMs, check);
   try {
     await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
       wake = () => wait.succeed();
@@ -202,7 +202,10 @@ function feedingOf(replicas: Replicas, partition: Partition): Feeding {
   return partition.feeding;
 }
 
-/** A feed ends at a seal, so the seals of a merge that was given up become empty entries. */
+/**
+ * A feed ends at a seal (the entry that freezes the source of a merge). So the seals of an aborted
+ * merge are shown as empty entries.
+ */
 function shownEntries(
   replicas: Replicas,
   partition: Partition,

@@ -1,4 +1,5 @@
-// Shows the steps of splits and merges to the application.
+// Converts the log entries (steps) of splits and merges into the events and errors that the
+// application sees.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { plainHashes } from '../../../cluster/hash-ranges.ts';

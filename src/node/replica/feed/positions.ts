@@ -1,4 +1,5 @@
-// Finds the place in a log for an index that a consumer has kept, and refuses an index from a
+// Maps the index at which a feed's consumer resumes to an index of the stored log. The two differ
+// after a restore or recovery, which leaves a gap in the indexes. It also refuses an index from a
 // history that this cluster does not continue (`shared/formats/gaps.ts`).
 
 import { KommanderError } from '../../../base/errors.ts';

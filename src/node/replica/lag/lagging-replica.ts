@@ -26,7 +26,7 @@ export function cannotStore(replicas: Replicas): boolean {
 /** Whether the leader would answer sooner than this replica. */
 export function defersToLeader(replicas: Replicas, partition: Partition): boolean {
   if (isUnusable(partition) || isInDoubt(partition)) return mayAskLeader(replicas, partition);
-  // The verdict outlasts the lag by a survey or two.
+  // A replica still counts as lagging for a check or two after it has caught up.
   return isLagging(partition) && isBehind(partition) && mayAskLeader(replicas, partition);
 }
 
@@ -49,13 +49,13 @@ function isBehind(partition: Partition): boolean {
   return partition.applying.lastApplied < committedIndex(partition);
 }
 
-/** Whether the timer must visit the replica, even if it sleeps. */
+/** Whether the tick timer must check the replica for lag, even if it is idle and gets no ticks. */
 export function needsSurvey(partition: Partition): boolean {
   return isLagging(partition) || isBehind(partition);
 }
 
 /**
- * Notes how far the leader is. Heartbeats do not tell: they name only what the follower has
+ * Notes how far the leader is. Heartbeats do not show that: they name only what the follower has
  * acknowledged.
  */
 export function noteLeaderPosition(

@@ -1,7 +1,8 @@
 // Decides which replicas lag: those that have not applied what a peer had applied an election
 // timeout before. The cause does not matter: the disk, the state machine, a restore or a backlog.
 // The measure is a peer, not the commit index, so load that slows all replicas alike makes none of
-// them lag. Peers are asked only after a committed entry has waited here for an election timeout.
+// them lag. A survey asks the peers for their applied indexes, and ends with a verdict on each
+// replica. It begins only after a committed entry has waited here for an election timeout.
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -81,13 +82,13 @@ interface Survey {
    * trouble together, the last one to ask sees the trouble of all.
    */
   readonly wasTroubled: boolean;
-  /** One of the peers stores, and has no lasting lag. */
+  /** At least one peer can write to its disk, and has no lasting lag. */
   hasSoundPeer: boolean;
 }
 
 /**
- * Called at every tick. Time is counted in ticks, so that a node that stood still does not take its
- * replicas for lagging.
+ * Called at every tick. Time is counted in ticks, so that a node that stood still does not treat
+ * its replicas as lagging.
  */
 export function tickSurveys(replicas: Replicas): void {
   const { lag } = replicas;
@@ -109,7 +110,7 @@ function takeSuspects(replicas: Replicas): Partition[] {
     lag.surveyedIndex = applying.lastApplied;
     notePeerPositions(partition);
     if (isDelayed && isRunning(partition)) suspects.push(partition);
-    else acquit(replicas, partition);
+    else clearLagging(replicas, partition);
   }
   return suspects;
 }
@@ -117,28 +118,28 @@ function takeSuspects(replicas: Replicas): Partition[] {
 /** Rejects only on a bug. */
 async function survey(replicas: Replicas, suspects: readonly Partition[]): Promise<void> {
   const { lag, quiet, settings } = replicas;
-  const found: Survey = {
+  const results: Survey = {
     positions: new Map(suspects.map((partition) => [partition, []])),
     wasTroubled: lag.hasLastingLag || cannotStore(replicas),
     hasSoundPeer: false,
   };
   lag.dueTick = Number.POSITIVE_INFINITY;
-  const heard = [...quiet.exchanges.values()].filter(({ state }) => state !== 'down');
-  await Promise.all(heard.map((exchange) => ask(replicas, exchange, found)));
+  const reachablePeers = [...quiet.exchanges.values()].filter(({ state }) => state !== 'down');
+  await Promise.all(reachablePeers.map((exchange) => ask(replicas, exchange, results)));
   lag.dueTick = replicas.node.tickCount + settings.electionTicks;
-  lag.judge = () => judge(replicas, found);
+  lag.judge = () => judge(replicas, results);
 }
 
-async function ask(replicas: Replicas, exchange: PulseExchange, found: Survey): Promise<void> {
+async function ask(replicas: Replicas, exchange: PulseExchange, results: Survey): Promise<void> {
   const { replicaId } = exchange;
-  const shared = [...found.positions.keys()].filter(({ raft }) => raft.progress.has(replicaId));
+  const shared = [...results.positions.keys()].filter(({ raft }) => raft.progress.has(replicaId));
   if (shared.length === 0 && !cannotStore(replicas)) return;
   const progress = await progressOf(replicas, exchange, shared);
   const canStore = progress?.canStore === true;
-  found.hasSoundPeer ||= canStore && !progress.hasLastingLag;
+  results.hasSoundPeer ||= canStore && !progress.hasLastingLag;
   for (const [at, partition] of shared.entries()) {
     const appliedIndex = progress?.appliedIndexes[at];
-    found.positions.get(partition)?.push({ replicaId, appliedIndex, canStore });
+    results.positions.get(partition)?.push({ replicaId, appliedIndex, canStore });
   }
 }
 
@@ -154,7 +155,7 @@ async function progressOf(
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     if (!isUnknownCall(error) && state !== 'unsupported') return undefined;
-    // A node of an earlier release cannot tell, and is taken to be well.
+    // A node of an earlier release cannot tell, and is assumed to be healthy.
     return { appliedIndexes: partitions.map(committedIndex), canStore: true, hasLastingLag: false };
   }
 }
@@ -167,10 +168,10 @@ function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Sur
     const indexes = peers.map(({ appliedIndex }) => appliedIndex ?? lag.missedIndex ?? 0);
     const missedIndex = Math.max(0, ...indexes);
     if (missedIndex <= applying.lastApplied || !isRunning(partition)) {
-      acquit(replicas, partition);
+      clearLagging(replicas, partition);
       continue;
     }
-    convict(replicas, partition, missedIndex);
+    markLagging(replicas, partition, missedIndex);
     if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
     // A migration that takes longer here than on a peer says nothing about the other partitions.
     if (isSwitching(replicas, partition)) continue;
@@ -181,7 +182,7 @@ function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Sur
   replicas.lag.isOutdone = wasTroubled && hasSoundPeer && (hasLastingLag || cannotStore(replicas));
 }
 
-function convict(replicas: Replicas, partition: Partition, missedIndex: LogIndex): void {
+function markLagging(replicas: Replicas, partition: Partition, missedIndex: LogIndex): void {
   const { id: partitionId, lag, applying } = partition;
   lag.missedIndex = missedIndex;
   lag.verdictCount += 1;
@@ -192,7 +193,7 @@ function convict(replicas: Replicas, partition: Partition, missedIndex: LogIndex
   wakeFeeds(partition);
 }
 
-function acquit(replicas: Replicas, partition: Partition): void {
+function clearLagging(replicas: Replicas, partition: Partition): void {
   if (!isLagging(partition)) return;
   const { id: partitionId, lag, applying } = partition;
   const hasCaughtUp = applying.lastApplied >= (lag.missedIndex ?? 0);

@@ -30,7 +30,7 @@ export function callLeader<Request, Response>(
 
 /**
  * Asks the likely leader, then the node that a refusal names or else any other, until one answers.
- * A node that takes itself for the leader asks only itself.
+ * A node that believes that it leads asks only itself.
  *
  * @param untried the peers that may be asked, each at most once; the search uses up this list
  * @param ask rejects with NOT_LEADER to let the search go on

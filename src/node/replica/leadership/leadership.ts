@@ -37,23 +37,23 @@ export function noteSoftState(replicas: Replicas, partition: Partition, { role }
 }
 
 function settleLeaderWaits({ leadership }: Partition, leader: NodeId): void {
-  leadership.waits.settle((wanted) => ((wanted ?? leader) === leader ? leader : undefined));
+  leadership.waits.settle((wantedLeader) => ((wantedLeader ?? leader) === leader ? leader : undefined));
 }
 
 /**
  * Waits until a leader is known.
  *
- * @param wanted the node that must lead; undefined for any
+ * @param wantedLeader the node that must lead; undefined for any
  * @throws QUEUE_FULL
  */
 export function submitLeaderWait(
   replicas: Replicas,
   partition: Partition,
   wait: Wait<NodeId>,
-  wanted?: NodeId,
+  wantedLeader?: NodeId,
 ): void {
   const leader = leaderNode(replicas, partition);
-  if (leader !== undefined && (wanted ?? leader) === leader) {
+  if (leader !== undefined && (wantedLeader ?? leader) === leader) {
     wait.succeed(leader);
     return;
   }
@@ -64,7 +64,7 @@ export function submitLeaderWait(
       { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
     );
   }
-  partition.leadership.waits.add(wait, wanted);
+  partition.leadership.waits.add(wait, wantedLeader);
   watch(replicas, partition);
 }
 
@@ -119,8 +119,8 @@ export function expireLeaderWaits(replicas: Replicas, partition: Partition): voi
   // If the same leader was lost and found again within one turn, no change was reported.
   const leader = leaderNode(replicas, partition);
   if (leader !== undefined) settleLeaderWaits(partition, leader);
-  waits.expire(nowMs(replicas), (wanted) =>
-    wanted === undefined ? noLeader(replicas, partition) : transferTimeout(partition, wanted),
+  waits.expire(nowMs(replicas), (wantedLeader) =>
+    wantedLeader === undefined ? noLeader(replicas, partition) : transferTimeout(partition, wantedLeader),
   );
 }
 

@@ -1,4 +1,4 @@
-// Gives an item of a peer's frame to the part of the replica that handles it.
+// Dispatches each item of a peer's frame (a batch of messages) to the module that handles it.
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
@@ -104,14 +104,14 @@ function receiveMessage(
     noteAcknowledged(replicas, partition, message);
   if (isResponse && showsLostLog(replicas, partition, from, message))
     replicas.owner.onLostLog(from);
-  const taken =
+  const accepted =
     message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;
-  if (taken !== message) noteReceiving(replicas.peers, from);
-  if (taken !== undefined) stepPartition(replicas, partition, taken);
+  if (accepted !== message) noteReceiving(replicas.peers, from);
+  if (accepted !== undefined) stepPartition(replicas, partition, accepted);
   markIfWorking(replicas, partition);
 }
 
-/** Whether the store has room for what the message would write. Raft repeats dropped messages. */
+/** Whether the log store can accept what the message would write. Raft repeats dropped messages. */
 function canTake(replicas: Replicas, partition: Partition, message: PeerMessage): boolean {
   // A follower that is busy storing must not seem lost to its leader, nor the leader to it.
   if (isQueueFull(replicas, partition))

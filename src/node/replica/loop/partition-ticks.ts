@@ -24,7 +24,7 @@ import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(replicas: Replicas): void {
-  const wanted: Partition[] = [];
+  const urgentCampaigns: Partition[] = [];
   for (const partition of replicas.turns.watched) {
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
@@ -32,10 +32,10 @@ export function tickPartitions(replicas: Replicas): void {
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
     else if (!canVote(replicas, partition)) forgetSilentLeader(replicas, partition);
     else if (partition.id === 0) tickCore(replicas, partition);
-    else if (hasCallers(partition)) wanted.push(partition);
+    else if (hasCallers(partition)) urgentCampaigns.push(partition);
     else queueCampaign(replicas, partition);
   }
-  for (const partition of nextCampaigns(replicas, wanted)) {
+  for (const partition of nextCampaigns(replicas, urgentCampaigns)) {
     watch(replicas, partition);
     if (takesTick(replicas, partition) && canVote(replicas, partition))
       tickCore(replicas, partition);
@@ -98,7 +98,7 @@ function hasCallers({ proposals, reads, leadership, membership }: Partition): bo
 
 function needsTimer(replicas: Replicas, partition: Partition): boolean {
   const { raft, quiet, machine, ranging } = partition;
-  // The partners of a replica that has stopped in its sleep have yet to be told.
+  // A replica that has stopped while asleep (`ticks/sleeping.ts`) has yet to tell its peers.
   if (partition.stopped !== undefined) return quiet.sleep !== undefined;
   if (hasReplica(partition) ? needsSurvey(partition) : isLagging(partition)) return true;
   const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));

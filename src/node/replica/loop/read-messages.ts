@@ -1,5 +1,6 @@
 // The messages that confirm a read need neither a write nor the applier. So an idle node answers
-// them as they arrive, without a turn of its loop, and the answers leave at the end of the frame.
+// them as they arrive, without a turn (pass) of its main loop. The answers are sent once the peer's
+// frame (batch of messages) has been handled.
 
 import { hasReady, step } from '../../../raft/raft.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
@@ -20,7 +21,7 @@ export function tryStepForRead(
     step(partition.raft, message);
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });
-  // Only a turn starts writes, applies entries and sends held commit notices.
+  // Only a turn starts writes, applies entries and sends the commit indexes that were held back.
   const heldCount = partition.pace?.held.length ?? 0;
   if (writer.queue.length + turns.toApply.size + heldCount > 0) scheduleTurn(replicas);
   return true;

@@ -37,26 +37,26 @@ export async function restoreAll(
   const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
   const bases = served.map((each) => [each, each.storage.durableBase] as const);
   // A partition that gets its state from a split must wait, because the split may be applied long
-  // before that partition's turn.
-  const endHolds = new Map<Partition, () => void>();
+  // before the loop below reaches that partition. Its base is "borrowed" (`ranges/in-memory.ts`).
+  const resumeApplying = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
-    const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
+    const begun = (): Promise<void> => new Promise((resolve) => resumeApplying.set(each, resolve));
     void pauseApplying(replicas, each, 'awaitingSplit', begun);
   }
-  const unbegun = new Map(bases);
-  const unended = new Set(unbegun.keys());
+  const notStarted = new Map(bases);
+  const notFinished = new Set(notStarted.keys());
   const begin = async (partition: Partition): Promise<void> => {
-    const descriptor = unbegun.get(partition);
-    if (!unbegun.delete(partition)) return;
+    const descriptor = notStarted.get(partition);
+    if (!notStarted.delete(partition)) return;
     await beginRestore(replicas, [partition, descriptor]).then(
       () => onBase(partition),
       (error: unknown) => stopForVersion(replicas, partition, error),
     );
-    endHolds.get(partition)?.();
+    resumeApplying.get(partition)?.();
   };
   const restore = async (partition: Partition): Promise<void> => {
     await begin(partition);
-    if (!unended.delete(partition)) return;
+    if (!notFinished.delete(partition)) return;
     await endRestore(replicas, partition).catch((error: unknown) =>
       stopForVersion(replicas, partition, error),
     );
@@ -68,9 +68,9 @@ export async function restoreAll(
   };
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
-    const early = isCrowded(replicas) ? group.filter(isSmall) : [];
+    const smallPartitions = isCrowded(replicas) ? group.filter(isSmall) : [];
     if (isCrowded(replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
-    const restoring = early.map(([each]) => begin(each));
+    const restoring = smallPartitions.map(([each]) => begin(each));
     // All restores end before a failure is reported.
     await Promise.allSettled(restoring);
     await Promise.all(restoring);
@@ -96,7 +96,7 @@ function stopForVersion(replicas: Replicas, partition: Partition, error: unknown
   replicas.loop.stopPartition(partition, failure);
 }
 
-/** A partition, and the base that it had in the store. */
+/** A partition, and its base (the state at which its log begins) as found at the start. */
 type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
 
 /** Snapshots up to this size are restored together. */
@@ -120,7 +120,7 @@ async function endRestore(replicas: Replicas, partition: Partition): Promise<voi
   const { isRestored, lastApplied } = partition.applying;
   if (isRestored && partition.stopped === undefined)
     replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
-  else await restored(replicas, partition);
+  else await untilRestored(replicas, partition);
   if (!isCrowded(replicas)) return;
   partition.pages.clear();
   shrink(partition.raft);
@@ -131,7 +131,7 @@ function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
 }
 
 /** Restores one partition at a time, which reads the store sequentially and limits the memory. */
-function restored(replicas: Replicas, partition: Partition): Promise<void> {
+function untilRestored(replicas: Replicas, partition: Partition): Promise<void> {
   // The replica has stopped while other partitions were being restored.
   if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
   return new Promise((resolve, reject) => {
@@ -164,10 +164,10 @@ function restored(replicas: Replicas, partition: Partition): Promise<void> {
 }
 
 /**
- * Whether the start may go on while a replica applies a long switch, or waits for a lock: the other
- * partitions need this node, and a supervisor that finds it unready would end the migration again
- * and again. The replica then catches up like one that lags. But splits and merges must be replayed
- * in their order.
+ * Whether the start may continue while a replica applies a long version switch, or waits for a
+ * lock: the other partitions need this node, and a supervisor that finds it unready would end the
+ * migration again and again. The replica then catches up like one that lags. But splits and merges
+ * must be replayed in their order.
  */
 function mayReplayBehind(replicas: Replicas, partition: Partition): boolean {
   const { cluster, ranges, partitions } = replicas;

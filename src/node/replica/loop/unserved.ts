@@ -1,5 +1,5 @@
 // Replicas whose machine this node was not given. They are stopped from their first moment: without
-// a machine, a replica would pass over commands and compact them.
+// a machine, a replica would skip commands and compact them.
 
 import { invalidOption, KommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';

@@ -1,6 +1,6 @@
 // Notices a replica that has lost part of its log: it rejects an append at an index that it has
-// acknowledged to this leader. Its disk lost synced writes, or its directory was replaced by an
-// image. It may have forgotten votes as well, so the directory is not used any more.
+// acknowledged to this leader (a denial). Its disk lost synced writes, or its directory was
+// replaced by an image. It may have forgotten votes as well, so the directory is not used any more.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { type PeerMessage, Role } from '../../../raft/types.ts';
@@ -8,8 +8,8 @@ import type { Shared } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**
- * Ticks with a denial, and no acknowledgement between them, until the replica is taken for one that
- * has forgotten. Late answers from before the acknowledgement look like denials, and many of them
+ * Ticks with a denial, and no acknowledgement between them, until the replica is treated as having
+ * lost entries. Late answers from before the acknowledgement look like denials, and many of them
  * may come at once.
  */
 const denialsMax = 8;

@@ -92,14 +92,14 @@ export function answerAsLeader(
     }
     try {
       submitRead(replicas, partition, read);
-      guard(replicas, partition, () => follow(replicas, partition, request));
+      guard(replicas, partition, () => performRequest(replicas, partition, request));
     } catch (error) {
       read.fail(error as Error);
     }
   });
 }
 
-function follow(
+function performRequest(
   replicas: Replicas,
   partition: Partition,
   { settles, successor }: MembersRequest,

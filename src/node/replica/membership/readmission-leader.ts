@@ -1,5 +1,6 @@
-// The leader's part in a readmission: it proposes the next step (`readmission-step.ts`) when the
-// returning replica has caught up.
+// The leader's part in a readmission, in which a node that lost its disk rejoins under a new
+// replica id. The leader proposes the next step (`readmission-step.ts`) when the returning replica
+// has caught up.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
@@ -29,7 +30,7 @@ export function advanceReadmissions(replicas: Replicas, partition: Partition): v
 
 /**
  * Notes the index that learners must reach in order to have caught up. A leader also notes it when
- * it falls asleep.
+ * it goes idle and stops ticking.
  */
 export function noteCommitIndex({ raft, membership }: Partition): void {
   membership.readmissionCommitIndex = raft.role === Role.leader ? raft.log.commitIndex : undefined;

@@ -1,8 +1,9 @@
-// Decides the next step of a readmission in one group (dissertation 4.2.1, 4.3); pure functions.
-// One joint change demotes the former replica to a learner and adds the new one as a learner. When
-// the new one has caught up, it becomes a voter, and the former one is removed. Until then, the
-// former replica stays as a learner that no node answers for. Its presence is the only record that
-// the new one is to become a voter, and it is enough for a new leader to continue.
+// Decides the next step of a readmission in one group (dissertation 4.2.1, 4.3); pure functions. In
+// a readmission, a node that lost its disk rejoins under a new replica id. One joint change demotes
+// the former replica to a learner and adds the new one as a learner. When the new one has caught
+// up, it becomes a voter, and the former one is removed. Until then, the former replica stays as a
+// learner that no node answers for. Its presence is the only record that the new one is to become a
+// voter, and it is enough for a new leader to continue.
 
 import { isFormerOf, isRemoved, type Roster } from '../../../cluster/roster.ts';
 import { type ConfChange, ConfChangeKind, Transition } from '../../../raft/conf-change.ts';

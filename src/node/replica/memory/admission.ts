@@ -1,6 +1,6 @@
 // Refuses the writes that may add data while the node of any replica is short of memory. The
-// caller's node decides, before the write is in any queue: every node hears the notices, and the
-// library's own entries never come this way.
+// caller's node decides, before the write is in any queue: every node is notified of shortages
+// (`memory-usage.ts`), and the library's own entries never come this way.
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -21,12 +21,12 @@ import { holdsState, needsMemory } from './state-sizes.ts';
 
 /**
  * A burst of writes may fill a small heap between two ticks, so memory is also measured after this
- * many bytes, or after `roomShare` of the room that was left, if that is more. A measurement costs
- * as much as a hundred small writes.
+ * many bytes, or after `roomShare` of the memory that was still free, if that is more. A
+ * measurement costs as much as a hundred small writes.
  */
 const measureAfterBytes = 262_144;
 const roomShare = 1 / 1_024;
-/** The bytes that an entry is taken to need besides its data. */
+/** The bytes that an entry is assumed to need besides its data. */
 const entryBytes = 128;
 /** Bytes of heap that a byte of a waiting write is expected to take once it is applied. */
 const growthFactor = 2;
@@ -47,14 +47,14 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;
   const refusal = refusalOf(replicas, partition);
-  if (refusal === undefined || isRepeated(partition, write)) return;
+  if (refusal === undefined || isDuplicate(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
 
 /**
  * Whether the write has taken effect already, so that its caller only wants to learn the outcome.
  */
-function isRepeated({ sessionTable }: Partition, { once }: Write): boolean {
+function isDuplicate({ sessionTable }: Partition, { once }: Write): boolean {
   if (once?.idempotencyKey === undefined) return false;
   return hasReceipt(sessionTable, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
 }
@@ -75,8 +75,8 @@ export function refusalOf(
   const { process } = status;
   const waitingBytes = partition.proposals.bytes;
   if (process === undefined || waitingBytes < measureAfterBytes) return undefined;
-  const roomBytes = memoryShares.lastSafe * process.heapLimitBytes - process.heapBytes;
-  if (growthFactor * waitingBytes < roomBytes) return undefined;
+  const freeBytes = memoryShares.lastSafe * process.heapLimitBytes - process.heapBytes;
+  if (growthFactor * waitingBytes < freeBytes) return undefined;
   if (!replicas.settings.memoryGuard || !holdsState(partition)) return undefined;
   return () => tooManyWaiting(replicas.settings.nodeId, partition.id, process.heapLimitBytes);
 }
@@ -123,7 +123,7 @@ export function areFreeing(
         machine?.freesMemory?.(type, typeof data === 'string' ? utf8Bytes(data) : data) === true,
     );
   } catch {
-    // The port says that an error counts as false.
+    // By the contract of `freesMemory`, an error counts as false.
     return false;
   }
 }

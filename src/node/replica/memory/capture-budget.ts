@@ -1,6 +1,6 @@
-// Lets a state machine capture its state, so that entries need not wait for its snapshot or digest.
-// A capture needs more than the machine's spare heap, so it gets only memory that is plainly free.
-// Without that memory, entries wait.
+// Lets a state machine capture (quickly copy) its state, so that entries need not wait for its
+// snapshot or digest. A capture needs more than the machine's spare heap, so it gets only memory
+// that is plainly free. Without that memory, entries wait.
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
@@ -11,7 +11,7 @@ import { takingTurns } from '../turns.ts';
 /**
  * No entry may be applied until this function and the machine's method for `purpose` have returned.
  *
- * @returns a function that must be called once, when the pieces have been read or given up
+ * @returns a function that must be called once, when the copy has been read or abandoned
  * @throws what the machine throws
  */
 export async function captureState(
@@ -21,19 +21,19 @@ export async function captureState(
 ): Promise<() => void> {
   const { memory } = replicas;
   // The other half is for captures that begin meanwhile.
-  const roomBytes = Math.floor(freeBytes(replicas) / 2);
-  const giveWay = takingTurns(replicas);
+  const budgetBytes = Math.floor(freeBytes(replicas) / 2);
+  const yieldToEventLoop = takingTurns(replicas);
   let heldBytes = 0;
-  if (roomBytes <= 0) return () => {};
-  memory.capturedBytes += roomBytes;
+  if (budgetBytes <= 0) return () => {};
+  memory.capturedBytes += budgetBytes;
   try {
-    for await (const bytes of machine.captureWithin?.(purpose, roomBytes) ?? []) {
-      heldBytes = bytes > 0 ? Math.min(Math.ceil(bytes), roomBytes) : 0;
+    for await (const bytes of machine.captureWithin?.(purpose, budgetBytes) ?? []) {
+      heldBytes = bytes > 0 ? Math.min(Math.ceil(bytes), budgetBytes) : 0;
       if (isNodeStopped(replicas)) break;
-      await giveWay();
+      await yieldToEventLoop();
     }
   } finally {
-    memory.capturedBytes -= roomBytes;
+    memory.capturedBytes -= budgetBytes;
   }
   memory.capturedBytes += heldBytes;
   return () => {

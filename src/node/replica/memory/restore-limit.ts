@@ -13,7 +13,9 @@ import { takingTurns } from '../turns.ts';
 import { holdsState, usedBy } from './state-sizes.ts';
 
 const mib = 1_048_576;
-/** The estimate leaves this much room, so that the node takes writes again after its start. */
+/**
+ * The estimate includes this much headroom, so that the node takes writes again after its start.
+ */
 const roomFactor = 1.2;
 /** Stands for the size of an entry while none has been applied. */
 const usualEntryBytes = 128;
@@ -26,7 +28,7 @@ interface RestoreProgress {
 }
 
 /**
- * Makes the function that is awaited before each piece that a state machine restores. The promise
+ * Makes the function that is awaited before each chunk that a state machine restores. The promise
  * rejects with MEMORY_FULL.
  */
 export function restorePacing(
@@ -34,10 +36,10 @@ export function restorePacing(
   partition: Partition,
   { byteLength }: { readonly byteLength: number },
 ): (readBytes: number) => Promise<void> {
-  const giveWay = takingTurns(replicas);
+  const yieldToEventLoop = takingTurns(replicas);
   return async (readBytes) => {
     if (partition.id !== 0) checkFits(replicas, partition, { partition, readBytes, byteLength });
-    await giveWay();
+    await yieldToEventLoop();
   };
 }
 
@@ -54,7 +56,7 @@ export function replayCountMax(replicas: Replicas, partition: Partition): number
 }
 
 /**
- * Checks that there is room for the copy that a read or query gives its caller.
+ * Checks that there is enough memory for the copy that a read or query gives its caller.
  * @throws MEMORY_FULL
  */
 export function checkCopyFits(settings: NodeSettings, imminentBytes: number): void {
@@ -90,12 +92,12 @@ function checkFits(
   replicas.memory.firstReading ??= reading;
   const reason = exhaustedLimit(reading, imminentHeapBytes);
   if (reason === undefined) return reading;
-  const empty = replicas.memory.firstReading;
+  const emptyReading = replicas.memory.firstReading;
   const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'
-      ? [empty.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
+      ? [emptyReading.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
       : [
-          empty.residentBytes,
+          emptyReading.residentBytes,
           reading.residentBytes,
           reading.residentLimitBytes,
           memoryShares.residentFull,

@@ -1,7 +1,7 @@
-// Decides at which fullness writes are refused. A refusal helps only if the writes are what fills
-// memory, but the application's own data counts towards fullness too. So unless the application has
-// asked for the memory guard, a node tolerates a high but steady level if its states have not
-// caused that level, or if it has started with it.
+// Decides at which memory fullness (use as a share of what a limit allows) writes are refused. A
+// refusal helps only if the writes are what fills memory, but the application's own data counts
+// towards fullness too. So unless the application has asked for the memory guard, a node tolerates
+// a high but steady level if its states have not caused that level, or if it has started with it.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryStatus } from '../../shared/index.ts';
@@ -29,9 +29,9 @@ export function refusalMark(
   { limit, fullness }: { readonly limit: 'heap' | 'resident'; readonly fullness: number },
 ): number {
   const { status, phase } = replicas.memory;
-  const mark = isGuardRequested(replicas) ? 1 : toleratedMark(replicas, figures, limit, fullness);
-  if (isShort(status)) return mark === 1 ? fullnessMarks.relieved : mark - slack / 2;
-  return phase === 'snapshotting' && limit === 'heap' ? mark * fullnessMarks.fullInSnapshot : mark;
+  const threshold = isGuardRequested(replicas) ? 1 : toleratedThreshold(replicas, figures, limit, fullness);
+  if (isShort(status)) return threshold === 1 ? fullnessMarks.relieved : threshold - slack / 2;
+  return phase === 'snapshotting' && limit === 'heap' ? threshold * fullnessMarks.fullInSnapshot : threshold;
 }
 
 /** Whether writes are refused for lack of memory, and not for a quota. */
@@ -44,7 +44,7 @@ function isGuardRequested({ settings }: Replicas): boolean {
   return hasExplicitGuard || memoryBytesMax > 0 || memoryGauge?._isDefault !== true;
 }
 
-function toleratedMark(
+function toleratedThreshold(
   replicas: Replicas,
   figures: Figures,
   limit: 'heap' | 'resident',

@@ -264,15 +264,15 @@ export function failForwardsTo(replicas: Replicas, partition: Partition, peer: N
 }
 
 /**
- * Ends the attempts of sessions that a former leader has not answered, so that they are repeated at
- * the new leader. The former one may be silent for long. Other writes cannot be repeated, and go on
- * waiting for its answer.
+ * Fails the deduplicated writes that a former leader has not answered, so that they are retried at
+ * the new leader. The former one may be silent for long. Other writes cannot be retried safely, and
+ * keep waiting for its answer.
  */
 export function failForwardsToFormer(replicas: Replicas, partition: Partition): void {
-  const present = leaderNode(replicas, partition);
-  if (present === undefined) return;
+  const currentLeader = leaderNode(replicas, partition);
+  if (currentLeader === undefined) return;
   for (const [requestId, { leader, proposals }] of partition.proposals.forwarded) {
-    if (leader === present || proposals.some(({ request }) => request === undefined)) continue;
+    if (leader === currentLeader || proposals.some(({ request }) => request === undefined)) continue;
     const why = `"${leader}" has lost the leadership, and has not answered`;
     for (const proposal of takeForwarded(partition, requestId))
       refuse(replicas, partition, proposal, outcomeUnknown(partition, why));

@@ -3,7 +3,8 @@
 // way. A proposal is sent only once, because it may have been appended although the answer was
 // lost. `forwarded.ts` receives the proposals and the answers.
 //
-// The writes of one turn share a message, so a full queue on the leader refuses them together.
+// The writes of one turn of the main loop share a message, so a full queue on the leader refuses
+// them together.
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
@@ -45,7 +46,7 @@ export function forwardAll(
   }
 }
 
-/** Whether so much of the writes of several callers may travel together. */
+/** Whether writes of several callers with this total size may share one message. */
 export function fitsOneMessage({ settings }: Replicas, entryCount: number, bytes: number): boolean {
   const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = settings;
   if (entryCount > Math.min(sharedEntriesMax, queuedEntriesMax / 4)) return false;
@@ -68,8 +69,8 @@ export function forward(replicas: Replicas, partition: Partition, forwarded: For
   const { leader, proposals } = forwarded;
   const requestId = takeRequestId(replicas.node);
   const payloads: Uint8Array[] = [];
-  for (const { origin, payloads: own } of proposals) {
-    for (const payload of own) payloads.push(encodePayload(payload));
+  for (const { origin, payloads: proposalPayloads } of proposals) {
+    for (const payload of proposalPayloads) payloads.push(encodePayload(payload));
     if (origin.kind === 'peer') continue;
     origin.wait.mayTakeEffect = true;
     origin.wait.trace?.forwarded(leader);

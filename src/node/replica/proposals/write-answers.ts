@@ -1,8 +1,9 @@
-// Answers the callers of committed writes, in portions if the quorum is far away. Callers that are
-// answered together write again together. Such a batch passes callers, leader, network and follower
-// one after another, so each write takes a round trip plus the work for all of them. A portion
-// leaves while the next one is answered, and portions that have left apart stay apart. On a short
-// network, larger batches are worth more, and everybody is answered at once.
+// Answers the callers of committed writes. If the round trip to the quorum is long, they are
+// answered in portions, so that their next writes are pipelined. Callers that are answered together
+// write again together. Such a batch passes callers, leader, network and follower one after
+// another, so each write takes a round trip plus the work for all of them. With portions, the
+// writes of one are sent while the next is answered, and the portions stay staggered from then on.
+// On a short network, larger batches are worth more, and everybody is answered at once.
 
 import type { CommitResult, Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';

@@ -1,6 +1,7 @@
 // Holds the data of writes until they are appended. The data is copied once, into a block that is
-// laid out like a run. A block that the writes of one batch have filled becomes their run.
-// Otherwise the data is copied a second time.
+// laid out like a run: the encoded form in which consecutive entries are stored and sent. A block
+// that the writes of one batch have filled becomes their run. Otherwise the data is copied a second
+// time.
 
 import { layOutRun, recordBytes, runHeaderBytes } from '../../../ports/run.ts';
 import type { ProposedEntry } from '../../../raft/types.ts';

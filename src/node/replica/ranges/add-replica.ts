@@ -17,8 +17,8 @@ export function addPartition(
   partitionId: PartitionId,
   members: FirstReplicas = nobody,
 ): Partition {
-  const isFirst = [...members.voters, ...members.learners].includes(ownReplicaId(replicas.peers));
-  const index = isFirst ? storedIndex(gapsOf(replicas.cluster.genesis.gaps, partitionId), 0) : 0;
+  const isFirstReplica = [...members.voters, ...members.learners].includes(ownReplicaId(replicas.peers));
+  const index = isFirstReplica ? storedIndex(gapsOf(replicas.cluster.genesis.gaps, partitionId), 0) : 0;
   const stored = newStoredPartition(partitionId, members, index);
   const partition = replicas.loop.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
@@ -26,6 +26,7 @@ export function addPartition(
   return partition;
 }
 
+/** Opens the state machine's own durable store, if it has one (and so has `appliedIndex`). */
 export function openOwnStore(replicas: Replicas, partition: Partition): void {
   // The machine's own store may have outlived an earlier data directory, so nothing is applied
   // before the index of that store is known.

@@ -1,7 +1,8 @@
 // Frees the disk and memory of replicas that this node no longer needs: the partition has moved to
 // other nodes, or has left the map. A replica that was moved away keeps its term, its vote and the
 // end of its log. It may be added again under the same id, and a member that is behind may ask for
-// its vote, so it must not look like one that never had anything.
+// its vote, so it must not look like a new replica. A partition that has left the map (by a merge
+// or removal) is called retired.
 
 import { must } from '../../../base/assert.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -47,9 +48,13 @@ export function dismissCallers(replicas: Replicas, partition: Partition): void {
   partition.leadership.waits.fail(noReplica(replicas, partition));
 }
 
-/** Its hold never ends by itself, and keeps no removed replica: the members have the entries. */
+/**
+ * The owner of the continuous backup's retention hold on a log. That hold never ends by itself, so
+ * it does not delay dropping a removed replica: the remaining members have the entries.
+ */
 export const continuousBackupOwner = 'continuous backup';
 
+/** Whether the replica has no unfinished applying, storing or snapshot, and no retention hold. */
 export function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
   if (isApplierBusy(applying) || applying.units.length > 0 || storage.requests > 0) return false;
   if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
@@ -85,21 +90,21 @@ export function dropRetired(replicas: Replicas): void {
     const isBusy =
       storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
     if (replicas.partitions.has(partition.id)) {
-      // The source of a merge may finish storing its final state, which spares the target a
+      // The source of a merge may finish storing its final state, which saves the target a snapshot
       // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       // Only a node with the right code can tell whether another partition needs this state.
       if (lackedVersion(partition.stopped) !== undefined) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
-      if (isSealAwaited(replicas, partition)) {
+      if (needsFinalSnapshot(replicas, partition)) {
         wantSnapshotFrom(replicas, partition, partition.ranging.sinceIndex);
         continue;
       }
       stopRetired(replicas, partition);
     }
     if (!isLogDropped(partition)) {
-      if (!hasSealedBase(partition) || !isLogRead(replicas, partition))
+      if (!hasSealedBase(partition) || !isLogWantedByFeeds(replicas, partition))
         dropLog(replicas, partition);
     } else if (!isBusy) {
       replicas.ranges.retired.delete(partition);
@@ -110,30 +115,30 @@ export function dropRetired(replicas: Replicas): void {
 
 function stopRetired(replicas: Replicas, partition: Partition): void {
   const { id } = partition;
-  const gone = replicas.cluster.map.mergedIds.includes(id)
+  const goneError = replicas.cluster.map.mergedIds.includes(id)
     ? partitionMoved(id)
     : unknownPartition(replicas.cluster.map, id);
-  retirePartition(replicas, partition, gone);
+  retirePartition(replicas, partition, goneError);
   endSnapshotReceive(partition);
   forgetLatest(partition);
 }
 
 /**
- * Only a log with a sealed base can be kept for feeds, because it needs no other partition at a
- * restart.
+ * Whether the log's base is a snapshot of the final state of a merge's source. Only such a log can
+ * be kept for feeds, because it needs no other partition at a restart.
  */
 function hasSealedBase({ storage }: Partition): boolean {
   return storage.durableBase?.range?.sealedFor !== undefined;
 }
 
-function isSealAwaited(replicas: Replicas, partition: Partition): boolean {
+function needsFinalSnapshot(replicas: Replicas, partition: Partition): boolean {
   if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
     return false;
-  return !hasSealedBase(partition) && isLogRead(replicas, partition);
+  return !hasSealedBase(partition) && isLogWantedByFeeds(replicas, partition);
 }
 
 /** Whether feeds may still want the end of a merged partition. */
-function isLogRead(replicas: Replicas, { retention, feeding }: Partition): boolean {
+function isLogWantedByFeeds(replicas: Replicas, { retention, feeding }: Partition): boolean {
   return (
     retention.holds.size > 0 || (feeding !== undefined && nowMs(replicas) < feeding.keptUntilMs)
   );

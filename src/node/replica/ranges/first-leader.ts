@@ -1,7 +1,7 @@
 // Gives a new partition its first leader without waiting for an election timeout. After a split,
-// the source's leader usually leads the new partition too. Otherwise one replica campaigns at once,
-// and again while the others do not know the partition yet. If that replica fails, the usual timers
-// take over.
+// the leader of the split partition (the source) usually leads the new one (the target) too.
+// Otherwise one replica campaigns at once, and again while the others do not know the partition
+// yet. If that replica fails, the usual timers take over.
 
 import { campaign, inheritLeadership } from '../../../raft/raft.ts';
 import type { Term } from '../../../raft/types.ts';
@@ -12,13 +12,13 @@ import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { guard, markDirty } from '../turns.ts';
 
-/** Called once the target's base is durable. @param term of the split's entry */
+/** Called once the start of the target's log is durable. @param term of the split's entry */
 export function leadAfterSplit(replicas: Replicas, { source, target }: Sides, term: Term): void {
   if (!isLeading(replicas, source) || !mayLead(replicas)) return;
   // Only one process ever leads the source in the split's term, and that process applies the split
   // once.
-  const isHeir = source.raft.currentTerm === term && target.raft.currentTerm === term;
-  if (isHeir) guard(replicas, target, () => inheritLeadership(target.raft));
+  const mayInherit = source.raft.currentTerm === term && target.raft.currentTerm === term;
+  if (mayInherit) guard(replicas, target, () => inheritLeadership(target.raft));
   else campaignEagerly(replicas, target);
   markDirty(replicas, target);
 }

@@ -44,7 +44,7 @@ export function screenAppend(
   const parent = raft.log.lastIndex === 0 ? awaitedParent(replicas, partition) : undefined;
   // A rejection would make the leader send the state that this node is about to have.
   if (parent !== undefined)
-    return tryHold(replicas, partition, from, message) || parent.ranging.isChanging
+    return tryHoldBack(replicas, partition, from, message) || parent.ranging.isChanging
       ? undefined
       : message;
   if (message.prevLogIndex === 0 && lacksFirstVersion(partition)) {
@@ -55,7 +55,7 @@ export function screenAppend(
   if (at === undefined) return message;
   if (at > 0) return { ...message, entries: message.entries.slice(0, at) };
   const isCommitted = message.leaderCommit > message.prevLogIndex;
-  if (!tryHold(replicas, partition, from, message) && isCommitted)
+  if (!tryHoldBack(replicas, partition, from, message) && isCommitted)
     askForSnapshot(replicas, partition, from);
   // If the logs differ before the merge, the leader must learn that.
   return matches(raft.log, { index: message.prevLogIndex, term: message.prevLogTerm })
@@ -64,8 +64,9 @@ export function screenAppend(
 }
 
 /**
- * Continues what has waited for the state of a split or merge. Called when a base or the seal of
- * `partition` is durable.
+ * Resumes the appends that have waited for the state of a split or merge. Called when `partition`
+ * has durably stored a new base of its log, or its seal (the entry that freezes the source of a
+ * merge).
  */
 export function noteRangeStored(replicas: Replicas, partition: Partition): void {
   const targetId = durableSeal(replicas, partition)?.sealedFor;
@@ -76,14 +77,16 @@ export function noteRangeStored(replicas: Replicas, partition: Partition): void 
   endPauses(replicas.peers);
 }
 
-/** Screens a held append once more, because the leader would repeat it only after a heartbeat. */
+/**
+ * Filters a held-back append once more, because the leader would repeat it only after a heartbeat.
+ */
 function resumeHeld(replicas: Replicas, partition: Partition): void {
   const { ranging } = partition;
   const { held } = ranging;
   if (held === undefined) return;
   guard(replicas, partition, () => {
-    const taken = screenAppend(replicas, partition, held.from, held.message);
-    if (taken !== undefined) stepPartition(replicas, partition, taken);
+    const accepted = screenAppend(replicas, partition, held.from, held.message);
+    if (accepted !== undefined) stepPartition(replicas, partition, accepted);
   });
   if (ranging.held === held) ranging.held = undefined;
   markDirty(replicas, partition);
@@ -108,7 +111,7 @@ function firstMergeWithoutSource(
  * Holds an append back.
  * @returns false once the log has ended at the same index for an election timeout
  */
-function tryHold(
+function tryHoldBack(
   replicas: Replicas,
   { ranging, raft }: Partition,
   from: NodeId,

@@ -1,5 +1,5 @@
-// Takes the snapshots that splits and merges still need: those of steps that were made in memory,
-// and those that the disk has refused.
+// Takes the snapshots that splits and merges still need: after a key range was copied in memory
+// (`in-memory.ts`), and after the disk has refused an earlier attempt.
 
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
@@ -7,8 +7,8 @@ import { securedVersion } from './fence.ts';
 import { dependentTarget } from './merge.ts';
 
 /**
- * Schedules the snapshot after a step in memory. Writing it at once would slow the election and the
- * writes that have waited.
+ * Schedules the snapshot after a split or merge in memory. Writing it at once would slow the
+ * election and the writes that have waited.
  */
 export function storeSoon({ settings, ranges, node: { tickCount } }: Replicas): void {
   ranges.storeAtTick ??= tickCount + Math.ceil(settings.electionTicks / 4);
@@ -18,14 +18,14 @@ export function storeSoon({ settings, ranges, node: { tickCount } }: Replicas): 
  * Called at every tick. It acts at the tick that `storeSoon` has set, and otherwise once per
  * election timeout.
  */
-export function storeRanges(replicas: Replicas, isRound: boolean): void {
+export function storeRanges(replicas: Replicas, isPeriodicTick: boolean): void {
   const { map } = replicas.cluster;
   const { partitions, ranges } = replicas;
-  if (ranges.storeAtTick === undefined ? !isRound : replicas.node.tickCount < ranges.storeAtTick)
+  if (ranges.storeAtTick === undefined ? !isPeriodicTick : replicas.node.tickCount < ranges.storeAtTick)
     return;
   ranges.storeAtTick = undefined;
   const merges = map.changes.filter(({ kind }) => kind === 'merge');
-  const concerned = [
+  const affectedPartitions = [
     ...merges
       .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
       .map((id) => partitions.get(id)),
@@ -35,7 +35,7 @@ export function storeRanges(replicas: Replicas, isRound: boolean): void {
     ]),
     ...ranges.splitSources.keys(),
   ];
-  for (const partition of concerned.filter((each) => each !== undefined)) {
+  for (const partition of affectedPartitions.filter((each) => each !== undefined)) {
     const { applied, sinceIndex } = partition.ranging;
     if (securedVersion(replicas, partition) < applied.version)
       wantSnapshotFrom(replicas, partition, sinceIndex);

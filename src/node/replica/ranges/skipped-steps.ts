@@ -1,6 +1,6 @@
-// Passes over a step of a split or merge while the replica's store is unusable. The effect is that
-// of a snapshot from after the step: the other partition of the split or merge gets its state from
-// its own leader.
+// Skips a step (a log entry of a split or merge) while the state machine's store is unusable. The
+// effect is that of a snapshot from after the step: the other partition of the split or merge gets
+// its state from its own leader.
 
 import { must } from '../../../base/assert.ts';
 import type { Entry } from '../../../raft/types.ts';

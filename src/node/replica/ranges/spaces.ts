@@ -1,7 +1,8 @@
-// The hash space of each partition of this node, which decides its machine. The map tells it,
+// Tracks the hash space of each partition of this node. Every named state machine has its own space
+// of key hashes, so the space decides which machine a partition runs. The partition map records it,
 // except for the target of a split that is ahead of the map, and for a partition that has left the
-// map and is not deleted yet. The store keeps the spaces of those, because a restart needs their
-// machines.
+// map and is not deleted yet. The log store keeps the spaces of these two kinds, because a restart
+// needs their machines.
 
 import { type PartitionMap, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -1,5 +1,6 @@
-// Applies the entries by which a partition takes part in a split or merge. A restart applies them
-// again, so each of them can be repeated.
+// Applies the steps of a split or merge: the entries `split`, `seal` (which freezes the source of a
+// merge) and `merge`. The source partition gives a key range, and the target takes it. A restart
+// applies these entries again, so each is idempotent.
 
 import { must } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
@@ -41,11 +42,11 @@ export async function tryApplyStep(
   const { ranging, applying, machine } = partition;
   const step = must(stepIn(entry), 'the entry is a step');
   const { timestamp } = decodePayload(entry);
-  const missing = missingMethods(machine);
-  if (missing !== '') throw machineFailed(partition, `lacks ${missing} for a split or merge`);
+  const missingMethodNames = missingMethods(machine);
+  if (missingMethodNames !== '') throw machineFailed(partition, `lacks ${missingMethodNames} for a split or merge`);
   ranging.isChanging = true;
-  // The step is committed, so its driver may continue while the replicas apply it. The fence holds
-  // writes until they have.
+  // The step is committed, so its driver may continue while the replicas apply it. `fence.ts`
+  // blocks writes until they have.
   settleApplied(replicas, partition, [stored], undefined);
   // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
@@ -53,15 +54,16 @@ export async function tryApplyStep(
   // Listeners hear of the move before the new owner serves the keys.
   if (step.kind !== 'merge' && !isReopening(step))
     replicas.events.emit('keysMoved', moveOf(step, entry.index));
-  // A machine with its own store may have this step already.
+  // A state machine with its own durable store (one that has `appliedIndex`) may have this step
+  // already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
     // The index in a machine's own store does not show the step. So the commit index is stored
     // first, and a restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
-    const isOver = (): boolean => isNodeStopped(replicas) || partition.stopped !== undefined;
+    const isStopped = (): boolean => isNodeStopped(replicas) || partition.stopped !== undefined;
     const run = async (): Promise<boolean> => {
       if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
-      if (isOver()) return false;
+      if (isStopped()) return false;
       if (step.kind === 'split')
         await replaceRange(replicas, partition, { ...step, index: entry.index });
       else await takeSource(replicas, partition, { step, index: entry.index, timestamp });
@@ -69,7 +71,7 @@ export async function tryApplyStep(
     };
     const running = stepNaming(replicas, partition, { entry, step, run });
     const sides = { source: partition, targetId: step.targetId };
-    if (!(await (step.kind === 'split' ? withTarget(replicas, sides, running) : running)))
+    if (!(await (step.kind === 'split' ? stoppingTargetOnFailure(replicas, sides, running) : running)))
       return false;
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
@@ -94,10 +96,10 @@ export async function tryApplyStep(
 }
 
 /**
- * The target of a split takes no write while its source changes (`awaitsSource`), so it must not
- * lead beside a source that has failed.
+ * The target of a split takes no write while its source changes (`awaitsSource`), so it is stopped
+ * if the source on this node fails.
  */
-async function withTarget<Result>(
+async function stoppingTargetOnFailure<Result>(
   replicas: Replicas,
   { source, targetId }: { readonly source: Partition; readonly targetId: PartitionId },
   splitting: Promise<Result>,

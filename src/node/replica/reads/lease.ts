@@ -1,5 +1,6 @@
-// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other
-// leader exists, and the leader's commit index is a read index. Only lease reads ask for promises.
+// The leader's side of a lease (dissertation 6.4.1): each voter promises not to help elect anybody
+// for a while (`promises.ts`). While the promises of a quorum last, no other leader exists, and the
+// leader's commit index is a read index. Only lease reads ask for promises.
 // docs/internals/raft.md#leases-and-bounded-reads has the argument.
 
 import { isKommanderError } from '../../../base/errors.ts';

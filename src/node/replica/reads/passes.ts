@@ -1,6 +1,6 @@
 // Runs queries of services directly on this node's replica, without encoding them. The queries that
-// one read round has confirmed run in one pass after the loop's turn, so that no code of the
-// application runs inside the loop.
+// one read-index request has confirmed run together, in one pass after the main loop's turn, so
+// that no code of the application runs inside the loop.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
@@ -26,7 +26,7 @@ export function submitQuery(
   const rangeVersion = routedVersion(replicas, partition.id);
   const probe = readProbe(replicas);
   const limits = (): QueryLimits => queryLimitsOf(replicas, read);
-  const join = (): void => {
+  const addToPass = (): void => {
     if (partition.reads.readable.push({ caller, rangeVersion, probe, limits }) === 1)
       queueMicrotask(() => runPass(replicas, partition));
   };
@@ -35,7 +35,7 @@ export function submitQuery(
     caller.fail(error);
   };
   const { deadlineMs, signal } = read;
-  const wait = new Wait(join, fail, { deadlineMs, signal, mayMove: true });
+  const wait = new Wait(addToPass, fail, { deadlineMs, signal, mayMove: true });
   if (wait.isSettled) return;
   try {
     const index = knownIndex(replicas, partition, read);
@@ -84,7 +84,7 @@ function run(
 
 /**
  * Waits for a slow query. It reads a later state, in which the replica may have lost the right to
- * answer, so the range and the doubt are checked again.
+ * answer, so the key range and divergence (`isInDoubt`) are checked again.
  */
 function awaitAnswer(
   replicas: Replicas,
@@ -102,7 +102,7 @@ function awaitAnswer(
     else wait.succeed(isInDoubt(partition) ? fail : give);
   };
   answer.then(
-    (given) => settle(() => giveAnswer(partition, caller, given)),
+    (slowAnswer) => settle(() => giveAnswer(partition, caller, slowAnswer)),
     (error: unknown) => settle(() => giveError(partition, caller, error)),
   );
 }

@@ -1,6 +1,7 @@
-// Has partition 0 give a build its number, just before the first partition begins with it or
-// switches to it, and finds out which members have stored that (`../build-gate.ts`). A build whose
-// dry run fails therefore leaves no trace in the cluster.
+// Assigns version numbers to builds (the bundled code of a service). Partition 0 commits a build's
+// number just before the first partition begins with it or switches to it, so a build whose
+// migration fails its dry run leaves no trace in the cluster. This file also finds out which
+// members have stored the numbers (`../build-gate.ts`).
 
 import { whole } from '../../../base/codec.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -25,16 +26,16 @@ export const numbersTopic: Topic<number, number, Replicas> = {
   isReadOnly: true,
   request: whole,
   response: whole,
-  async answer(replicas, wanted) {
+  async answer(replicas, wantedCount) {
     const { serviceSteps, settings, cluster } = replicas;
-    const known = (): number => cluster.map.builds?.numberedCount ?? 0;
-    if (known() < wanted) replicas.owner.onSystemLagging();
+    const knownCount = (): number => cluster.map.builds?.numberedCount ?? 0;
+    if (knownCount() < wantedCount) replicas.owner.onSystemLagging();
     await poll(
       replicas.peers,
       limitsIn(replicas, settings.electionMs / 2),
-      () => known() >= wanted,
+      () => knownCount() >= wantedCount,
     );
-    const count = known();
+    const count = knownCount();
     // The map is stored with the next write.
     if (serviceSteps.storingNumbers?.count !== count)
       serviceSteps.storingNumbers = {
@@ -73,10 +74,11 @@ function askForNumbers(replicas: Replicas, nodeId: NodeId): Promise<void> | unde
 }
 
 /**
- * Asks the members for what the number of a version needs. That may take long, so it is done
- * before the partition's writes are held.
+ * Asks the members for the facts that are needed to number a build as this version. That may take
+ * long, so it is done before the partition's writes are blocked.
  *
- * @returns the function after which the leader may append a step to this version. It throws
+ * @returns the function after which the leader may append the entry that begins or switches to this
+ * version. It throws
  *   PARTITION_BUSY if the version is another one by then
  */
 export async function prepareNumber(
@@ -94,11 +96,11 @@ export async function prepareNumber(
     const holders = [...partition.raft.progress.keys()].map((each) =>
       replicas.peers.nodeIds.get(each),
     );
-    const asked = new Set([
+    const nodesToAsk = new Set([
       nodeId,
       ...connectedIds(replicas.peers).filter((each) => holders.includes(each)),
     ]);
-    await Promise.all([...asked].flatMap((each) => askForNumbers(replicas, each) ?? []));
+    await Promise.all([...nodesToAsk].flatMap((each) => askForNumbers(replicas, each) ?? []));
     const facts = versioning?.facts;
     const isNumbered = facts?._build !== undefined && version <= facts._build.lastNumber;
     if (!isNumbered || codeIdAt(facts, version) !== id || !hasNumbers(replicas, nodeId))
@@ -115,14 +117,14 @@ async function proposalFor(
   if (version === adoption?.version.number)
     return isAvailable(replicas.peers, 'builds') ? adoption : undefined;
   if (version !== proposal?.version.number) return undefined;
-  const found = await surveyMachine(replicas, partition);
-  const reached = found.partitionIds.map((id) => planSwitch(found, id).version);
-  const latest = reached.reduce((one, other) => Math.max(one, other), 0);
+  const machineSurvey = await surveyMachine(replicas, partition);
+  const partitionVersions = machineSurvey.partitionIds.map((id) => planSwitch(machineSurvey, id).version);
+  const latest = partitionVersions.reduce((one, other) => Math.max(one, other), 0);
   if (latest >= version) throw partitionBusy(partition.id, `version ${version} is taken`);
   const history = historyOf(replicas.cluster.map.builds, buildNewsOf(replicas, partition).space);
-  const earliest = reached.reduce((one, other) => Math.min(one, other), version);
+  const earliest = partitionVersions.reduce((one, other) => Math.min(one, other), version);
   // A partition without an answer, or one that a split has just made, may be in any version.
-  const isKnown = !found.isOutdated && (earliest > 0 || history === undefined);
+  const isKnown = !machineSurvey.isOutdated && (earliest > 0 || history === undefined);
   const since = isKnown ? earliest || (latest ? 1 : version) : history?.versions.at(-1)?.since;
   return { ...proposal, version: { ...proposal.version, since: since ?? 1 } };
 }

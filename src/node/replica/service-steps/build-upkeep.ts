@@ -1,5 +1,6 @@
-// What every node does for its services with builds, whether or not it leads: it tells them of new
-// numbers, has their first build recorded, and lets them delete the builds that it no longer needs.
+// Background maintenance of builds (the bundled code of a service), on every node, whether or not
+// it leads. The node tells its services of newly numbered builds, gets their first build recorded
+// in the partition map, and lets them delete the builds that it no longer needs.
 
 import { isDeepStrictEqual } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
@@ -24,7 +25,7 @@ export function reviewBuilds(replicas: Replicas, former: PartitionMap): void {
   if (isDeepStrictEqual(former.builds, replicas.cluster.map.builds)) return;
   for (const partition of replicas.partitions.values()) {
     const { versioning } = partition;
-    // A machine in another thread may not have told yet whether it has builds.
+    // A machine in another thread may not have reported yet whether it has builds.
     if (versioning !== undefined && versioning.facts._build === undefined) continue;
     reviewVersion(replicas, partition);
     if (versioning !== undefined) replicas.serviceSteps.changed.add(partition);
@@ -41,21 +42,21 @@ export function tickBuilds(replicas: Replicas): void {
     const { space } = buildNewsOf(replicas, partition);
     if (bySpace.get(space)?.push(partition) === undefined) bySpace.set(space, [partition]);
   }
-  for (const [space, all] of bySpace) attend(replicas, space, all);
+  for (const [space, spacePartitions] of bySpace) maintainBuilds(replicas, space, spacePartitions);
 }
 
-function attend(
+function maintainBuilds(
   replicas: Replicas,
   space: number,
-  all: readonly [Partition, ...Partition[]],
+  spacePartitions: readonly [Partition, ...Partition[]],
 ): void {
   const { ofBuilds } = replicas.serviceSteps;
-  const [first] = all;
+  const [first] = spacePartitions;
   const facts = first.versioning?.facts._build;
   const { build, isRefused, lastNumber = 0 } = facts ?? {};
   const problem = buildProblemOf(facts);
   const before = ofBuilds.get(space);
-  const neededVersion = all.reduce(
+  const neededVersion = spacePartitions.reduce(
     (least, each) => Math.min(least, storedVersionOf(replicas, each) ?? least),
     lastNumber,
   );
@@ -66,19 +67,19 @@ function attend(
   }
   // Such a problem, a full disk for example, may have passed.
   if (facts?.problem !== undefined && !isRefused)
-    for (const each of all) reviewVersion(replicas, each);
+    for (const each of spacePartitions) reviewVersion(replicas, each);
   if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);
-  const ofFirst = all.find(({ versioning: { facts } = {} }) => {
+  const onFirstBuild = spacePartitions.find(({ versioning: { facts } = {} }) => {
     return facts !== undefined && facts.version === facts._build?.adoption?.version.number;
   });
-  if (ofFirst !== undefined && hasReplica(ofFirst)) adopt(replicas, ofFirst);
+  if (onFirstBuild !== undefined && hasReplica(onFirstBuild)) recordFirstBuild(replicas, onFirstBuild);
 }
 
 /**
  * A state without a history is in the folder's first build. The cluster records that as soon as it
  * can, since a folder that is not committed calls every build its first.
  */
-function adopt(replicas: Replicas, partition: Partition): void {
+function recordFirstBuild(replicas: Replicas, partition: Partition): void {
   const adoption = partition.versioning?.facts._build?.adoption;
   if (adoption === undefined || replicas.cluster.genesis.isReadOnly) return;
   if (!isAvailable(replicas.peers, 'builds')) return;

@@ -1,7 +1,7 @@
 // Lets a caller demand a version of a built-in machine. A partition usually switches to the newest
 // version that all members can run. But a later version of a built-in machine rules out a return to
 // an earlier release, so it is gated: it comes only when a caller needs that very version. The
-// demand has a topic of its own, because earlier releases must still be able to read the survey in
+// demand has a topic of its own, because earlier releases must still be able to read the request in
 // which the leader asks the members for their versions.
 
 import { nothing, record, whole } from '../../../base/codec.ts';

@@ -1,6 +1,7 @@
-// Tries a migration on a copy of a replica's state before the partition switches. A migration that
-// throws in the switch itself would stop all replicas at once. Every replica makes the dry run,
-// because nodes may have different builds of one version while a correction is being deployed.
+// Tries a migration on a copy of a replica's state before the partition switches to a later version
+// of its service. A migration that throws in the switch itself would stop all replicas at once.
+// Every replica makes the dry run, because nodes may have different builds of one version while a
+// correction is being deployed.
 
 import { flag, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -35,7 +36,7 @@ const passedFactor = 10;
 const pauseElectionsMax = 10;
 const failureLengthMax = 500;
 
-/** Answers whether the migration has passed. A caller whose time runs out asks again. */
+/** Answers whether the migration has passed. A caller that times out asks again. */
 export const dryRunTopic: Topic<DryRunRequest, boolean, Replicas> = {
   name: 'versions.try',
   room: 'upkeep',
@@ -125,15 +126,15 @@ function tryFromPause(
   const id = codeIdAt(versioning.facts, version);
   const triedIndex = (): LogIndex =>
     Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
-  const note = (found: Pick<DryRun, 'failure' | 'index' | 'durationMs'>): void => {
-    const dryRun = { ...found, version, id, endedMs: nowMs(replicas) };
+  const recordDryRun = (result: Pick<DryRun, 'failure' | 'index' | 'durationMs'>): void => {
+    const dryRun = { ...result, version, id, endedMs: nowMs(replicas) };
     replicas.serviceSteps.dryRunsMs +=
       costMs(replicas, dryRun) - costMs(replicas, versioning.dryRun);
     versioning.dryRun = dryRun;
   };
-  // Such a replica has no state to try, and will meet the switch later, or get a snapshot.
+  // Such a replica has no state to try, and will apply the switch later, or get a snapshot.
   if (partition.stopped !== undefined || partition.ranging.applied.isEmptied) {
-    note({ failure: undefined, index: triedIndex(), durationMs: 0 });
+    recordDryRun({ failure: undefined, index: triedIndex(), durationMs: 0 });
     return Promise.resolve();
   }
   const miss = (): void => {
@@ -144,7 +145,7 @@ function tryFromPause(
   const attempt = async (): Promise<void> => {
     const [index, beganMs] = [triedIndex(), nowMs(replicas)];
     const verdict = await verdictOf(replicas, partition, version);
-    if (verdict !== undefined) note({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
+    if (verdict !== undefined) recordDryRun({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
     // The machine may have found that it can start no process, which makes its migrations
     // `blocking`. So its facts are read again.
     if (replicas.node.state === 'running' && partition.stopped === undefined)

@@ -1,6 +1,7 @@
-// The leader appends a step when a timer of its service is due. The step names no timer: each
-// replica fires those that are due at the entry's time and removes them. So a step that is lost or
-// repeated does no harm, and a new leader needs nothing but its state.
+// Fires the timers of services. The leader appends a step (a log entry for the service) when the
+// machine's `agenda()` says that a timer is due. The step names no timer: each replica fires those
+// that are due at the entry's time and removes them. So a step that is lost or repeated does no
+// harm, and a new leader needs nothing but its state.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';
@@ -40,7 +41,7 @@ export function tickServiceSteps(replicas: Replicas): void {
   }
   for (const partition of changed) {
     if (!isLed(replicas, partition)) changed.delete(partition);
-    else if (!busy.has(partition)) void attend(replicas, partition);
+    else if (!busy.has(partition)) void fireDueTimers(replicas, partition);
   }
 }
 
@@ -48,7 +49,7 @@ export function tickServiceSteps(replicas: Replicas): void {
  * Fires timers until none is due. One step is under way at a time, so other writes come between
  * the steps. It never rejects: the next tick tries again.
  */
-async function attend(replicas: Replicas, partition: Partition): Promise<void> {
+async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<void> {
   const { changed, pending, busy } = replicas.serviceSteps;
   busy.add(partition);
   try {

@@ -1,13 +1,14 @@
-// Decides when the first partition of a machine may switch. That switch rules out a return to the
-// earlier code for the whole machine, so it waits until the migration has passed its dry run on all
-// of the machine's partitions. These rules are pure, like those of `versions/switch-plan.ts`.
+// Decides when the first partition of a machine may switch to a later version, which migrates its
+// state. That switch rules out a return to the earlier code for the whole machine, so it waits
+// until the migration has passed its dry run on all of the machine's partitions. These rules are
+// pure, like those of `versions/switch-plan.ts`.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { VersionObstacle } from '../../shared/index.ts';
 import { failedDryRun, planSwitch, type Survey } from '../versions/switch-plan.ts';
 
-/** A survey of all partitions of one machine. */
+/** What the members report about the versions of all partitions of one machine. */
 export interface MachineSurvey extends Survey {
   readonly partitionIds: readonly PartitionId[];
   /** Those that take part in a split or merge. */
@@ -40,19 +41,19 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
   const obstacles: VersionObstacle[] = [];
   let isKnown = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
-  const reached = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
-  if (reached >= version) return { isAllowed: true, due: [], obstacles: [] };
+  const highestVersion = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
+  if (highestVersion >= version) return { isAllowed: true, due: [], obstacles: [] };
   for (const [partitionId, plan] of plans) {
     // A partition that has missed the last switch must not keep the others from a rollback.
     const hasBuilds = survey.members.some(({ facts }) => facts?.get(partitionId)?.offer);
-    if (hasBuilds && plan.version > 0 && plan.version < reached) continue;
+    if (hasBuilds && plan.version > 0 && plan.version < highestVersion) continue;
     // The option `stateMachine` may give each partition another definition.
     if (plan.newestVersion > 0 && plan.newestVersion < version) continue;
-    const able = survey.members.flatMap(({ nodeId, facts }) => {
+    const ableReplicas = survey.members.flatMap(({ nodeId, facts }) => {
       const { replica, newestVersion = 0 } = facts?.get(partitionId) ?? {};
       return replica !== undefined && newestVersion >= version ? { nodeId, ...replica } : [];
     });
-    if (able.length === 0) {
+    if (ableReplicas.length === 0) {
       if (plan.newestVersion === 0) continue;
       isKnown = false;
       obstacles.push(...plan.obstacles);
@@ -61,7 +62,7 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
       isKnown &&= !survey.changingIds.includes(partitionId);
       continue;
     }
-    for (const { nodeId, triedVersion, failure } of able) {
+    for (const { nodeId, triedVersion, failure } of ableReplicas) {
       if (triedVersion === version && failure === undefined) continue;
       const hasFailed = triedVersion === version && failure !== undefined;
       due.push({ partitionId, nodeId, hasFailed });
@@ -76,12 +77,12 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
  * their first switch to `version`.
  */
 export function versionToBegin(survey: MachineSurvey, version: number): number {
-  const reached = survey.partitionIds
+  const highestVersion = survey.partitionIds
     .map((partitionId) => planSwitch(survey, partitionId))
     .reduce((most, plan) => Math.max(most, plan.newestVersion < version ? 0 : plan.version), 0);
   const oldest = survey.members.flatMap(({ facts }) =>
     survey.partitionIds.map((partitionId) => facts?.get(partitionId)?.oldestVersion ?? 0),
   );
-  const earliest = oldest.reduce((most, each) => Math.max(most, each), reached);
-  return reached === 0 ? version : Math.min(version, earliest);
+  const earliest = oldest.reduce((most, each) => Math.max(most, each), highestVersion);
+  return highestVersion === 0 ? version : Math.min(version, earliest);
 }

@@ -1,5 +1,6 @@
-// Keeps changes of members and merges from stopping replicas: a node must have the code of a
-// partition that it gets, and a merge migrates the side with the earlier version.
+// Checks the versions of a service before a membership change or merge, which could otherwise stop
+// replicas: a node must have the code of a partition that it gets, and a merge migrates the side
+// with the earlier version.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
@@ -19,9 +20,9 @@ export async function codeRefusal(
   nodeIds: readonly NodeId[],
 ): Promise<string | undefined> {
   if (nodeIds.length === 0 || !hasVersions(replicas, partitionId)) return undefined;
-  const found = await survey(replicas, [partitionId]);
-  const { version } = planSwitch(found, partitionId);
-  return lackOf(found, { partitionId, nodeIds, from: version, to: version });
+  const versionSurvey = await survey(replicas, [partitionId]);
+  const { version } = planSwitch(versionSurvey, partitionId);
+  return missingCodeReason(versionSurvey, { partitionId, nodeIds, from: version, to: version });
 }
 
 function hasVersions({ partitions, peers }: Replicas, partitionId: PartitionId): boolean {
@@ -36,13 +37,13 @@ interface Need {
   readonly to: number;
 }
 
-function lackOf({ members }: Survey, { partitionId, nodeIds, from, to }: Need): string | undefined {
+function missingCodeReason({ members }: Survey, { partitionId, nodeIds, from, to }: Need): string | undefined {
   for (const { nodeId, facts } of members) {
-    const own = facts?.get(partitionId);
-    const { oldestVersion = 0, newestVersion = 0 } = own ?? {};
+    const memberFacts = facts?.get(partitionId);
+    const { oldestVersion = 0, newestVersion = 0 } = memberFacts ?? {};
     if (newestVersion === 0 || from === 0 || !nodeIds.includes(nodeId)) continue;
-    if (own?.offer !== undefined && oldestVersion > from)
-      return `"${nodeId}" lacks ${lackText(own, from)}`;
+    if (memberFacts?.offer !== undefined && oldestVersion > from)
+      return `"${nodeId}" lacks ${lackText(memberFacts, from)}`;
     if (newestVersion < to)
       return `"${nodeId}" lacks version ${to} of the partition's machine; deploy the newer code there`;
     if (oldestVersion > from)
@@ -62,22 +63,22 @@ export async function checkMergeVersions(
 ): Promise<void> {
   if (!hasVersions(replicas, targetId)) return;
   const isTried = await poll(replicas.peers, limits, async () => {
-    const found = await survey(replicas, [targetId, sourceId]);
-    const ofTarget = planSwitch(found, targetId).version;
-    const ofSource = planSwitch(found, sourceId).version;
+    const versionSurvey = await survey(replicas, [targetId, sourceId]);
+    const ofTarget = planSwitch(versionSurvey, targetId).version;
+    const ofSource = planSwitch(versionSurvey, sourceId).version;
     const [from, to] = [Math.min(ofTarget, ofSource), Math.max(ofTarget, ofSource)];
     if (from === to) return true;
     const holders = (id: PartitionId): NodeId[] =>
-      found.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));
+      versionSurvey.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));
     const need = { partitionId: targetId, nodeIds: holders(targetId), from: from || to, to };
-    const lack = lackOf(found, need);
+    const lack = missingCodeReason(versionSurvey, need);
     if (lack !== undefined) throw partitionRefused(targetId, lack);
     if (from === 0) return true;
     const partitionId = from === ofTarget ? targetId : sourceId;
     for (const nodeId of holders(partitionId)) {
       const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
       if (await callPeer(replicas.peers, nodeId, call).catch(unanswered)) continue;
-      const facts = found.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
+      const facts = versionSurvey.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
       const { triedVersion, failure } = facts?.replica ?? {};
       if (triedVersion !== to || failure === undefined) return false;
       const reason = `its migration to version ${to} has failed in a dry run on "${nodeId}": ${failure}`;

@@ -1,6 +1,7 @@
-// A node with `holdVersions` tries the migration that it holds back on each of its replicas, so
-// that a failure shows while the earlier code can still be deployed again. It needs no leader for
-// that: the node may be the only one that has the new code.
+// The option `holdVersions` pins a service to its present version. A node with that option still
+// makes a dry run of the postponed migration on each of its replicas, so that a failure shows while
+// the earlier code can still be deployed again. It needs no leader for that: the node may be the
+// only one that has the new code.
 
 import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';

@@ -1,4 +1,5 @@
-// A write after the dry runs may add a row at which the migration fails, and a failure in the
+// Before a partition switches to a later version, each replica makes a dry run of the migration. A
+// write after these dry runs may add a row at which the migration fails, and a failure in the
 // switch stops all replicas. So the leader makes one more dry run, the last dry run, and appends
 // nothing from its start until the switch. The switch therefore migrates exactly the state that has
 // passed. The log shows none of this.
@@ -24,8 +25,8 @@ export function needsLastDryRun(
 }
 
 /**
- * Holds the partition's writes until `releaseWrites`, and tries the state that its log leads to.
- * The writes are not held while the dry run waits for its turn. Never rejects.
+ * Blocks the partition's writes until `releaseWrites`, and tries the state that its log leads to.
+ * The writes are not blocked while the dry run waits for other dry runs to end. Never rejects.
  *
  * @returns false if there was no dry run, or if it has failed
  */
@@ -49,7 +50,7 @@ export async function passesLastDryRun(
   return isTried();
 }
 
-/** Lets the writes go on, if they were held. */
+/** Lets the writes continue, if they were blocked. */
 export function releaseWrites(replicas: Replicas, partition: Partition): void {
   if (partition.versioning?.heldInTerm === undefined) return;
   partition.versioning.heldInTerm = undefined;

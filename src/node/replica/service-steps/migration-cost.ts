@@ -1,6 +1,7 @@
-// Judges what a migration will cost this node, and prepares the cluster for that. One node at a
-// time is in a dry run. If the dry run may block its event loop for long, the node first hands its
-// leaderships over.
+// Estimates for how long the migration of a service to a later version will block this node, and
+// prepares the cluster for that. The nodes take turns: only one at a time makes a dry run of a
+// migration. If the dry run may block its event loop for long, the node first hands its leaderships
+// over.
 
 import type { MigrationKind } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -52,14 +53,14 @@ function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number
   const { electionMs, storeHome } = replicas.settings;
   if (migrationKindOf(partition, version) !== 'blocking' || isInOtherThread(partition)) return 0;
   if (partition.versioning?.facts.isBuiltIn) return 0;
-  const longestMs = replicas.serviceSteps.durations.get(subjectOf(replicas, partition, version));
+  const longestMs = replicas.serviceSteps.durations.get(durationKeyOf(replicas, partition, version));
   if (longestMs === undefined)
     return storeHome.isRealTime ? underWayLimits.silentElectionsMax * electionMs : 0;
   return longestMs < electionMs / 4 ? 0 : silenceFactor * (longestMs + Math.ceil(electionMs));
 }
 
 /**
- * With the option `worker`, the node has only a stand-in for the machine, which lacks the field
+ * With the option `worker`, the node has only a proxy for the machine, which lacks the field
  * `outcomes`.
  */
 function isInOtherThread({ machine }: Partition): boolean {
@@ -67,7 +68,7 @@ function isInOtherThread({ machine }: Partition): boolean {
   return instance !== undefined && !('outcomes' in instance);
 }
 
-function subjectOf(replicas: Replicas, partition: Partition, version: number): string {
+function durationKeyOf(replicas: Replicas, partition: Partition, version: number): string {
   return `${version} ${machineNameOf(replicas, partition)}`;
 }
 
@@ -89,12 +90,12 @@ export async function inTurn(
     await handLeadershipOver(replicas, [...replicas.partitions.values()]);
   const before = partition.versioning?.dryRun;
   await dryRun();
-  const { dryRun: made } = partition.versioning ?? {};
+  const { dryRun: finishedDryRun } = partition.versioning ?? {};
   // A quick failure does not tell how long the whole migration takes.
   const showsDuration =
-    made?.failure === undefined || made.durationMs >= replicas.settings.electionMs;
-  if (made !== undefined && made !== before && showsDuration)
-    noteDuration(replicas, subjectOf(replicas, partition, version), made.durationMs);
+    finishedDryRun?.failure === undefined || finishedDryRun.durationMs >= replicas.settings.electionMs;
+  if (finishedDryRun !== undefined && finishedDryRun !== before && showsDuration)
+    noteDuration(replicas, durationKeyOf(replicas, partition, version), finishedDryRun.durationMs);
   endMigration(replicas, migration);
 }
 
@@ -186,7 +187,7 @@ export async function notingDryRun(
 }
 
 /**
- * A node of an earlier release runs every migration on its event loop, and tells nothing of it.
+ * A node of an earlier release runs every migration on its event loop, and does not report it.
  * @returns whether the peer is such a node, and now counts as busy
  */
 function presumeBusy(

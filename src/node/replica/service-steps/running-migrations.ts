@@ -1,5 +1,6 @@
-// Every node tells the others which dry runs and switches it is running. From that they know whose
-// turn it is, how long a dry run takes, and that a node which falls silent is busy and not down.
+// Every node tells the others which migrations of services it is running: dry runs (`trial`), and
+// real switches to a later version. From that they know whose turn it is, how long a dry run takes,
+// and that a node which falls silent is busy and not down.
 
 import { choice, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -15,7 +16,7 @@ import type { Migration } from '../state/service-steps.ts';
 export const underWayLimits = {
   /** How many migrations a node reports. Its dry run comes first. */
   toldMax: 16,
-  /** How many durations of dry runs a node keeps. The oldest makes room. */
+  /** How many durations of dry runs a node keeps. The oldest is evicted. */
   durationsMax: 64,
   /**
    * A peer's report expires if the peer is in contact for this many election timeouts without
@@ -26,21 +27,21 @@ export const underWayLimits = {
   silentElectionsMax: 600,
 } as const;
 
-/** How often in an election timeout a node looks at its migrations, and tells of them. */
+/** How often in an election timeout a node looks at its migrations, and reports them. */
 const reviewsPerElection = 4;
 
-interface Told extends Omit<Migration, 'beganMs'> {
+interface ReportedMigration extends Omit<Migration, 'beganMs'> {
   readonly elapsedMs: number;
 }
 
-interface News {
-  readonly migrations: readonly Told[];
+interface MigrationReport {
+  readonly migrations: readonly ReportedMigration[];
   readonly durations: readonly { readonly subject: string; readonly durationMs: number }[];
 }
 
-const newsCodec = record<News>({
+const newsCodec = record<MigrationReport>({
   migrations: list(
-    record<Told>({
+    record<ReportedMigration>({
       partitionId: whole,
       version: whole,
       stage: choice(['trial', 'switch']),
@@ -55,26 +56,27 @@ const newsCodec = record<News>({
 });
 
 /**
- * Both sides tell all that they run, so of two nodes that begin at once, one learns of the other.
+ * Both sides report all their migrations, so of two nodes that begin at once, one learns of the
+ * other.
  */
-export const migrationsTopic: Topic<News, News, Replicas> = {
+export const migrationsTopic: Topic<MigrationReport, MigrationReport, Replicas> = {
   name: 'versions.migrations',
   room: 'upkeep',
   isReadOnly: true,
   request: newsCodec,
   response: newsCodec,
   answer(replicas, news, from) {
-    noteNews(replicas, from, news);
-    return ownNews(replicas);
+    noteReport(replicas, from, news);
+    return ownReport(replicas);
   },
 };
 
 /** Notes a migration of this node. The peers learn of it by `tellPeers`, or if it lasts. */
 export function beginMigration(
   replicas: Replicas,
-  given: Omit<Migration, 'beganMs' | 'step' | 'stayCount'>,
+  fields: Omit<Migration, 'beganMs' | 'step' | 'stayCount'>,
 ): Migration {
-  const migration = { ...given, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
+  const migration = { ...fields, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
   replicas.serviceSteps.migrations.add(migration);
   return migration;
 }
@@ -92,16 +94,16 @@ export async function tellPeers(
   timeoutMs: number = replicas.settings.electionMs,
 ): Promise<void> {
   const { peers, serviceSteps } = replicas;
-  const request = ownNews(replicas);
+  const request = ownReport(replicas);
   const tell = async (peer: NodeId): Promise<void> => {
     if (request.migrations.length > 0) serviceSteps.informed.add(peer);
     const call = { topic: migrationsTopic, request, limits: limitsIn(replicas, timeoutMs) };
     try {
-      noteNews(replicas, peer, await callPeer(peers, peer, call));
+      noteReport(replicas, peer, await callPeer(peers, peer, call));
       if (request.migrations.length + serviceSteps.migrations.size === 0)
         serviceSteps.informed.delete(peer);
     } catch (error) {
-      // A peer that still takes this node for busy is told again.
+      // A peer that still considers this node busy is told again.
       if (!isKommanderError(error)) throw error;
     }
   };
@@ -114,13 +116,13 @@ export async function tellPeers(
 export function tickMigrations(replicas: Replicas): void {
   const { serviceSteps, peers, node, settings } = replicas;
   const { migrations, informed, ofPeers } = serviceSteps;
-  for (const [peer, known] of ofPeers) {
-    if (hasContact(peers, peer)) known.heardTicks += 1;
+  for (const [peer, peerReport] of ofPeers) {
+    if (hasContact(peers, peer)) peerReport.heardTicks += 1;
     const heardMs = underWayLimits.heardElectionsMax * settings.electionMs;
-    const silentMs = Math.max(0, ...known.migrations.map(({ silentMsMax }) => silentMsMax));
+    const silentMs = Math.max(0, ...peerReport.migrations.map(({ silentMsMax }) => silentMsMax));
     const isOver =
-      known.heardTicks * settings.tickMs > heardMs ||
-      (node.tickCount - known.toldAtTick) * settings.tickMs > heardMs + silentMs;
+      peerReport.heardTicks * settings.tickMs > heardMs ||
+      (node.tickCount - peerReport.toldAtTick) * settings.tickMs > heardMs + silentMs;
     if (isOver || !peers.table.has(peer) || isRefusing(peers, peer)) ofPeers.delete(peer);
   }
   if (migrations.size + informed.size === 0) return;
@@ -218,16 +220,16 @@ export function notePeerMigrations(
   else serviceSteps.ofPeers.set(peer, { migrations, toldAtTick: node.tickCount, heardTicks: 0 });
 }
 
-function noteNews(replicas: Replicas, peer: NodeId, { migrations, durations }: News): void {
-  const begun = migrations.map(({ elapsedMs, ...told }) => ({
-    ...told,
+function noteReport(replicas: Replicas, peer: NodeId, { migrations, durations }: MigrationReport): void {
+  const begun = migrations.map(({ elapsedMs, ...reported }) => ({
+    ...reported,
     beganMs: nowMs(replicas) - elapsedMs,
   }));
   notePeerMigrations(replicas, peer, begun);
   for (const { subject, durationMs } of durations) noteDuration(replicas, subject, durationMs);
 }
 
-function ownNews(replicas: Replicas): News {
+function ownReport(replicas: Replicas): MigrationReport {
   const { migrations, durations } = replicas.serviceSteps;
   const rank = ({ stage }: Migration): number => Number(stage !== 'trial');
   return {

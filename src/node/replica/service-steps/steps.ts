@@ -1,4 +1,5 @@
-// Appends the steps of a service on its leader.
+// Appends the steps of a service on its leader. A step is a log entry that the leader makes by
+// itself, for example to fire timers or to switch the service's version.
 
 import { assert } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
@@ -46,7 +47,10 @@ export function noteStepFailed(replicas: Replicas, { id }: Partition, error: unk
   replicas.observe({ level, name: 'service-step-failed', fields: { partitionId: id, error } });
 }
 
-/** A sealed partition takes no step: its state goes on in the target of its merge. */
+/**
+ * Whether this node leads the partition and may append steps. A partition that is sealed (frozen
+ * for a merge) takes none: its state continues in the target of the merge.
+ */
 export function isLed({ partitions, node }: Replicas, partition: Partition): boolean {
   const { id, raft, stopped, ranging } = partition;
   if (partitions.get(id) !== partition || ranging.applied.sealedFor !== undefined) return false;

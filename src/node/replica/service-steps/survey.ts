@@ -1,5 +1,6 @@
-// Asks the members which versions they have the code of, and where their replicas stand. Nothing is
-// kept from one survey to the next: a node may have been restarted with other code.
+// A survey asks all members which versions of a service they have the code of, and which version
+// their replicas run. It decides whether a partition may switch to a later version. Nothing is kept
+// from one survey to the next: a node may have been restarted with other code.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -30,7 +31,7 @@ import { busyText } from './running-migrations.ts';
 
 /** The partitions that one call asks about. */
 const askedMax = 1_024;
-/** Election timeouts of silence after which a member is taken to be down. */
+/** Election timeouts of silence after which a member is considered down. */
 const downElections = 2;
 
 interface SurveyRequest {
@@ -66,9 +67,9 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
     askedMax,
   ),
   answer(replicas, { partitionIds, isAwaited }) {
-    const asked = partitionIds.flatMap((id) => replicas.partitions.get(id) ?? []);
-    if (isAwaited) for (const partition of asked) noteAwaited(replicas, partition);
-    return asked.flatMap((partition) => factsOf(replicas, partition) ?? []);
+    const askedPartitions = partitionIds.flatMap((id) => replicas.partitions.get(id) ?? []);
+    if (isAwaited) for (const partition of askedPartitions) noteAwaited(replicas, partition);
+    return askedPartitions.flatMap((partition) => factsOf(replicas, partition) ?? []);
   },
 };
 
@@ -206,8 +207,8 @@ function assuredVersions(
 }
 
 /**
- * As `survey`, for a caller who waits for a partition's switch. Those who ask meanwhile get the
- * same result.
+ * As `survey`, for a caller who waits for a partition's switch. Concurrent callers share one
+ * result.
  */
 export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
   return shared(replicas, partitionId, () => survey(replicas, [partitionId], { isAwaited: true }));
@@ -224,11 +225,11 @@ export async function surveyMachine(
     .filter((each) => each.versioning && map.entries.has(each.id))
     .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
     .sort((one, other) => one - other);
-  const found = await survey(replicas, partitionIds);
+  const versionSurvey = await survey(replicas, partitionIds);
   // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
   const isOutdated = replicas.cluster.map.nextPartitionId !== map.nextPartitionId;
   const changingIds = partitionIds.filter((id) => changeOf(map, id) !== undefined);
-  return { ...found, partitionIds, changingIds, isOutdated };
+  return { ...versionSurvey, partitionIds, changingIds, isOutdated };
 }
 
 /** As `surveyMachine`, for callers who wait. Those who ask meanwhile get the same result. */
@@ -246,10 +247,10 @@ function shared<Found>(
   subject: PartitionId | string,
   ask: () => Promise<Found>,
 ): Promise<Found> {
-  const known = surveys.get(subject) as Promise<Found> | undefined;
-  const begun = known ?? ask().finally(() => surveys.delete(subject));
-  surveys.set(subject, begun);
-  return begun;
+  const running = surveys.get(subject) as Promise<Found> | undefined;
+  const surveying = running ?? ask().finally(() => surveys.delete(subject));
+  surveys.set(subject, surveying);
+  return surveying;
 }
 
 /** Whether a member with this newest version has one of this node's frozen ones, by number. */

@@ -1,4 +1,5 @@
-// Lets a caller wait for the switch that its call needs, unless something blocks that switch.
+// Lets a caller wait until a partition has switched to the version of its service that the call
+// needs, unless something blocks that switch.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -13,7 +14,7 @@ import { planFirstSwitch } from './first-switch.ts';
 import { isDryRunLong } from './running-migrations.ts';
 import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
 
-/** A call that the version of its partition does not take. */
+/** A call that the version of its partition does not support yet. */
 export interface EarlyCall {
   readonly partitionId: PartitionId;
   readonly version: number;
@@ -48,8 +49,8 @@ export async function awaitSwitch(
   const isSwitched = await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
     if (isGated(replicas, demand)) demandVersion(replicas, demand);
-    const found = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
-    const plan = found && planSwitch(found, partitionId);
+    const surveyResult = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
+    const plan = surveyResult && planSwitch(surveyResult, partitionId);
     if (plan === undefined || plan.version > version) return plan !== undefined;
     obstacles =
       plan.nextVersion > version
@@ -83,12 +84,12 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   let patientUntilMs: number | undefined;
   await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
-    const own = replicas.partitions.get(partitionId)?.versioning?.facts;
-    if (own !== undefined && own.version > version) return true;
+    const ownFacts = replicas.partitions.get(partitionId)?.versioning?.facts;
+    if (ownFacts !== undefined && ownFacts.version > version) return true;
     if (isDryRunLong(replicas)) return true;
     const deadlineMs = nowMs(replicas) + electionMs / 4;
-    const found = await survey(replicas, [partitionId], { deadlineMs });
-    const plan = planSwitch(found, partitionId);
+    const surveyResult = await survey(replicas, [partitionId], { deadlineMs });
+    const plan = planSwitch(surveyResult, partitionId);
     if (plan.version > version) return true;
     const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
     const obstacles = isOpen
@@ -107,12 +108,12 @@ async function obstaclesInDryRun(
   { partitionId, plan }: { readonly partitionId: PartitionId; readonly plan: SwitchPlan },
   limits: WaitLimits,
 ): Promise<readonly VersionObstacle[]> {
-  const own = plan.obstacles.filter(({ reason }) => reason === 'migration');
+  const ownObstacles = plan.obstacles.filter(({ reason }) => reason === 'migration');
   const partition = replicas.partitions.get(partitionId);
-  if (own.length > 0 || plan.version === 0 || partition === undefined) return own;
-  if (partition.versioning?.facts.isBuiltIn) return own;
-  const found = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
-  return found === undefined ? [] : planFirstSwitch(found, plan.nextVersion).obstacles;
+  if (ownObstacles.length > 0 || plan.version === 0 || partition === undefined) return ownObstacles;
+  if (partition.versioning?.facts.isBuiltIn) return ownObstacles;
+  const surveyResult = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
+  return surveyResult === undefined ? [] : planFirstSwitch(surveyResult, plan.nextVersion).obstacles;
 }
 
 /** Resolves with undefined at the deadline. @throws ABORTED */
@@ -127,7 +128,7 @@ function withinLimits<Found>(
     surveying
       .finally(() => timer.cancel())
       .then(
-        (found) => wait.succeed(found),
+        (surveyResult) => wait.succeed(surveyResult),
         (error: unknown) => wait.fail(error as Error),
       );
   });

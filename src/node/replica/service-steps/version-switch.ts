@@ -1,6 +1,7 @@
-// The leader gives its partition a first version, and switches it to a later one when the members
-// can run it (`../versions`) and the migration has passed its dry runs (`dry-runs.ts`). The first
-// switch of a machine waits for the dry runs on all its partitions (`first-switch.ts`).
+// Upgrades the version of a service. The leader gives its partition a first version, and switches
+// it to a later one when a survey of the members (`survey.ts`) shows that they can run it
+// (`../versions`) and the migration has passed its dry runs (`dry-runs.ts`). The first switch of a
+// machine waits for the dry runs on all its partitions (`first-switch.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -25,7 +26,7 @@ import { mayFallSilent, notingDryRun } from './migration-cost.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
 
-/** Called when the machine of a led partition has told its version. */
+/** Called when the machine of a led partition has reported its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
   const { serviceSteps } = replicas;
   if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
@@ -72,23 +73,23 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
 async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]): Promise<void> {
   const { serviceSteps } = replicas;
   serviceSteps.isSurveying = true;
-  const found = await survey(
+  const versionSurvey = await survey(
     replicas,
     partitions.map(({ id }) => id),
   );
-  const open = partitions
+  const switchable = partitions
     .map((partition) => ({
       partition,
-      ...planSwitch(found, partition.id, wantedVersionOf(replicas, partition)),
+      ...planSwitch(versionSurvey, partition.id, wantedVersionOf(replicas, partition)),
     }))
     .filter(({ version, nextVersion }) => nextVersion > version);
-  const withoutVersion = open.filter(({ version }) => version === 0);
+  const withoutVersion = switchable.filter(({ version }) => version === 0);
   for (const group of groupsOf(replicas, withoutVersion)) await beginGroup(replicas, group);
   serviceSteps.isSurveying = false;
-  const withVersion = open.filter(({ version }) => version > 0);
+  const withVersion = switchable.filter(({ version }) => version > 0);
   const groups = groupsOf(replicas, withVersion);
-  for (const [name, own] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
-    if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, own);
+  for (const [name, machineGroups] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
+    if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, machineGroups);
 }
 
 /** Never rejects. The long migration of one machine does not hold up the others. */
@@ -190,7 +191,7 @@ async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean>
   for (const [partitionId, dryRuns] of Map.groupBy(due, (each) => each.partitionId)) {
     const nodeIds = dryRuns.map(({ nodeId }) => nodeId);
     if (!partitions.some((each) => isBehind(replicas, each))) return false;
-    if (!(await tryOn(replicas, nodeIds, { partitionId, version }))) return false;
+    if (!(await passesDryRunsOn(replicas, nodeIds, { partitionId, version }))) return false;
   }
   return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
 }
@@ -199,18 +200,18 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   const { id: partitionId } = partition;
   /** The replicas that have yet to pass; undefined if the switch is not possible. */
   const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
-    const found = await survey(replicas, [partitionId]);
-    const plan = planSwitch(found, partitionId, wantedVersionOf(replicas, partition));
+    const versionSurvey = await survey(replicas, [partitionId]);
+    const plan = planSwitch(versionSurvey, partitionId, wantedVersionOf(replicas, partition));
     const isOpen = plan.version < version && plan.nextVersion === version;
     return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
   };
-  // No switch while a replica is in doubt: it would rule out a return to the code with which the
-  // replicas agreed.
+  // No switch while a replica may have diverged: it would rule out a return to the code with which
+  // the replicas agreed.
   await checkTrusted(replicas, partition);
   const giveNumber =
     partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
-  if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
+  if (untried === undefined || !(await passesDryRunsOn(replicas, untried, { partitionId, version }))) return;
   const isLast = needsLastDryRun(replicas, partition, version);
   const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
   // No switch during a merge, which would then migrate the other partition without a dry run.
@@ -223,7 +224,7 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     // The passed dry runs of other replicas may have expired during the last dry run. They are
     // renewed now, because they would expire again during another last dry run.
     const stale = isLast ? await untriedNow() : [];
-    if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
+    if (stale === undefined || !(await passesDryRunsOn(replicas, stale, { partitionId, version }))) return;
     if (isRepeated || untried.length > 0) {
       await checkTrusted(replicas, partition);
       // Meanwhile a node may have been restarted, or have got a replica.
@@ -233,7 +234,7 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     if (giveNumber !== undefined && isDue()) await giveNumber();
     if (!isDue()) return;
     checkUpgraded(replicas.peers, 'services');
-    switching = switched(replicas, partition, version);
+    switching = appendSwitch(replicas, partition, version);
   } finally {
     releaseWrites(replicas, partition);
   }
@@ -265,7 +266,7 @@ function isWorthRepeating(replicas: Replicas, partition: Partition, version: num
 }
 
 /** Appends the switch, and waits for its migration however long that takes. @returns its index */
-async function switched(
+async function appendSwitch(
   replicas: Replicas,
   partition: Partition,
   version: number,
@@ -286,7 +287,7 @@ async function switched(
  * One replica tries at a time. The leader comes last, because it may have to hand its leadership
  * over for the dry run.
  */
-async function tryOn(
+async function passesDryRunsOn(
   replicas: Replicas,
   nodeIds: readonly NodeId[],
   request: DryRunRequest,
@@ -299,7 +300,7 @@ async function tryOn(
   return true;
 }
 
-/** @throws PEER_UNAVAILABLE the dry run takes longer than an election timeout, and goes on */
+/** @throws PEER_UNAVAILABLE the dry run takes longer than an election timeout, and continues */
 function askForDryRun(
   replicas: Replicas,
   nodeId: NodeId,

@@ -1,6 +1,7 @@
-// Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was
-// corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on
-// the monotonic clock holds in either case, but begins again at a restart.
+// Decides when a ticket (a prepared write that waits for its commit or rollback) expires. Usually
+// that is at its deadline. If the node's time was corrected while the ticket was open, the deadline
+// no longer fits the time. The ticket's age on the monotonic clock holds in either case, but begins
+// again at a restart.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
@@ -9,7 +10,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/sessions.ts';
 
 /**
- * Without a correction, a ticket's age counts only from this multiple of its life, because
+ * Without a correction, a ticket's age counts only from this multiple of its lifetime, because
  * monotonic clocks run at different rates.
  */
 const ageMargin = 1.25;
@@ -27,9 +28,9 @@ export function sightingOf(replicas: Replicas, ticket: Ticket): TicketSighting {
 
 export function isOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): boolean {
   const { atMs, stepCount } = sightingOf(replicas, ticket);
-  const ageInLives =
+  const ageInLifetimes =
     ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
   // A ticket from the future has a timestamp that has not gone back with the time.
-  if (stepCount !== replicas.time.stepCount || ticket.timestamp > now) return ageInLives >= 1;
-  return ticket.deadline <= now || ageInLives >= ageMargin;
+  if (stepCount !== replicas.time.stepCount || ticket.timestamp > now) return ageInLifetimes >= 1;
+  return ticket.deadline <= now || ageInLifetimes >= ageMargin;
 }

@@ -1,6 +1,6 @@
 // The invariants of a session table. The simulator checks them after every step, with those of the
-// node in `../invariants.ts`. These checks visit every receipt. The cheap ones are also asserted in
-// production, by the code that changes the session table.
+// node in `../invariants.ts`. These checks visit every receipt (cached response). The cheap ones
+// are also asserted in production, by the code that changes the session table.
 
 import { assert } from '../../../base/assert.ts';
 import { type SessionTable, ownerOf } from '../state/sessions.ts';

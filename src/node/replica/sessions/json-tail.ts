@@ -1,7 +1,7 @@
 // Finds the JSON object or array at the end of some data, such as a typed command or a value of the
 // key-value store, and hashes it without regard to white space and the order of properties. Numbers
-// and strings count as they are spelt, because parsing would make large numbers equal. Receipts
-// store the hash, so it must never change.
+// and strings count as they are spelt, because parsing would make large numbers equal. The cached
+// responses of writes store the hash (`fingerprint.ts`), so it must never change.
 
 export interface JsonTail {
   /** The offset of the opening bracket. */

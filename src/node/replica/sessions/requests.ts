@@ -1,4 +1,4 @@
-// Submits a request to the session table through this node's replica.
+// Submits a request to the session table, which deduplicates writes, through this node's replica.
 
 import type {
   CommitResult,

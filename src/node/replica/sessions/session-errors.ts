@@ -1,4 +1,4 @@
-// The errors of sessions and tickets.
+// The errors of sessions (deduplicated writes) and tickets (prepared writes).
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

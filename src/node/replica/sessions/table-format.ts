@@ -25,7 +25,10 @@ import type { EntryLocation, Receipt } from '../state/cached-responses.ts';
 import { type SessionTable, newSessionTable, type Ticket } from '../state/sessions.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
-/** The head of the part. The tickets follow, and then the receipts, up to the end of the part. */
+/**
+ * The head of the part. The open tickets (prepared writes) follow, and then the receipts (cached
+ * responses), up to the end of the part.
+ */
 interface Head extends Pick<SessionTable, 'index' | 'forgottenStamp' | 'placeholders'> {
   readonly ticketCount: number;
 }
@@ -33,7 +36,7 @@ interface Head extends Pick<SessionTable, 'index' | 'forgottenStamp' | 'placehol
 /** What has not been decoded yet. */
 interface Input {
   reader: ByteReader;
-  /** Pieces that follow the bytes of `reader`. */
+  /** Chunks that follow the bytes of `reader`. */
   readonly pieces: Uint8Array[];
   /** The bytes of the part that come after those of `reader`. */
   laterBytes: number;
@@ -42,7 +45,7 @@ interface Input {
 }
 
 /**
- * Yields the growing session table at each pause, and takes the next piece of the part then, if
+ * Yields the growing session table at each pause, and takes the next chunk of the part then, if
  * there is one left.
  */
 type Decoding<Result> = Generator<SessionTable, Result, Uint8Array | undefined>;
@@ -90,7 +93,7 @@ const headCodec = versioned(
  */
 export const sliceBytesMin = 262_144;
 
-/** The session table as it is now, in pieces that are encoded when they are asked for. */
+/** The session table as it is now, in chunks that are encoded when they are asked for. */
 export function encodeSessionTable(sessionTable: SessionTable): Iterable<Uint8Array> {
   const tickets = [...sessionTable.open.values()];
   const head = { ...sessionTable, ticketCount: tickets.length };
@@ -107,8 +110,8 @@ export function encodeSessionTable(sessionTable: SessionTable): Iterable<Uint8Ar
 }
 
 /**
- * Decodes a part that arrives in pieces, so that the part is never in memory as a whole. Open
- * tickets keep views of the pieces.
+ * Decodes a part that arrives in chunks, so that the part is never in memory as a whole. Open
+ * tickets keep views of the chunks.
  *
  * @param byteLength of the whole part
  * @throws MalformedBytesError
@@ -145,7 +148,7 @@ function* slicesOf<Value>(
 }
 
 /**
- * The format has no lengths of records, so a value that the end of a piece has cut is read again
+ * The format has no lengths of records, so a value that the end of a chunk has cut is read again
  * with more bytes.
  */
 function* nextValue<Value>(input: Input, codec: Codec<Value>, sessionTable: SessionTable): Decoding<Value> {
@@ -173,7 +176,7 @@ function* nextValue<Value>(input: Input, codec: Codec<Value>, sessionTable: Sess
   }
 }
 
-/** @returns whether a piece has arrived */
+/** @returns whether a chunk has arrived */
 function* pause(input: Input, sessionTable: SessionTable): Decoding<boolean> {
   input.sliceBytes = 0;
   const piece = yield sessionTable;

@@ -1,5 +1,5 @@
-// The name of a ticket. It is unique, and tells any node in which partition the ticket is, whatever
-// was split or merged.
+// The name of a ticket (a prepared write that waits for its commit or rollback). It is unique, and
+// tells any node in which partition the ticket is, whatever was split or merged.
 
 import { hashEnd, spaceCountMax } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -20,7 +20,10 @@ import type { Partition } from '../state/partition.ts';
 import { storeMeta } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
 
-/** Takes the stored stops, and the notes of a process that was killed. Called at a start. */
+/**
+ * Takes the stored stops, and the files in which a killed process has noted its running entry.
+ * Called at a start.
+ */
 export function loadStops(replicas: Replicas, stored: readonly Stop[]): void {
   const { skips, settings } = replicas;
   for (const stop of stored) skips.stops.set(stop.partitionId, stop);
@@ -66,7 +69,7 @@ export function forgetStop(replicas: Replicas, partitionId: PartitionId): void {
 
 function keepStop(replicas: Replicas, stop: Stop): void {
   const { stops } = replicas.skips;
-  // The oldest stop makes room. Its replica records it again when it next fails at that entry.
+  // The oldest stop is evicted. Its replica records it again when it next fails at that entry.
   if (stops.size >= skipsMax && !stops.has(stop.partitionId))
     stops.delete(stops.keys().next().value ?? 0);
   stops.set(stop.partitionId, stop);

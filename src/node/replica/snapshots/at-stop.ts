@@ -1,6 +1,6 @@
-// The snapshot of a replica whose node stops. It becomes the base of the log, so the next start
-// replays nothing. It is no checkpoint: the log keeps its entries for feeds and followers, and the
-// count towards the next checkpoint goes on after the start.
+// Takes a snapshot of a replica during a graceful shutdown. It becomes the base (starting state) of
+// the log, so the next start replays nothing. It is no checkpoint: the log keeps its entries for
+// feeds and followers, and the count towards the next checkpoint continues after the start.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -26,7 +26,7 @@ export interface CheckpointProgress {
   readonly isDue: boolean;
 }
 
-/** Whether a start would replay commands that a snapshot can spare it. */
+/** Whether a start would replay commands that a snapshot would make unnecessary. */
 export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): boolean {
   const { id, machine, applying, ranging, snapshots, storage } = partition;
   if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
@@ -44,7 +44,8 @@ export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): b
 }
 
 /**
- * Stores the state with all committed entries. Never rejects, but the caller must limit its wait.
+ * Stores the state once all committed entries are applied. Never rejects, but the caller must limit
+ * its wait.
  *
  * @param drained no further entry is applied before it resolves
  * @returns the name of the snapshot, if one was stored
@@ -59,14 +60,14 @@ export function snapshotAtStop(
       index: Math.max(partition.raft.log.commitIndex, partition.applying.lastApplied),
       miss: () => resolve(undefined),
       async run() {
-        resolve(await stored(replicas, partition));
+        resolve(await storeFinalSnapshot(replicas, partition));
         await drained;
       },
     });
   });
 }
 
-async function stored(replicas: Replicas, partition: Partition): Promise<string | undefined> {
+async function storeFinalSnapshot(replicas: Replicas, partition: Partition): Promise<string | undefined> {
   const { id: partitionId, snapshots, applying, gaps, raft } = partition;
   await snapshots.taking;
   if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;
@@ -76,7 +77,7 @@ async function stored(replicas: Replicas, partition: Partition): Promise<string 
     await takeDueSnapshot(replicas, partition, 'checkpoint');
     await snapshots.taking;
   } catch (error) {
-    // The log has every entry, so the stop goes on.
+    // The log has every entry, so the shutdown continues.
     const level = isKommanderError(error) ? 'warn' : 'error';
     replicas.observe({ level, name: 'snapshot-not-stored', fields: { partitionId, error } });
   }

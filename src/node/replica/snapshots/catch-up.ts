@@ -21,7 +21,7 @@ const keptIntervalsMax = 8;
  * block its process.
  */
 const silentElectionsMax = 30;
-/** Checkpoints whose place in the log is remembered. */
+/** Checkpoints whose position in the log is remembered. */
 const checkpointMarksMax = 64;
 
 interface Need {

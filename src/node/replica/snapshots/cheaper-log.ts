@@ -1,7 +1,8 @@
 // Keeps the log below a checkpoint while it is smaller than the state, so that a replica which was
-// away gets the entries that it lacks, and not a snapshot. Every replica does so, because any of
-// them may lead when that one returns. What this adds to the log of the options `trailingEntries`
-// and `trailingBytes` is bounded for the whole node, and is given up when the disk gets full.
+// unavailable gets the entries that it lacks, and not a snapshot. Every replica does so, because
+// any of them may lead when that one returns. What this adds to the log of the options
+// `trailingEntries` and `trailingBytes` is bounded for the whole node, and is given up when the
+// disk gets full.
 
 import { assert } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -35,8 +36,8 @@ export function keepCheaperLog(replicas: Replicas, partition: Partition, index: 
 }
 
 /**
- * Takes over the log below the base at a start, before any entry is applied. Reading that log would
- * delay the start, so it counts as being as large as it may be.
+ * At a start, accounts for the log that is kept below the last checkpoint, before any entry is
+ * applied. Reading that log would delay the start, so it counts as being as large as it may be.
  */
 export function adoptCheaperLog(replicas: Replicas, partition: Partition): void {
   const { retention, storage, raft } = partition;
@@ -65,7 +66,7 @@ export function shedCheaperLogs(replicas: Replicas): readonly Partition[] {
     if (isGone || partition.stopped !== undefined) keeping.delete(partition);
     else keptBytes += partition.retention.cheaperBytes;
   }
-  const share = keptBytes === 0 ? 1 : roomBytesOf(replicas) / keptBytes;
+  const share = keptBytes === 0 ? 1 : diskBudgetBytesOf(replicas) / keptBytes;
   if (share >= 1) return [];
   const partitions = [...keeping];
   for (const partition of partitions) {
@@ -97,7 +98,7 @@ function snapshotCostOf({ settings }: Replicas, partition: Partition): number {
   return retention.storeBytes ?? usedBy(machine).stateBytes ?? settings.trailingBytes;
 }
 
-function roomBytesOf(replicas: Replicas): number {
+function diskBudgetBytesOf(replicas: Replicas): number {
   const { diskShare, freeShare, blindBytes } = cheaperLogLimits;
   // A quota does not show in the free space.
   const hasFullStore = [...replicas.stores.troubled].some(

@@ -41,7 +41,7 @@ export function countApplied(
   if (isDue(replicas, partition)) wantCheckpoint(replicas, partition);
 }
 
-/** Makes a checkpoint due. The leader proposes it when the node has room for another one. */
+/** Makes a checkpoint due. The leader proposes it when the node runs fewer than `underWayMax`. */
 export function wantCheckpoint(replicas: Replicas, partition: Partition): void {
   replicas.checkpoints.due.add(partition);
 }
@@ -119,12 +119,12 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
   const { underWay } = replicas.checkpoints;
   const { entries, bytes } = partition.checkpoints;
   const partitionId = partition.id;
-  const made = ({ index }: CommitResult): void => {
+  const onMade = ({ index }: CommitResult): void => {
     partition.checkpoints.isProposed = false;
     const fields = { partitionId, index, entries, bytes };
     replicas.observe({ level: 'info', name: 'checkpoint-made', fields });
   };
-  const failed = (error: Error): void => {
+  const onFailed = (error: Error): void => {
     partition.checkpoints.isProposed = false;
     // The entry was applied; only producing the state takes longer than the deadline.
     if (partition.checkpoints.isTaking) return;
@@ -134,7 +134,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
   };
   const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * replicas.settings.electionMs;
-  const wait = new Wait(made, failed, { deadlineMs, signal: undefined });
+  const wait = new Wait(onMade, onFailed, { deadlineMs, signal: undefined });
   underWay.add(partition);
   partition.checkpoints.isProposed = true;
   try {

@@ -14,8 +14,8 @@ export interface CopiedState extends SnapshotDescriptor {
 }
 
 /**
- * Writes a copy to the store, and holds it for the caller.
- * @returns `copy` with the place where it is stored
+ * Writes a copy to the store, and pins it for the caller (`holdSnapshot`).
+ * @returns `copy` with its name in the store
  */
 export async function storeCopy(
   replicas: Replicas,

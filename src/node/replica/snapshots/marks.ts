@@ -1,5 +1,5 @@
-// Relates the indexes of a log to its bytes. A replica marks how many bytes it has applied at some
-// indexes; between two marks, all entries are taken to be of one size.
+// Relates the indexes of a log to its bytes. A mark records how many bytes a replica had applied at
+// some index. Between two marks, all entries are assumed to have the same size.
 
 import { must } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';

@@ -1,6 +1,6 @@
-// Sends the pieces of a stored snapshot within the node's rate limit, for the leader (`sending.ts`)
-// or for a member that sends on its behalf (`send-for-leader.ts`). Those two decide which piece is
-// next.
+// Sends the pieces (chunks) of a stored snapshot within the node's rate limit, for the leader
+// (`sending.ts`) or for a member that sends on its behalf (`send-for-leader.ts`). Those two decide
+// which piece is next.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../../base/assert.ts';
@@ -53,7 +53,7 @@ export interface TransferRules<Kind extends Transfer> {
   readonly fail: (replicas: Replicas, transfer: Kind) => void;
 }
 
-/** Begins a transfer, which holds its snapshot until `endTransfer`. */
+/** Begins a transfer, which pins its snapshot until `endTransfer`. */
 export function beginTransfer(
   partition: Partition,
   peer: NodeId,
@@ -133,8 +133,8 @@ export function trySendPiece(
   offset: number,
 ): boolean {
   const { idleBuffers, allowance } = replicas.snapshots;
-  const place = { partitionId: partition.id, snapshot, offset };
-  const item: FrameItem = { kind: 'snapshotPiece', ...place, bytes, checksum: crc32(bytes) };
+  const position = { partitionId: partition.id, snapshot, offset };
+  const item: FrameItem = { kind: 'snapshotPiece', ...position, bytes, checksum: crc32(bytes) };
   const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
   const reuse = (): void => giveBack(idleBuffers, buffer);
   const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, reuse);

@@ -15,15 +15,15 @@ const refusingElections = 5;
 export function askForSizes(replicas: Replicas): void {
   const { quotaBytes, stateBytes } = replicas.memory.status;
   if (quotaBytes === undefined) return;
-  const isOver = stateBytes >= quotaBytes;
+  const isOverQuota = stateBytes >= quotaBytes;
   if (
-    isOver &&
+    isOverQuota &&
     replicas.node.tickCount % (refusingElections * replicas.settings.electionTicks) !== 0
   )
     return;
-  const bytesMin = isOver ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
+  const bytesMin = isOverQuota ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
   // A node over its quota looks at all partitions, because one whose deletes have ended may sleep.
-  for (const partition of isOver ? replicas.partitions.values() : replicas.turns.watched) {
+  for (const partition of isOverQuota ? replicas.partitions.values() : replicas.turns.watched) {
     const { machine, applying, checkpoints } = partition;
     const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;
     if (isChanged && instanceOf(machine) !== undefined) replicas.checkpoints.due.add(partition);

@@ -15,12 +15,15 @@ import { endSnapshotHold, holdSnapshot } from './stored.ts';
 /** Election timeouts after the last reminder for which the snapshot, and the log, are kept. */
 export const reminderLimits = { snapshotElections: 3, logElections: 10 } as const;
 
-/** What a reminder names. No snapshot with pieces is empty, so earlier releases ignore it. */
+/**
+ * What a reminder names. No snapshot that is transferred has zero bytes, so earlier releases ignore
+ * it.
+ */
 export function reminderOf(index: LogIndex): SnapshotIdentity {
   return { index, byteLength: 0, checksum: 0 };
 }
 
-/** Takes the reminder of a peer that receives a snapshot at `index`. */
+/** Handles the reminder of a peer that receives a snapshot at `index`. */
 export function noteReceiver(
   replicas: Replicas,
   partition: Partition,
@@ -73,7 +76,7 @@ export function reviewReceivers(replicas: Replicas, partition: Partition): void 
   }
 }
 
-/** Only a leader knows. From then on, `catch-up.ts` keeps its log. */
+/** Only a leader knows this. From then on, `catch-up.ts` keeps the log for that peer. */
 function hasInstalled(
   { peers }: Replicas,
   { raft }: Partition,

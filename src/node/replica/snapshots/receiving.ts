@@ -1,7 +1,8 @@
-// Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete
-// and synced, the core gets the complete message and installs it in order with appends. An
-// unfinished file survives lost connections, leader changes and restarts: a later transfer of the
-// same bytes resumes it. If a new leader has other bytes, see `resumed-transfer.ts`.
+// Receives a snapshot. Its pieces (chunks) are written to a file as they arrive. Once the file is
+// complete and synced, the core gets the complete message and installs it in order with appends. An
+// unfinished file (the `draft`) survives lost connections, leader changes and restarts: a later
+// transfer of the same bytes resumes it. If a new leader has other bytes, see
+// `resumed-transfer.ts`.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
@@ -73,8 +74,8 @@ export function beginSnapshotReceive(
     message.term >= partition.raft.currentTerm,
     'the announcement does not come from a deposed leader',
   );
-  const present = partition.snapshots.receive;
-  if (present !== undefined && message.term < present.message.term) return;
+  const currentReceive = partition.snapshots.receive;
+  if (currentReceive !== undefined && message.term < currentReceive.message.term) return;
   const { index, data } = message.snapshot;
   if (index <= partition.raft.log.commitIndex || data.byteLength === 0) {
     // Either the core already has these entries and says so, or the snapshot has no state and so no
@@ -85,17 +86,17 @@ export function beginSnapshotReceive(
   }
   const announced = readAnnouncement(replicas, partition, message);
   if (announced === undefined || isTooEarly(replicas, partition, announced.descriptor)) return;
-  if (present !== undefined && !present.isOver && isSame(present.identity, announced.identity)) {
-    present.from = from;
-    present.message = message;
-    present.silentTicks = 0;
-    present.fetch = undefined;
-    answer(replicas, partition, present, true);
-    present.wake();
+  if (currentReceive !== undefined && !currentReceive.isOver && isSame(currentReceive.identity, announced.identity)) {
+    currentReceive.from = from;
+    currentReceive.message = message;
+    currentReceive.silentTicks = 0;
+    currentReceive.fetch = undefined;
+    answer(replicas, partition, currentReceive, true);
+    currentReceive.wake();
     return;
   }
-  if (present !== undefined && isWorthFinishing(replicas, present)) {
-    beginFetching(replicas, present);
+  if (currentReceive !== undefined && isWorthFinishing(replicas, currentReceive)) {
+    beginFetching(replicas, currentReceive);
     return;
   }
   endSnapshotReceive(partition);
@@ -185,20 +186,20 @@ function answer(
   replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
-  isBroken: boolean,
+  needsResend: boolean,
 ): void {
   const { identity, from, writer } = receive;
   // The number of bytes is unknown until the file is open; `openFile` answers then.
   if (writer === undefined) return;
-  if (isBroken) receive.isGapReported = true;
-  if (isBroken && receive.fetch !== undefined) receive.fetch.askedBytes = receive.receivedBytes;
+  if (needsResend) receive.isGapReported = true;
+  if (needsResend && receive.fetch !== undefined) receive.fetch.askedBytes = receive.receivedBytes;
   askForPieces(replicas, partition, receive);
   transmit(replicas, from, Lane.control, {
     kind: 'snapshotProgress',
     partitionId: partition.id,
     snapshot: identity,
-    receivedBytes: isBroken ? receive.receivedBytes : writer.byteLength,
-    isBroken,
+    receivedBytes: needsResend ? receive.receivedBytes : writer.byteLength,
+    isBroken: needsResend,
   });
 }
 
@@ -235,10 +236,10 @@ export function handleSnapshotPiece(
 export function handleFetchRefusal(
   partition: Partition,
   from: NodeId,
-  { snapshot, receivedBytes, isBroken }: SnapshotProgressItem,
+  { snapshot, receivedBytes, isBroken: needsResend }: SnapshotProgressItem,
 ): void {
   const { receive } = partition.snapshots;
-  if (receive?.fetch === undefined || receive.from !== from || !isBroken || receivedBytes > 0)
+  if (receive?.fetch === undefined || receive.from !== from || !needsResend || receivedBytes > 0)
     return;
   const isWhole = receive.receivedBytes === receive.identity.byteLength;
   if (isSame(receive.identity, snapshot) && !isWhole) endSnapshotReceive(partition);
@@ -415,8 +416,8 @@ export function endSnapshotReceive(partition: Partition): void {
 export function dropPassedDraft(replicas: Replicas, partition: Partition): void {
   const { draft: name, receive } = partition.snapshots;
   const { baseIndex } = partition.storage;
-  const place = name === undefined ? undefined : receivedPosition(name);
-  if (name === undefined || place === undefined || place.index > baseIndex) return;
+  const position = name === undefined ? undefined : receivedPosition(name);
+  if (name === undefined || position === undefined || position.index > baseIndex) return;
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
   partition.snapshots.draft = undefined;
   partition.snapshots.receiving = partition.snapshots.receiving
@@ -432,7 +433,7 @@ export function tickSnapshotReceives(replicas: Replicas): void {
     if (receive.writer === undefined || partition.snapshots.receive !== receive) continue;
     receive.tickCount += 1;
     if (isPieceArriving(replicas)) {
-      // Otherwise the sender would take the pieces for lost, and queue copies behind them.
+      // Otherwise the sender would consider the pieces lost, and queue copies behind them.
       receive.silentTicks = 0;
       answer(replicas, partition, receive, false);
     }
@@ -453,8 +454,8 @@ function isPieceArriving({ peers, node }: Replicas): boolean {
 }
 
 /**
- * Ends the transfers of snapshots to and from `peer`, or all of them. One that has come some way
- * waits for its sender to return.
+ * Ends the transfers of snapshots to and from `peer`, or all of them. An incoming transfer that
+ * already has some bytes waits for its sender to return.
  */
 export function endTransfers(replicas: Replicas, peer?: NodeId): void {
   endOutgoingTransfers(replicas, peer);

@@ -53,7 +53,8 @@ export async function restoreState(
   snapshot: Snapshot,
 ): Promise<void> {
   const descriptor = descriptorOf(snapshot.data);
-  // The split has already copied the session table and the machine's state.
+  // A borrowed base belongs to the target of a split in memory, which has already copied the
+  // session table and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
   await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
   await restoreMachine(replicas, partition, snapshot);
@@ -73,7 +74,8 @@ async function restoreMachine(
   const { machine } = partition;
   if (machine === undefined) return;
   const descriptor = descriptorOf(snapshot.data);
-  // Such a snapshot has no state: it only says where a log begins that a gap has moved up.
+  // Such a snapshot has no state: it only says where a log begins whose indexes a restore or
+  // recovery has shifted up.
   if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
   let failure: unknown;
   try {
@@ -144,7 +146,7 @@ export async function restoreBase(
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined)
     await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
-  const isBlank = partition.raft.log.lastIndex === 0;
+  const isLogEmpty = partition.raft.log.lastIndex === 0;
   const neededIndex = descriptor?.machineIndex ?? 0;
   let durableIndex: LogIndex | undefined;
   try {
@@ -156,22 +158,22 @@ export async function restoreBase(
   }
   // The index of the machine's own store does not show which ranges it has given or taken; only the
   // lost log did.
-  if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
+  if (isLogEmpty && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
   // The machine's own store may lack the snapshot although its index is that of the snapshot. A
   // store keeps its index when it is emptied because its replica moved away, and the index of a
   // rebuilt store does not tell the old state from the new one.
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPosition(name) !== undefined && machine?.restoreRange !== undefined;
-  const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
-  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
+  const isStoreUncertain = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !isStoreUncertain) {
     noteMachineAt(partition, durableIndex);
     return reviewVersion(replicas, partition);
   }
   if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
-  const isOfService = machine?.agenda !== undefined && machine.recallsResults === true;
-  if (isOfService && durableIndex !== undefined && hasOtherVoter(partition)) {
+  const isServiceStore = machine?.agenda !== undefined && machine.recallsResults === true;
+  if (isServiceStore && durableIndex !== undefined && hasOtherVoter(partition)) {
     const message = `the database of partition ${partition.id} ends at entry ${durableIndex}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
     noteMachineAt(partition, neededIndex);
     return noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });

@@ -1,8 +1,8 @@
-// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds taken
-// in this process, and followers that catch up, can keep more. A partition without a state machine
-// has only its log, so there a checkpoint compacts no entry that a member still lacks: the leader
-// writes the index that all members have stored into the checkpoint entry, and every replica
-// respects that index.
+// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds (pins
+// on the log from some index on) taken in this process, and followers that catch up, can keep more.
+// A partition without a state machine has only its log, so there a checkpoint compacts no entry
+// that a member still lacks: the leader writes the index that all members have stored into the
+// checkpoint entry, and every replica respects that index.
 //
 // Holds are not stored, because a hold whose owner never returns would fill the disk.
 
@@ -44,8 +44,8 @@ export function membersIndex(replicas: Replicas, entry: Entry): LogIndex {
 }
 
 /**
- * Allows compaction after a checkpoint. Its base is already queued for the store, so a restart no
- * longer needs the log below it.
+ * Allows compaction after a checkpoint. The checkpoint's state is already queued for the store, so
+ * a restart no longer needs the log below it.
  */
 export function allowCompaction(
   replicas: Replicas,
@@ -157,9 +157,9 @@ export function lowestHold({ retention }: Partition): Hold | undefined {
 export function holdLog(
   replicas: Replicas,
   partition: Partition,
-  wanted: { readonly fromIndex: LogIndex; readonly owner: string },
+  request: { readonly fromIndex: LogIndex; readonly owner: string },
 ): LogHold {
-  const { owner } = wanted;
+  const { owner } = request;
   const { holds } = partition.retention;
   if (typeof owner !== 'string' || owner === '' || owner.length > ownerLengthMax) {
     throw invalidArgument(
@@ -167,8 +167,8 @@ export function holdLog(
       `the owner of a hold must be a string of 1 to ${ownerLengthMax} characters`,
     );
   }
-  let { fromIndex: given } = wanted;
-  const hold: Hold = { owner, fromIndex: heldIndex(partition, given) };
+  let { fromIndex: callerIndex } = request;
+  const hold: Hold = { owner, fromIndex: heldIndex(partition, callerIndex) };
   if (holds.size >= holdsMax) {
     throw new KommanderError(
       `partition ${partition.id} already has ${holdsMax} holds, the maximum; release one first (status() lists them)`,
@@ -183,14 +183,14 @@ export function holdLog(
     partitionId: partition.id,
     owner,
     get fromIndex() {
-      return given;
+      return callerIndex;
     },
     moveTo(fromIndex) {
       if (!holds.has(hold)) {
         throw invalidArgument('hold', `the hold of "${owner}" was released; take a new one`);
       }
       hold.fromIndex = heldIndex(partition, fromIndex);
-      given = fromIndex;
+      callerIndex = fromIndex;
       compactBetweenTurns(replicas, partition);
     },
     release,

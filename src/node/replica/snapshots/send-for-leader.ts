@@ -1,8 +1,9 @@
-// Sends pieces of a snapshot on behalf of the leader, which the option `snapshotsFrom` relieves of
-// that load. The transfer remains the leader's: the leader announces its own snapshot, tracks what
-// the receiver has, and requests one piece after the other. A member that stores the same bytes
-// sends the requested pieces, and the receiver checks them against the leader's announcement.
-// After a change of leader, the receiver makes such requests itself (`resumed-transfer.ts`).
+// Sends pieces (chunks) of a snapshot on behalf of the leader, which the option `snapshotsFrom`
+// relieves of that load. The transfer remains the leader's: the leader announces its own snapshot,
+// tracks what the receiver has, and requests one piece after the other. A member that stores the
+// same bytes sends the requested pieces, and the receiver checks them against the leader's
+// announcement. After a change of leader, the receiver makes such requests itself
+// (`resumed-transfer.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
@@ -82,14 +83,14 @@ function serveFor(
 ): SnapshotServe | undefined {
   const { nodeId, snapshotSendsMax } = replicas.settings;
   if (isInDoubt(partition)) return undefined;
-  const present = replicas.snapshots.serves.get(keyOf(partition, to));
-  if (present !== undefined && isSame(present.identity, identity)) return present;
-  const held = partition.retention.receivers?.get(to)?.snapshot;
-  const latest = held?.index === identity.index ? held : partition.snapshots.latest;
+  const currentServe = replicas.snapshots.serves.get(keyOf(partition, to));
+  if (currentServe !== undefined && isSame(currentServe.identity, identity)) return currentServe;
+  const pinnedSnapshot = partition.retention.receivers?.get(to)?.snapshot;
+  const latest = pinnedSnapshot?.index === identity.index ? pinnedSnapshot : partition.snapshots.latest;
   const stored = descriptorOf(latest?.data)?.stored;
   if (to === nodeId || latest === undefined || stored === undefined) return undefined;
   if (!isSame(identity, { index: latest.index, ...stored })) return undefined;
-  if (present !== undefined) endTransfer(replicas, replicas.snapshots.serves, present);
+  if (currentServe !== undefined) endTransfer(replicas, replicas.snapshots.serves, currentServe);
   if (replicas.snapshots.serves.size >= snapshotSendsMax) return undefined;
   const transfer = beginTransfer(partition, to, latest);
   const serve: SnapshotServe = { ...transfer, leader: from, offsets: [], silentTicks: 0 };

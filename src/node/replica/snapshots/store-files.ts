@@ -1,5 +1,6 @@
 // Deletes the files of a typed machine's store when its partition is gone and no machine is left to
-// do so: a name is removed only after all nodes have been deployed without it.
+// do so: a machine's name is removed from the cluster only after all nodes have been deployed
+// without it.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -42,7 +42,7 @@ export async function storedSessionTable(
 async function sessionTableIn(replicas: Replicas, data: SnapshotData): Promise<SessionTable | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
-  // The piece is copied, because the state machine will get views of it while the store may still
+  // The chunk is copied, because the state machine will get views of it while the store may still
   // own it.
   const decoding = decodeSessionTable(new Uint8Array(first), data.byteLength);
   let sessionTable: SessionTable | undefined;

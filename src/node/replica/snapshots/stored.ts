@@ -1,6 +1,6 @@
-// Decides which stored snapshots are kept: those that a base of the log refers to, and those that
-// are being read, offered to peers or installed. A partly received snapshot is kept too, so that
-// its transfer can resume.
+// Decides which stored snapshots are kept: those that a base of the log (the state from which a
+// restart begins) refers to, and those that are being read, offered to peers or installed. A partly
+// received snapshot is kept too, so that its transfer can resume.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -24,7 +24,7 @@ import { enqueueUnit } from '../units/queue.ts';
 /** Snapshots that are checked at a time. */
 const checksMax = 32;
 
-/** Keeps a stored snapshot until `endSnapshotHold`, even if the base moves on. */
+/** Pins a stored snapshot until `endSnapshotHold`, even if the base moves on. */
 export function holdSnapshot({ snapshots }: Partition, name: string | undefined): void {
   if (name !== undefined) snapshots.holds.push(name);
 }
@@ -40,7 +40,7 @@ export function endSnapshotHold(
 }
 
 /**
- * Opens a stored snapshot of a partition, and holds the snapshot until the reader is closed. A read
+ * Opens a stored snapshot of a partition, and pins the snapshot until the reader is closed. A read
  * that is in flight can outlast the transfer or backup that began it, and must not find the file
  * removed.
  *
@@ -95,8 +95,8 @@ export function lastSnapshotBytes({ snapshots, storage }: Partition): number {
 }
 
 /**
- * About the bytes that a checkpoint writes. Beside a machine's own store, that is the session
- * table.
+ * About the bytes that a checkpoint writes. For a machine with its own store, that is only the
+ * session table.
  */
 export function checkpointBytesOf(partition: Partition): number {
   if (partition.machine?.appliedIndex === undefined) return lastSnapshotBytes(partition);
@@ -141,8 +141,8 @@ export function isNeeded(partition: Partition, name: string): boolean {
 export async function openSnapshots(replicas: Replicas): Promise<void> {
   const { snapshots } = replicas.wal;
   const all = [...replicas.partitions.values()];
-  for (const { storage, snapshots: own } of all) {
-    if (storage.durableBase?.stored !== undefined) own.names.add(storage.durableBase.stored.name);
+  for (const { storage, snapshots: partitionSnapshots } of all) {
+    if (storage.durableBase?.stored !== undefined) partitionSnapshots.names.add(storage.durableBase.stored.name);
   }
   const needed = new Set(all.flatMap((each) => [...each.snapshots.names]));
   const unneeded = (await snapshots.list()).filter(
@@ -177,12 +177,12 @@ async function checkBase(replicas: Replicas, partition: Partition): Promise<void
 }
 
 function canResume(replicas: Replicas, name: string): boolean {
-  const place = receivedPosition(name);
-  const partition = place === undefined ? undefined : replicas.partitions.get(place.partitionId);
-  if (place === undefined || partition === undefined) return false;
+  const position = receivedPosition(name);
+  const partition = position === undefined ? undefined : replicas.partitions.get(position.partitionId);
+  if (position === undefined || partition === undefined) return false;
   // One unfinished transfer per partition can be resumed.
   const isResumable =
-    partition.snapshots.draft === undefined && place.index > partition.storage.baseIndex;
+    partition.snapshots.draft === undefined && position.index > partition.storage.baseIndex;
   if (isResumable) partition.snapshots.draft = name;
   return isResumable;
 }

@@ -13,7 +13,7 @@ const writesMax = 4;
 
 /**
  * Time for which a snapshot in the background may keep the event loop. It is short, because a
- * client's write needs about ten turns.
+ * client's write needs about ten turns of that loop.
  */
 export const turnMsMax = 2;
 

@@ -43,9 +43,15 @@ export interface ReplicaOwner {
   /** A peer lacks entries that it has acknowledged. */
   readonly onLostLog: (peer: NodeId) => void;
   readonly trace: CoreTrace | undefined;
-  /** Applies an entry that changes the roster or the map. @returns its result for the proposer */
+  /**
+   * Applies an entry that changes the cluster's membership or partition map. @returns its result
+   * for the proposer
+   */
   readonly applySystemEntry: (partition: Partition, entry: Entry, type: string) => unknown;
-  /** The turn of `scheduleOwnersTurn` begins, and takes the proposals that are submitted now. */
+  /**
+   * The main loop begins the turn that `scheduleOwnersTurn` asked for, and takes the proposals that
+   * are submitted now.
+   */
   readonly onTurn: () => void;
   /** The first entry of a leader was applied. */
   readonly onTermBegun: (partition: Partition) => void;
@@ -98,11 +104,16 @@ export interface Replicas extends Shared {
    * @owner replica/replicas
    */
   readonly partitions: Map<PartitionId, Partition>;
+  /** The work that the main loop and the tick timer have to do. */
   readonly turns: Turns;
+  /** Queued campaigns, and the node-to-node heartbeats that let idle partitions sleep. */
   readonly quiet: NodeQuiet<Partition>;
+  /** The commit indexes that busy leaders have not yet sent to their followers. */
   readonly pacing: Pacing<Partition>;
+  /** The busy leaders that hold appends back from followers outside their quorum. */
   readonly batches: Batches<Partition>;
   readonly appendPause: AppendPause<Partition>;
+  /** Answers to writers that are released in portions. */
   readonly answers: Answers;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
@@ -110,8 +121,10 @@ export interface Replicas extends Shared {
   readonly ranges: NodeRanges<Partition>;
   readonly sessionWork: SessionWork;
   readonly serviceSteps: ServiceSteps<Partition>;
+  /** What this node has promised to leaders with a lease. */
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
+  /** The hashed outcomes of commands, which peers compare to detect divergence. */
   readonly outcomes: NodeOutcomes<Partition>;
   readonly memory: MemoryWatch;
   readonly lag: NodeLag;
@@ -122,17 +135,18 @@ export interface Replicas extends Shared {
   readonly ownStalls: OwnStalls;
   readonly crashReports: CrashReports;
   readonly stores: Stores;
+  /** The entries at which replicas have failed, and those that an operator skips. */
   readonly skips: Skips;
 }
 
 export function newReplicas(
   shared: Shared,
-  given: Pick<Replicas, 'peers' | 'owner' | 'loop' | 'wal' | 'promises'>,
+  dependencies: Pick<Replicas, 'peers' | 'owner' | 'loop' | 'wal' | 'promises'>,
   spaces: Map<PartitionId, number> = new Map(),
 ): Replicas {
   return {
     ...shared,
-    ...given,
+    ...dependencies,
     partitions: new Map(),
     turns: newTurns(shared.settings.clock),
     quiet: { campaigners: [], exchanges: new Map() },

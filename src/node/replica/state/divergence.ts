@@ -1,11 +1,14 @@
-// What a node keeps about the comparison of replicas. None of this state is stored.
+// What a node keeps about the comparison of replicas' states, which detects divergence. None of
+// this state is stored.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 import type { Pause } from './apply.ts';
 
-/** What a replica answers when it is asked for a digest or an outline. */
+/**
+ * What a replica answers when it is asked for a digest of its state, or an outline of a part of it.
+ */
 export type Sample =
   | {
       readonly kind: 'taken';

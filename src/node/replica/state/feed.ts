@@ -1,4 +1,4 @@
-// The state that a partition keeps once a feed has read it.
+// The state that a partition keeps once a feed (an application's reader of the log) has read it.
 
 export interface Feeding {
   /**

@@ -1,4 +1,5 @@
 // What a partition and a node keep in order to tell whether their replicas lag (`lag/surveys.ts`).
+// A survey asks the peers for their applied indexes, and ends with a verdict on each replica.
 
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 

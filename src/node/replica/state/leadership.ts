@@ -27,7 +27,7 @@ export interface CommitWait {
   readonly sinceTick: number;
 }
 
-/** What a node tells a leader that does not get on. */
+/** What a node tells a leader whose commits have stalled. */
 export interface Condition {
   /** The node's present election timeout, which reflects its own stalls. */
   readonly timeoutMs: number;

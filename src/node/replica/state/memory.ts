@@ -27,7 +27,7 @@ export interface MemoryWatch {
   firstReading: MemoryReading | undefined;
   /** What each machine has last said of its size. */
   readonly uses: WeakMap<Partition, MemoryUse>;
-  /** Where the round through the partitions goes on, whose machines are asked for their sizes. */
+  /** The next partition whose machine is asked for its size, in round-robin order. */
   readonly cursors: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
@@ -42,7 +42,7 @@ export interface MemoryWatch {
   admittedBytes: number;
   /** The node's count of applied entries at the last measurement. */
   appliedEntries: number;
-  /** What the captures of states hold, and the room of those that are being taken. */
+  /** The bytes of the state copies made for snapshots and digests, including those reserved. */
   capturedBytes: number;
 }
 

@@ -1,20 +1,21 @@
 // What a node keeps in order to compare the outcomes of commands with its peers. The indexes of
-// commands are original ones (`gaps.ts`). Only doubts are stored.
+// commands are original ones (`gaps.ts`). A doubt is a replica's suspicion that it has diverged,
+// and its dissenters are the peers with another outcome. Only doubts are stored on disk.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 
 /**
- * The outcomes of consecutive indexes. Each has a mark (see `markBits`) and the hash of its result,
- * of 32 bits each.
+ * The outcomes of consecutive indexes. Each has a mark (its status and flags, see `markBits`) and
+ * the hash of its result, of 32 bits each.
  * @owner replica/divergence
  */
 export interface Chunk {
   readonly fromIndex: LogIndex;
   count: number;
   readonly view: DataView;
-  /** The list that has this chunk. */
+  /** The history of outcomes (`Outcomes.trail`) that has this chunk. */
   readonly trail: Chunk[];
 }
 
@@ -63,6 +64,7 @@ export interface Doubt {
   isChecked: boolean;
   /** Another comparison may show something new. */
   isStale: boolean;
+  /** The comparisons requested for this doubt; each doubles the pause before the next. */
   askCount: number;
   /** The replica answers no caller and appends nothing. */
   isFenced: boolean;
@@ -70,6 +72,7 @@ export interface Doubt {
   isKept: boolean;
   /** The replica was fenced before a restart, and has forgotten the comparison that showed why. */
   readonly isResumed: boolean;
+  /** The event `replica-in-doubt` has been logged. */
   isLogged: boolean;
 }
 
@@ -96,6 +99,7 @@ export interface Outcomes {
    */
   contradictedIndex: LogIndex | undefined;
   doubt: Doubt | undefined;
+  /** A comparison of states has been requested, and has not ended. */
   isAsking: boolean;
   /** No comparison of states is asked for before this time on the monotonic clock. */
   askAtMs: number;

@@ -1,4 +1,5 @@
-// The state that a partition keeps about its range of keys.
+// The state that a partition keeps about its range of keys, which splits and merges change. In
+// both, the source partition gives a range, and the target takes it.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +8,9 @@ import type { RangeState } from '../../shared/index.ts';
 
 export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isEmptied: false };
 
+/** A replica's key range, and its part in a running split or merge. */
 export interface Ranging {
+  /** The version of the range as applied, and whether it is frozen for a merge or emptied. */
   applied: RangeState;
   /** The index from which `applied` is known to hold. */
   sinceIndex: LogIndex;
@@ -61,14 +64,18 @@ export interface NodeRanges<Partition> {
   readonly eager: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
   readonly retired: Set<Partition>;
-  /** For each replica with a borrowed base, the source of its split (`ranges/in-memory.ts`). */
+  /**
+   * For each target of a split that has yet to store its own snapshot, the source whose log stands
+   * in for it (`ranges/in-memory.ts`).
+   */
   readonly splitSources: Map<Partition, Partition>;
   /** The hash spaces of the partitions that the map does not list (`ranges/spaces.ts`). */
   spaces: Map<PartitionId, number>;
   /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
   /**
-   * While the node starts: restores a partition ahead of its turn, because a merge needs its state.
+   * While the node starts: restores a partition at once, outside the usual order, because a merge
+   * needs its state.
    * @owner replica/loop
    */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;

@@ -1,5 +1,6 @@
 // What the services in the partitions that this node leads are waiting for, and what each replica
-// knows of the versions of its machine.
+// knows of the versions of its machine. A service step is a log entry that the leader appends by
+// itself, to fire timers or to switch the version.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -9,7 +10,7 @@ import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 export interface ServiceSteps<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
   readonly changed: Set<Partition>;
-  /** The last agenda of each led partition that has timers. */
+  /** The last result of `agenda()` for each led partition that has timers. */
   readonly pending: Map<Partition, Agenda>;
   /** Partitions whose machine is being asked, or whose service step is not applied yet. */
   readonly busy: Set<Partition>;
@@ -28,7 +29,7 @@ export interface ServiceSteps<Partition> {
    * Resolves when the most recently queued dry run on this node has ended. They run one at a time.
    */
   lastDryRun: Promise<unknown>;
-  /** The surveys of a partition or a machine that are under way, which all who need one share. */
+  /** The running queries for the members' versions, by partition or machine; callers share them. */
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
   /** The dry run and the switches that this node is running. */
   readonly migrations: Set<Migration>;
@@ -40,7 +41,10 @@ export interface ServiceSteps<Partition> {
   readonly ofPeers: Map<NodeId, PeerMigrations>;
   /** The longest dry run on any node, in milliseconds, by version and machine. */
   readonly durations: Map<string, number>;
-  /** How many numbers of builds each member has said to have stored, under which replica id. */
+  /**
+   * How many version numbers of builds (bundles of a service's code) each member has said to have
+   * stored, under which replica id.
+   */
   readonly storedNumbers: Map<NodeId, { readonly replicaId: ReplicaId; readonly count: number }>;
   readonly askingNumbers: Map<NodeId, Promise<void>>;
   /** The write after which this node has that many numbers on its disk. */
@@ -52,7 +56,7 @@ export interface ServiceSteps<Partition> {
   >;
 }
 
-/** A dry run or a switch that a replica is running. */
+/** A migration that a replica is running: a dry run (`trial`), or the real switch of version. */
 export interface Migration {
   readonly partitionId: PartitionId;
   readonly version: number;
@@ -61,7 +65,7 @@ export interface Migration {
   readonly beganMs: number;
   /** For how long it may keep its node from answering; 0 if it does not. */
   readonly silentMsMax: number;
-  /** What it is doing, if the machine tells. */
+  /** What it is doing, if the machine reports that. */
   step: string | undefined;
   /** How often in a row it was found at that step, or its machine had not answered. */
   stayCount: number;
@@ -116,7 +120,7 @@ export interface Versioning {
   heldInTerm?: Term | undefined;
   /** Whether the leader's `begin` is queued or not applied yet. */
   isBeginning: boolean;
-  /** Until this tick, a caller is taken to wait for a switch. */
+  /** Until this tick, a caller is assumed to wait for a switch. */
   awaitedUntilTick: number;
   /** The last demand for a gated version of a built-in machine. */
   demand?: { readonly version: number; readonly untilTick: number };
@@ -124,7 +128,7 @@ export interface Versioning {
 
 export interface DryRun {
   readonly version: number;
-  /** That of the version's code, since a build's number may go to another build. */
+  /** The id of the version's code, since a build's number may go to another build. */
   readonly id: string | undefined;
   /** Why the migration has failed; undefined if it has passed. */
   readonly failure: string | undefined;

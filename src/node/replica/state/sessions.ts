@@ -1,6 +1,7 @@
 // The session table: the state that the library replicates beside a partition's state machine. It
-// has the last write of every session (dissertation 6.3) and the tickets. A partition gets one when
-// it first needs it.
+// has the receipt (cached response) of every session's last write (dissertation 6.3), and the
+// tickets: prepared writes that wait for a decision to commit or roll back. A partition gets one
+// when it first needs it.
 
 import { assert } from '../../../base/assert.ts';
 import { clientKeyPrefix } from '../../../base/client-keys.ts';
@@ -51,16 +52,19 @@ export interface SessionTable {
    */
   index: LogIndex;
   /**
-   * At least the stamp of every forgotten write. A write without a receipt is certainly new only if
-   * its stamp is higher.
+   * A watermark: at least the `stamp` of every forgotten write. A write without a receipt is
+   * certainly new only if its stamp is higher.
    */
   forgottenStamp: number;
-  /** The last run of placeholders. */
+  /**
+   * The last consecutive placeholders: entries that only reserve indexes for a batch's commands.
+   */
   placeholders: IndexRun;
   /** By session. */
   readonly writes: CachedResponses;
   /** By ticket, oldest first. */
   readonly decided: LazyMap<string, Receipt>;
+  /** The undecided tickets, by name. */
   readonly open: LazyMap<string, Ticket>;
 
   // The rest is not replicated.
@@ -69,7 +73,8 @@ export interface SessionTable {
   /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
   readonly sessionCounts: LazyMap<string, number>;
   /**
-   * As the leader of `fenceTerm`, this replica judges nothing until it has applied `fenceIndex`.
+   * As the leader of `fenceTerm`, this replica appends no session entry until it has applied
+   * `fenceIndex`.
    */
   fenceTerm: Term;
   fenceIndex: LogIndex;
@@ -87,6 +92,7 @@ export interface SessionTable {
   readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
   /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */
   expiredIndex: LogIndex;
+  /** This leader has proposed an expiry that has not ended. */
   isExpiring: boolean;
 }
 
@@ -128,8 +134,8 @@ export function deliveredIndex(partition: {
   readonly sessionTable: SessionTable | undefined;
 }): LogIndex {
   const { lastApplied } = partition.applying;
-  const run = partition.sessionTable?.placeholders;
-  return run?.throughIndex === lastApplied ? run.fromIndex - 1 : lastApplied;
+  const placeholders = partition.sessionTable?.placeholders;
+  return placeholders?.throughIndex === lastApplied ? placeholders.fromIndex - 1 : lastApplied;
 }
 
 /**

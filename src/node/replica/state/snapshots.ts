@@ -18,7 +18,7 @@ export interface Snapshots {
   latest: Snapshot | undefined;
   /** Names of this partition's complete snapshots in the store. */
   readonly names: LazySet<string>;
-  /** Names of snapshots that are being sent or restored, one element per user. */
+  /** Names of snapshots that are pinned while being sent or restored, one element per user. */
   readonly holds: string[];
   /** Settles when the snapshot in progress is stored or abandoned. */
   taking: Promise<void> | undefined;
@@ -79,7 +79,7 @@ export interface SnapshotReceive {
   message: InstallSnapshot;
   /** Undefined until the file is open. */
   writer: SnapshotWriter | undefined;
-  /** Pieces not yet written, in order. */
+  /** Pieces (chunks) not yet written, in order. */
   queue: Uint8Array[];
   queuedBytes: number;
   /** Contiguous bytes received so far. */
@@ -146,7 +146,7 @@ export interface Mark {
   readonly bytes: number;
 }
 
-/** A follower that is working off the log. */
+/** A follower that is catching up from the log. */
 export interface CatchUp {
   readonly heardAtTick: number;
   /**
@@ -160,7 +160,7 @@ export interface CatchUp {
 export interface Receiver {
   readonly index: LogIndex;
   readonly heardAtTick: number;
-  /** Held, if this node has sent a part of it, until the peer has all of it. */
+  /** Pinned, if this node has sent a part of it, until the peer has all of it. */
   snapshot: Snapshot | undefined;
 }
 

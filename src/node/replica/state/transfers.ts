@@ -10,7 +10,7 @@ import type { NamedSnapshot } from '../../shared/index.ts';
 import type { Partition } from './partition.ts';
 import type { SnapshotReceive } from './snapshots.ts';
 
-/** A snapshot whose pieces go from this node to a peer. */
+/** A snapshot whose pieces (chunks) go from this node to a peer. */
 export interface Transfer {
   readonly partition: Partition;
   readonly peer: NodeId;

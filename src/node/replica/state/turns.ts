@@ -1,4 +1,4 @@
-// What the loop has to do: which partitions the next turn and the next tick visit.
+// What the main loop has to do: which partitions its next turn (pass) and the next tick visit.
 
 import { TimeBudget } from '../../../base/time-budget.ts';
 import type { Clock } from '../../../ports/clock.ts';
@@ -23,7 +23,9 @@ export interface Turns {
   isOwnerDue: boolean;
   /** Writes come one by one, and the next write of a caller gets a turn at once. */
   isCallerExpected: boolean;
-  /** The `count` of the last turn that was hurried, or is about to be. */
+  /**
+   * The `count` of the last hurried turn: one that runs in a microtask, without waiting for I/O.
+   */
   lastHurried: number;
   /** The turns that were hurried since one has waited for the event loop. */
   hurriedCount: number;

@@ -49,11 +49,11 @@ export function enqueueAppend(
   if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
   noteTimestamps(replicas.time, entries);
   const wasLazy = partition.storage.lazyHardState !== undefined;
-  const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
-  if (promise !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
-  if (promise === undefined && !request.mustSync && responses.length === 0) return;
+  const hardStateToWrite = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
+  if (hardStateToWrite !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
+  if (hardStateToWrite === undefined && !request.mustSync && responses.length === 0) return;
   const write = partitionWrite(partition.id, {
-    hardState: promise,
+    hardState: hardStateToWrite,
     base: snapshot,
     resetLog: snapshot !== undefined,
     entries,
@@ -64,7 +64,10 @@ export function enqueueAppend(
   enqueue(replicas, { partition, write, mustSync, responses, snapshot });
 }
 
-/** Stores a new base after a checkpoint, or compacts the log below the current one. */
+/**
+ * Stores a new base (the state at which the log begins) after a checkpoint, or compacts the log
+ * below the current one.
+ */
 export function enqueueBase(
   replicas: Replicas,
   partition: Partition,
@@ -116,7 +119,7 @@ export function storeMetaLazily({ writer }: Replicas, key: string, value: Uint8A
   (writer.meta.has(key) ? writer.meta : writer.lazyMeta).set(key, value);
 }
 
-/** Whether all that was given to `storeMeta` is durable. */
+/** Whether everything given to `storeMeta` is durable. */
 export function isMetaStored(replicas: Replicas): boolean {
   return replicas.writer.meta.size === 0 && !isWriterBusy(replicas);
 }

@@ -1,9 +1,9 @@
-// A busy leader sends each append, and each round of a read, only to the quickest followers that
-// make a quorum. The others get the entries in batches, and all learn the commit index with those
-// batches. So those others sync, answer and apply once for many writes. If a quorum is late, a
-// timer sends what was held back, and whoever answers first counts as quickest from then on.
-// Followers with callers of their own come first (`calling-followers.ts`). To Raft these messages
-// are late or lost, so safety does not depend on anything here.
+// A busy leader sends each append, and each heartbeat round that confirms reads, only to the
+// quickest followers that make a quorum. The others get the entries in batches, and all learn the
+// commit index with those batches. So those others sync, answer and apply once for many writes. If
+// a quorum is late, a timer sends what was held back, and whoever answers first counts as quickest
+// from then on. Followers with callers of their own come first (`calling-followers.ts`). To Raft
+// these messages are late or lost, so safety does not depend on anything here.
 
 import type { RaftState } from '../../../raft/state.ts';
 import {
@@ -26,7 +26,7 @@ import {
   timeCallingFollowers,
 } from './calling-followers.ts';
 
-/** What is unanswered at two checks in a row goes to all followers. */
+/** A message that is unanswered at two checks in a row goes to all followers. */
 const checkMs = 5;
 /** Appends that are further apart, or take longer to commit, are not held. */
 const gapMsMax = 10;
@@ -118,7 +118,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
   }
   if (next.leaderCommit >= batching.dueIndex)
     batching.dueTookMs ??= nowMs(replicas) - batching.dueAtMs;
-  rank(raft, batching, batching.byMatch, matchOf);
+  sortFollowers(raft, batching, batching.byMatch, matchOf);
   if (batching.calling.has(next.to)) return false;
   const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
   const held = batching.appends.get(next.to);
@@ -165,7 +165,7 @@ export function noteRoundConfirmed(replicas: Replicas, partition: Partition): vo
   const { raft } = partition;
   if (raft.role !== Role.leader || !mayHold(replicas, partition)) return;
   partition.batching ??= newBatching();
-  rank(raft, partition.batching, partition.batching.byRound, roundOf);
+  sortFollowers(raft, partition.batching, partition.batching.byRound, roundOf);
 }
 
 /** For a node that begins to close: sends all that is held. */
@@ -248,7 +248,7 @@ function joined(held: AppendEntries, { entries, leaderCommit }: AppendEntries): 
 }
 
 /** Sorts by falling score. Equals keep their order, which says who was ahead last. */
-function rank(
+function sortFollowers(
   raft: RaftState,
   batching: Batching,
   order: ReplicaId[],

@@ -1,7 +1,7 @@
-// The followers on which callers wait for the log. A busy leader holds nothing back from them, so
-// it lets them make its quorum, and holds back from the others instead (`batching.ts`). A follower
-// that would slow the quorum down does not count. Each batch shows which followers are slow,
-// because it goes to all at once.
+// Tracks the "calling" followers: those whose own callers wait for entries to arrive. A busy leader
+// holds nothing back from them, so it lets them make its quorum, and holds back from the others
+// instead (`batching.ts`). A follower that would slow the quorum down does not count. Each batch
+// shows which followers are slow, because it goes to all at once.
 
 import type { AppendEntriesResponse, ReplicaId } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/index.ts';

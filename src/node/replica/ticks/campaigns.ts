@@ -17,11 +17,15 @@ import { guard, markDirty, sendMessage, stepPartition } from '../turns.ts';
 
 /** Campaigns that the timers of the application's partitions start in one tick. */
 export const campaignsMax = 128;
-/** The campaigns per tick on a crowded node that hears no peer, where only a sole voter can win. */
+/**
+ * The campaigns per tick on a node that has many partitions and hears no peer, where only a sole
+ * voter can win.
+ */
 export const lonelyCampaignsMax = 8;
 
 /**
- * Lets a partition whose election timeout is over wait for its turn. It needs no timer until then.
+ * Lets a partition whose election timeout has expired queue for its campaign. It needs no timer
+ * until then.
  */
 export function queueCampaign(replicas: Replicas, partition: Partition): void {
   if (partition.quiet.isQueued) return;
@@ -33,16 +37,16 @@ export function queueCampaign(replicas: Replicas, partition: Partition): void {
  * The partitions that campaign in this tick: first those of `wanted`, in which callers wait, then
  * those of the queue.
  */
-export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Partition> {
+export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Partition> {
   const exchanges = [...replicas.quiet.exchanges.values()];
   const isLonely = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
   const countMax = isLonely && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
-  for (const waiting of [wanted, replicas.quiet.campaigners]) {
+  for (const waiting of [urgent, replicas.quiet.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
-      const isRoom = next.size + waiting.length <= countMax;
-      for (const partition of isRoom ? waiting.splice(0) : [draw(replicas, waiting)]) {
-        if (waiting !== wanted) partition.quiet.isQueued = false;
+      const doAllFit = next.size + waiting.length <= countMax;
+      for (const partition of doAllFit ? waiting.splice(0) : [draw(replicas, waiting)]) {
+        if (waiting !== urgent) partition.quiet.isQueued = false;
         // Another replica may have campaigned meanwhile.
         if (isCampaignDue(partition.raft)) next.add(partition);
       }

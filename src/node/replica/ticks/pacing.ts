@@ -88,9 +88,9 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
     if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
-    if (!isFollowing(partition, message)) return sendProbe(replicas, partition, message);
+    if (!isReplicating(partition, message)) return sendProbe(replicas, partition, message);
   } else if (message.type === 'heartbeat') {
-    const isLeftOut = message.readRound === undefined ? isSpared : tryHoldRound;
+    const isLeftOut = message.readRound === undefined ? isHeartbeatOmitted : tryHoldRound;
     if (isLeftOut(replicas, partition, message)) return;
   } else if (message.type === 'readIndexResponse') {
     const { reads } = partition.raft;
@@ -122,7 +122,7 @@ function tryHold(replicas: Replicas, partition: Partition, message: AppendEntrie
   if (pace === undefined) return false;
   if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
     return false;
-  if (raft.log.appliedIndex < pace.awaitedIndex || !isFollowing(partition, message)) return false;
+  if (raft.log.appliedIndex < pace.awaitedIndex || !isReplicating(partition, message)) return false;
   pace.held.push(message);
   if (!pace.isListed) replicas.pacing.holders.push(partition);
   pace.isListed = true;
@@ -145,7 +145,7 @@ export function heartbeatGapTicks(replicas: Replicas): number {
   return (isSparse(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks;
 }
 
-/** A partition that spares heartbeats sends one in this many. */
+/** A partition that thins out its heartbeats sends one in this many. */
 function sparsePeriod({ settings }: Replicas): number {
   const { electionTicks, heartbeatTicks } = settings;
   return Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
@@ -156,12 +156,13 @@ function isSparse({ turns, settings }: Replicas): boolean {
   return hasEnough && turns.watched.size > denseAwakeMax;
 }
 
-function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
-  // Partition 0 does not sleep. While it is idle, its heartbeats share the frames of the pulses.
+function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
+  // Partition 0 does not sleep. While it is idle, its heartbeats travel with the node's own
+  // (`pulses.ts`).
   if (partition.id === 0 && isIdleFollower(partition, message))
     return !isBeatDue(replicas, partition);
   const { pace, raft } = partition;
-  if (!isSparse(replicas) || pace === undefined || !isFollowing(partition, message)) return false;
+  if (!isSparse(replicas) || pace === undefined || !isReplicating(partition, message)) return false;
   if (!isBeatDue(replicas, partition)) return true;
   if (pace.beatAtTick !== replicas.node.tickCount) {
     pace.beatAtTick = replicas.node.tickCount;
@@ -188,7 +189,7 @@ function isIdleFollower({ raft }: Partition, { to }: Heartbeat): boolean {
 }
 
 /** A follower that is probed needs every message. */
-function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
+function isReplicating({ raft }: Partition, { to }: PeerMessage): boolean {
   return raft.progress.get(to)?.state === 'replicate';
 }
 

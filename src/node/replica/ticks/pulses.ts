@@ -1,6 +1,7 @@
-// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions.
-// Pulses repeat the notices of `sleeping.ts` until they are confirmed. Whenever an exchange changes
-// its state, the replicas that rely on it wake.
+// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions
+// (idle ones, which get no ticks). An exchange is this node's record of the pulses to and from one
+// peer. Pulses repeat the notices of `sleeping.ts` until they are confirmed. Whenever an exchange
+// changes its state, the replicas that rely on it wake.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
@@ -123,7 +124,7 @@ function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
 }
 
 /**
- * Silence is counted in ticks, so that a node that stood still does not take its peers for silent.
+ * Silence is counted in ticks, so that a node that stood still does not consider its peers silent.
  */
 function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   return (

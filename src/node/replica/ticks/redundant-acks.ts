@@ -1,7 +1,7 @@
-// A follower does not answer a commit notice for exactly the entries that it has acknowledged: the
-// answer would only repeat that acknowledgement. To Raft that answer is lost. A leader that needs
-// the answer asks again after its next heartbeat, and that append is answered, because its commit
-// index is no news.
+// A follower does not answer a commit notice (an append without entries) for exactly the entries
+// that it has acknowledged: the answer would only repeat that acknowledgement. To Raft that answer
+// is lost. A leader that needs the answer asks again after its next heartbeat, and that append is
+// answered, because its commit index is no news.
 
 import type { StorageAppend } from '../../../raft/ready.ts';
 import type { Partition } from '../state/partition.ts';

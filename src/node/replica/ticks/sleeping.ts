@@ -1,6 +1,8 @@
-// Decides when a replica sleeps and when it wakes. A sleeping core takes messages as always and
-// only gets no ticks, so safety does not depend on anything here. Liveness rests on one rule: a
-// replica that wakes tells its partners.
+// Decides when an idle replica sleeps (stops its ticks and heartbeats) and when it wakes. A
+// sleeping core takes messages as always and only gets no ticks, so safety does not depend on
+// anything here. Liveness rests on one rule: a replica that wakes sends a notice to its partners,
+// which are a follower's leader, or a leader's sleeping followers. Notices travel in the
+// node-to-node heartbeats of `pulses.ts`.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogPosition } from '../../../raft/log.ts';
@@ -21,7 +23,7 @@ import { guard, watch } from '../turns.ts';
 export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const { quiet, raft } = partition;
   if (quiet.sleep !== undefined) {
-    if (!canSleepOn(replicas, partition, quiet.sleep)) wake(replicas, partition);
+    if (!canKeepSleeping(replicas, partition, quiet.sleep)) wake(replicas, partition);
     return false;
   }
   if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return false;
@@ -34,7 +36,7 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const partners = sleepingFollowers(replicas, raft);
   if (partners === undefined) return false;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
-  if (!isAt(partition, sleep)) return false;
+  if (!matchesSleep(partition, sleep)) return false;
   quiet.sleep = sleep;
   for (const exchange of partners) notify(exchange, partition.id, sleep);
   return true;
@@ -95,7 +97,7 @@ export function handleNotice(
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
-    // The leader needs no answer to its notice, and would take an answer for the end of its next
+    // The leader needs no answer to its notice, and would mistake an answer for the end of its next
     // sleep.
     if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
     wake(replicas, partition);
@@ -104,7 +106,7 @@ export function handleNotice(
   if (asleepAt === undefined) return;
   const { term, index } = asleepAt;
   const sleep = { term, index, leader: exchange.replicaId, partners: [exchange] };
-  if (partition === undefined || exchange.state !== 'up' || !isAt(partition, sleep)) {
+  if (partition === undefined || exchange.state !== 'up' || !matchesSleep(partition, sleep)) {
     notify(exchange, partitionId, undefined);
     return;
   }
@@ -113,9 +115,9 @@ export function handleNotice(
   partition.quiet.sleep = sleep;
 }
 
-function canSleepOn(replicas: Replicas, partition: Partition, sleep: Sleep): boolean {
+function canKeepSleeping(replicas: Replicas, partition: Partition, sleep: Sleep): boolean {
   const { raft } = partition;
-  if (!isAt(partition, sleep)) return false;
+  if (!matchesSleep(partition, sleep)) return false;
   return raft.role !== Role.leader || sleepingFollowers(replicas, raft) !== undefined;
 }
 
@@ -123,7 +125,7 @@ function canSleepOn(replicas: Replicas, partition: Partition, sleep: Sleep): boo
  * Whether the replica runs with this leader and term, and has committed a log that ends at this
  * index.
  */
-function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
+function matchesSleep(partition: Partition, { leader, term, index }: Sleep): boolean {
   const { raft } = partition;
   if (!isRunning(partition) || raft.leader !== leader || raft.currentTerm !== term) return false;
   return raft.log.lastIndex === index && raft.log.commitIndex === index;

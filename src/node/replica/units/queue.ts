@@ -1,5 +1,5 @@
-// The queue of a partition's applier: committed entries, and what snapshots and ranges do between
-// them.
+// The queue of a partition's applier: its units of work are committed entries, and the tasks
+// between them, such as taking or restoring a snapshot.
 
 import { assert } from '../../../base/assert.ts';
 import type { StorageApply } from '../../../raft/ready.ts';
@@ -42,8 +42,8 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
 }
 
 /**
- * Queues a unit behind everything that already waits to be applied. The caller makes sure of a
- * turn.
+ * Queues a unit behind everything that already waits to be applied. The caller must schedule a turn
+ * of the main loop.
  */
 export function enqueueUnit(replicas: Replicas, partition: Partition, unit: ApplyUnit): void {
   partition.applying.units.push(unit);

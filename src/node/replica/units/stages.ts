@@ -1,6 +1,7 @@
 // The stages of a partition's applier, and the transitions between them. The applier waits for one
-// thing at a time: an asynchronous unit, the work of a pause, or a hold. A hold is a pause that
-// begins at once, at whichever index the replica stands.
+// thing at a time: an asynchronous unit of its queue, the work of a pause at some index
+// (`../pauses.ts`), or a hold. A hold is a pause that begins at once, at whichever index the
+// replica stands.
 
 import { assert } from '../../../base/assert.ts';
 import { stopPartition } from '../failure.ts';

@@ -1,5 +1,5 @@
-// Why a node cannot serve a service with builds. Its readiness, its log and the findings all say
-// the same.
+// Why a node cannot serve a service that runs from builds (bundles of its code). Its readiness, its
+// log and `explain()` all say the same.
 
 import type { OfferedBuild } from '../../../ports/builds.ts';
 

@@ -1,11 +1,15 @@
-// What the members' builds allow (docs/internals/builds.md). A partition switches only to the build
-// that all members were deployed with. These rules are pure, like those of `switch-plan.ts`.
+// Decides which version of a service the members' builds (bundles of its code) allow
+// (docs/internals/builds.md). A partition switches only to the build that all members were deployed
+// with. These rules are pure, like those of `switch-plan.ts`.
 
 import type { OfferedBuild } from '../../../ports/builds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
 
-/** A member's build, and what tells its newest version from any other with that number. */
+/**
+ * A member's build, and the id that distinguishes its newest version from any other with that
+ * number.
+ */
 export interface Offer extends OfferedBuild {
   readonly id: string;
 }
@@ -37,18 +41,18 @@ export function leadingOf<Party extends Offering>(parties: readonly Party[]): Pa
 
 /** Why the member keeps a partition from the build of `leading`. */
 export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | undefined {
-  const { offer: wanted, newestVersion: version = 0 } = leading.facts ?? {};
+  const { offer: leadingOffer, newestVersion: version = 0 } = leading.facts ?? {};
   const { offer, newestVersion = 0 } = party.facts ?? {};
   if (offer?.problem !== undefined) return ['migration', offer.problem];
-  if (wanted === undefined) return undefined;
+  if (leadingOffer === undefined) return undefined;
   // The first build needs no number, and stands for the same code before it was frozen.
-  if (!wanted.isFirst && party.buildGate !== undefined) return gated[party.buildGate];
-  const isSame = newestVersion === version && (offer ? offer.id === wanted.id : wanted.isFirst);
+  if (!leadingOffer.isFirst && party.buildGate !== undefined) return gated[party.buildGate];
+  const isSame = newestVersion === version && (offer ? offer.id === leadingOffer.id : leadingOffer.isFirst);
   if (newestVersion === 0 || isSame) return undefined;
-  if (offer?.build === wanted.build)
+  if (offer?.build === leadingOffer.build)
     return ['unanswered', 'has not learnt the latest version yet; see whether it is connected'];
-  const own = offer === undefined ? `version ${newestVersion}` : `build ${offer.build}`;
-  const message = `has ${own}, but "${leading.nodeId}" has build ${wanted.build}; deploy one build on all nodes`;
+  const ownCode = offer === undefined ? `version ${newestVersion}` : `build ${offer.build}`;
+  const message = `has ${ownCode}, but "${leading.nodeId}" has build ${leadingOffer.build}; deploy one build on all nodes`;
   return [newestVersion < version ? 'olderCode' : 'otherCode', message];
 }
 
@@ -63,14 +67,14 @@ export function firstBuildOf(
   leading: Offering,
   allowed: number,
 ): number {
-  const { offer: wanted, newestVersion = 0 } = leading.facts ?? {};
+  const { offer: leadingOffer, newestVersion = 0 } = leading.facts ?? {};
   const isAgreed = parties.every((party) => buildObstacleOf(party, leading) === undefined);
   if (isAgreed && newestVersion <= allowed) return newestVersion;
   // A new cluster hears its members within a moment, and must not begin with old code meanwhile.
   if (parties.some(({ buildGate }) => buildGate === 'unheard')) return 0;
   const hasLast = ({ facts: { offer } = { newestVersion: 0 } }: Offering): boolean =>
     offer === undefined ||
-    (offer.lastBuild === wanted?.lastBuild && offer.lackedBuild !== offer.lastBuild);
-  const last = parties.every(hasLast) ? (wanted?.lastNumber ?? 0) : 0;
+    (offer.lastBuild === leadingOffer?.lastBuild && offer.lackedBuild !== offer.lastBuild);
+  const last = parties.every(hasLast) ? (leadingOffer?.lastNumber ?? 0) : 0;
   return last === 0 && isAgreed ? newestVersion : last;
 }

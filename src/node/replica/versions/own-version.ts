@@ -1,5 +1,6 @@
 // What a replica knows of the version of its machine. The machine may be in another thread, so the
-// replica asks it whenever the version may have changed, and keeps the answer.
+// replica asks it whenever the version may have changed, with `agenda()`, and keeps the answer. A
+// switch is the entry at which the state migrates to a later version.
 
 import { isThenable } from '../../../base/thenables.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -48,7 +49,7 @@ export function reviewVersion(
   if (!isThenable(agenda)) return noteVersion(replicas, partition, agenda);
   void Promise.resolve(agenda).then(
     (answer) => noteVersion(replicas, partition, answer),
-    // The stand-in for a machine in another thread has turned out to be no service.
+    // The proxy for a machine in another thread has turned out to be no service.
     () => wakeWrites(replicas, partition),
   );
 }
@@ -65,7 +66,7 @@ export function codeIdAt(facts: Versioning['facts'], version: number): string | 
 }
 
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
-  const known = partition.versioning?.facts.version;
+  const formerVersion = partition.versioning?.facts.version;
   partition.versioning ??= {
     facts: agenda,
     switchIndex: 0,
@@ -79,7 +80,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
-  if (agenda.version === known) return;
+  if (agenda.version === formerVersion) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
   wakeWrites(replicas, partition);
 }
@@ -124,17 +125,17 @@ export function machineNameOf(replicas: Replicas, { id }: Partition): string {
   return nameOfMachine(settings, factory) ?? 'stateMachine';
 }
 
-/** The version at which this node holds a partition, if it does. */
+/** The version at which this node pins a partition (`holdVersions`), if it does. */
 export function heldVersionOf(replicas: Replicas, partition: Partition): number | undefined {
   const { holdVersions, nodeId } = replicas.settings;
-  const named =
+  const configuredVersion =
     holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
   const facts = partition.versioning?.facts;
-  if (!facts?.isWorkflows) return named;
+  if (!facts?.isWorkflows) return configuredVersion;
   const allowed = workflowsVersionIf((name) =>
     obstaclesOf(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
   );
-  return allowed < facts.newestVersion ? Math.min(allowed, named ?? allowed) : named;
+  return allowed < facts.newestVersion ? Math.min(allowed, configuredVersion ?? allowed) : configuredVersion;
 }
 
 /**

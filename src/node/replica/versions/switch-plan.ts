@@ -1,5 +1,6 @@
-// Decides from a survey of the members which version a partition may run, and what keeps it from a
-// later one. The leader, a caller who waits and the status of an upgrade all use these pure rules.
+// Decides from a survey (the versions that all members report) which version of its service a
+// partition may run, and what keeps it from a later one. The leader, a caller who waits and the
+// status of an upgrade all use these pure rules.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +8,7 @@ import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
 import { buildObstacleOf, firstBuildOf, leadingOf, type Offer } from './build-rules.ts';
 
-/** What a node tells about one partition. */
+/** What a node reports about one partition. */
 export interface Facts {
   readonly partitionId: PartitionId;
   /** The versions that the node has the code of. Both are 0 without a typed machine. */
@@ -147,8 +148,8 @@ export function failedDryRun(
 
 function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
   const { members, gate, laterGate = [], buildGate = [] } = survey;
-  const told = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
-  const [newest] = told.sort((one, other) => other.confIndex - one.confIndex);
+  const replicaReports = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
+  const [newest] = replicaReports.sort((one, other) => other.confIndex - one.confIndex);
   const isBuiltIn = members.some(({ facts }) => facts?.get(partitionId)?.isBuiltIn);
   const parties = members.map(({ nodeId, replicaId, contact, busy, facts }) => ({
     nodeId,
@@ -257,16 +258,16 @@ export function lackText({ offer }: CodeFacts, version: number): string {
 
 /**
  * A partition without a version waits for nobody. It begins with the latest one that all can run.
- * A replica that has not answered is taken to have only the earliest one, or the `assured` one.
+ * A replica that has not answered is assumed to have only the earliest one, or the `assured` one.
  */
 function firstVersion(parties: readonly Party[], assured: number): number {
-  const able = parties.flatMap(({ facts }) => (facts?.newestVersion ? facts : []));
-  if (able.length === 0) return 0;
-  const earliest = Math.max(...able.map(({ oldestVersion }) => oldestVersion));
-  const latest = Math.min(...able.map(({ newestVersion }) => newestVersion));
-  const held = Math.min(...able.map(({ heldVersion = Infinity }) => heldVersion));
+  const factsWithCode = parties.flatMap(({ facts }) => (facts?.newestVersion ? facts : []));
+  if (factsWithCode.length === 0) return 0;
+  const earliest = Math.max(...factsWithCode.map(({ oldestVersion }) => oldestVersion));
+  const latest = Math.min(...factsWithCode.map(({ newestVersion }) => newestVersion));
+  const heldVersionMin = Math.min(...factsWithCode.map(({ heldVersion = Infinity }) => heldVersion));
   const leading = leadingOf(parties);
-  if (leading !== undefined) return firstBuildOf(parties, leading, held);
+  if (leading !== undefined) return firstBuildOf(parties, leading, heldVersionMin);
   const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
-  return Math.min(latest, Math.max(earliest, isUnknown ? Math.min(assured, held) : held));
+  return Math.min(latest, Math.max(earliest, isUnknown ? Math.min(assured, heldVersionMin) : heldVersionMin));
 }

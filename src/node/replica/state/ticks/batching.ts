@@ -1,4 +1,5 @@
-// What a leader keeps in order to ask only a quorum at once (`ticks/batching.ts`).
+// What a leader keeps in order to send appends at once only to a quorum, and to hold them back for
+// the other followers and send them in batches (`ticks/batching.ts`).
 
 import type { Timer } from '../../../../ports/clock.ts';
 import type {
@@ -47,6 +48,7 @@ export interface Batching {
   checkedRound: number;
 }
 
+/** A follower whose own callers wait for entries (`ticks/calling-followers.ts`). */
 export interface CallingFollower {
   calledAtTick: number;
   /** The batches since the last one that it has acknowledged in time. */

@@ -1,4 +1,5 @@
-// What a leader keeps in order to leave out messages (`ticks/pacing.ts`).
+// What a leader keeps in order to leave out redundant heartbeats and commit notices, which are
+// appends without entries (`ticks/pacing.ts`).
 
 import type { AppendEntries, LogIndex, Term } from '../../../../raft/types.ts';
 
@@ -15,8 +16,8 @@ export interface Pace {
   /** Whether the partition is in `holders`. */
   isListed: boolean;
   /**
-   * The tick of the last sparse heartbeat, the end of the log at that heartbeat, and the end at the
-   * heartbeat before.
+   * With many partitions awake, heartbeats are thinned out. The tick of the last one sent, the end
+   * of the log at that heartbeat, and the end at the heartbeat before.
    */
   beatAtTick: number;
   beatIndex: LogIndex;

@@ -1,5 +1,6 @@
 // What a node keeps so that idle partitions need no ticks and no heartbeats
-// (docs/internals/raft.md#sleeping-partitions).
+// (docs/internals/raft.md#sleeping-partitions). Such a partition sleeps. One node-to-node
+// heartbeat, the pulse, replaces the heartbeats of all sleeping partitions.
 
 import type { Timestamp } from '../../../../ports/clock.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
