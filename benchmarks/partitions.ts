@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
-import { finishedEnd } from '../src/wal/snapshots/snapshot-files.ts';
+import { finishedSuffix } from '../src/wal/snapshots/snapshot-files.ts';
 import { choiceOf, numberOf } from './support/arguments.ts';
 import { measureCase } from './support/cluster-case.ts';
 import {
@@ -79,7 +79,7 @@ async function awaitSnapshots(directory: string, wantedCount: number): Promise<v
   for (let count = 0; count < wantedCount; ) {
     const before = count;
     const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
-    count = names.filter((name) => name.endsWith(finishedEnd)).length;
+    count = names.filter((name) => name.endsWith(finishedSuffix)).length;
     if (count === before) throw new Error(`only ${count} of ${wantedCount} snapshots were written`);
     await pause(settleMs);
   }

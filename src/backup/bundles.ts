@@ -9,13 +9,13 @@ import { digitsOf, recordName, recordsPrefix, sequenceIn } from './format.ts';
 import { damagedObject, getObject, namesIn, type Objects } from './objects.ts';
 
 /** A range of consecutive records, by their sequence numbers. Both bounds are inclusive. */
-export interface Row {
+export interface SequenceRange {
   readonly fromSequence: number;
   readonly throughSequence: number;
 }
 
 /** What the name of a bundle says. */
-export interface Bundle extends Row {
+export interface Bundle extends SequenceRange {
   readonly name: string;
   /** The size of its records before compression. */
   readonly byteLength: number;
@@ -29,8 +29,11 @@ export const bundleCodec: Codec<readonly Uint8Array[]> = list(block, bundleRecor
 const bundlesPrefix = 'merged/';
 
 /** Names a bundle. The same records give the same name, whichever node merges them. */
-export function bundleOf({ fromSequence, throughSequence }: Row, byteLength: number): Bundle {
-  const count = countOf({ fromSequence, throughSequence });
+export function bundleOf(
+  { fromSequence, throughSequence }: SequenceRange,
+  byteLength: number,
+): Bundle {
+  const count = recordCountOf({ fromSequence, throughSequence });
   assert(count > 0, 'a bundle has a record');
   assert(count <= bundleRecordsMax, 'a bundle can be read again');
   const name = `${bundlesPrefix}${digitsOf(fromSequence)}-${digitsOf(throughSequence)}-${byteLength}`;
@@ -43,7 +46,7 @@ export async function listBundles(objects: Objects): Promise<Bundle[]> {
   for await (const name of namesIn(objects, bundlesPrefix)) {
     const [, from, through, bytes] = /^merged\/(\d{12})-(\d{12})-(\d{1,9})$/.exec(name) ?? [];
     const row = { fromSequence: Number(from), throughSequence: Number(through) };
-    if (countOf(row) > 0 && countOf(row) <= bundleRecordsMax)
+    if (recordCountOf(row) > 0 && recordCountOf(row) <= bundleRecordsMax)
       bundles.push({ ...row, name, byteLength: Number(bytes) });
   }
   return bundles;
@@ -52,7 +55,7 @@ export async function listBundles(objects: Objects): Promise<Bundle[]> {
 /** The encoded records of a bundle. @throws as `getObject` */
 export async function getBundle(objects: Objects, bundle: Bundle): Promise<readonly Uint8Array[]> {
   const records = await getObject(objects, bundle.name, bundleCodec);
-  if (records.length !== countOf(bundle))
+  if (records.length !== recordCountOf(bundle))
     throw damagedObject(objects, bundle.name, `has ${records.length} records`);
   return records;
 }
@@ -60,7 +63,7 @@ export async function getBundle(objects: Objects, bundle: Bundle): Promise<reado
 /** The records in a range that are still stored as separate objects, newest first. */
 export async function* singleRecordsIn(
   objects: Objects,
-  { fromSequence, throughSequence }: Row,
+  { fromSequence, throughSequence }: SequenceRange,
 ): AsyncGenerator<number, undefined> {
   const after = recordName(throughSequence + 1);
   for await (const name of namesIn(objects, recordsPrefix, { after })) {
@@ -72,11 +75,14 @@ export async function* singleRecordsIn(
 }
 
 /** The number of records in a range. */
-export function countOf({ fromSequence, throughSequence }: Row): number {
+export function recordCountOf({ fromSequence, throughSequence }: SequenceRange): number {
   return throughSequence + 1 - fromSequence;
 }
 
 /** Whether a range includes this record. */
-export function hasRecord({ fromSequence, throughSequence }: Row, sequence: number): boolean {
+export function hasRecord(
+  { fromSequence, throughSequence }: SequenceRange,
+  sequence: number,
+): boolean {
   return fromSequence <= sequence && sequence <= throughSequence;
 }

@@ -28,7 +28,7 @@ import { markOf, withMark } from './marks.ts';
 import type { Cut, KeptCut } from './memory.ts';
 import { getObject, newestSound, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { Origin } from './origin.ts';
-import { type CutPosition, fromCut } from './spans.ts';
+import { type CutPosition, spansFromCut } from './spans.ts';
 import { newUploads, type Upload, type Uploads } from './uploads.ts';
 
 /** The newest record without its entries, and the bases that it names. */
@@ -208,7 +208,7 @@ export async function tryAppend(
     previousSequence: head === undefined ? 0 : lastCutSequence(head),
     timeMs: chain.timeMs,
     changedMs: chain.changedMs,
-    spans: floor === undefined ? restorableSpans : fromCut(restorableSpans, floor),
+    spans: floor === undefined ? restorableSpans : spansFromCut(restorableSpans, floor),
     tails,
     cuts: draft.cuts.map(({ cut: { timestamp, indexes }, timeMs }) => ({
       timeMs,
@@ -223,7 +223,7 @@ export async function tryAppend(
   rememberHead(chain, draft.cuts.at(-1)?.cut);
   // If a lost object was found during the write, `lastCut` was reset: the cut cannot be restored.
   if (areBasesStored && chain.lastCut === lastCut) chain.storedCut = lastCut;
-  if (floor !== undefined) chain.spans = fromCut(chain.spans, floor);
+  if (floor !== undefined) chain.spans = spansFromCut(chain.spans, floor);
   if (chain.floor === floor) chain.floor = undefined;
   return true;
 }

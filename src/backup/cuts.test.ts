@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newScript, originOf } from '../../test/support/scripted-backup.ts';
-import { dequeue, newCuts, recallCuts, takeNext } from './cuts.ts';
+import { dequeue, newCuts, recallCuts, takeNextCut } from './cuts.ts';
 import type { KeptCut } from './memory.ts';
 
 /** A cluster whose memory a test may thin, and a shipper that takes a cut every second. */
@@ -19,7 +19,7 @@ function taking() {
   };
   const take = async (signal = new AbortController().signal) => {
     script.clock.stall(1_000);
-    return await takeNext(origin, cuts, signal);
+    return await takeNextCut(origin, cuts, signal);
   };
   /** Each cut, and the second since which it may have had a write that waits. */
   const shown = (): string[] =>

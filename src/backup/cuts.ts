@@ -36,7 +36,7 @@ export function newCuts(): Cuts {
 }
 
 /** @returns the new cut; undefined if nothing has changed */
-export async function takeNext(
+export async function takeNextCut(
   origin: Origin,
   cuts: Cuts,
   signal: AbortSignal,
@@ -73,8 +73,10 @@ function dropForgotten({ memory }: Origin, cuts: Cuts): void {
 export function recallCuts({ memory }: Origin, cuts: Cuts): void {
   const queuedByStamp = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
   const inherited = { seenNumber: 0, seenMs: undefined, sinceMs: undefined };
-  cuts.waiting = memory.cuts().map((cut) => queuedByStamp.get(cut.stamp) ?? { ...cut, ...inherited });
-  if (cuts.known !== cuts.waiting.at(-1)) forgetKnown(cuts);
+  cuts.waiting = memory
+    .cuts()
+    .map((cut) => queuedByStamp.get(cut.stamp) ?? { ...cut, ...inherited });
+  if (cuts.known !== cuts.waiting.at(-1)) forceNextCut(cuts);
 }
 
 /** Takes the first cut out of the queue. */
@@ -84,6 +86,6 @@ export function dequeue(cuts: Cuts, cut: Cut): void {
 }
 
 /** Makes the next attempt give a new cut, even if nothing was committed since the last cut. */
-export function forgetKnown(cuts: Cuts): void {
+export function forceNextCut(cuts: Cuts): void {
   cuts.known = undefined;
 }

@@ -8,7 +8,7 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import { type BackupRecord, recordName, recordsPrefix, sequenceIn } from './format.ts';
-import { isMarked, markLimits, markOf } from './marks.ts';
+import { markLimits, markOf, matchesMark } from './marks.ts';
 import type { Mark } from './memory.ts';
 import { getRecord, namesIn, type Objects } from './objects.ts';
 
@@ -28,7 +28,7 @@ export type Difference =
  */
 async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference | undefined> {
   const record = await intactRecord(objects, mark.sequence);
-  if (record !== undefined) return isMarked(mark, record) ? undefined : 'foreign';
+  if (record !== undefined) return matchesMark(mark, record) ? undefined : 'foreign';
   return differenceBySequence(await newestSequence(objects), mark.sequence);
 }
 
@@ -103,7 +103,7 @@ export function foreignError(title: string, reason: string): KommanderError {
  * Whether only an operator can end a failure: the destination, its key or its permissions are
  * wrong.
  */
-export function isRefusal(error: unknown): boolean {
+export function needsOperator(error: unknown): boolean {
   const codes = ['WRONG_CLUSTER', 'INVALID_OPTION', 'BACKUP_CORRUPT'];
   if (!isKommanderError(error, 'BACKUP_STORE_FAILED'))
     return codes.includes(errorCodeOf(error) ?? '');

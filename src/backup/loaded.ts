@@ -1,6 +1,6 @@
 // The entry point of the continuous backup. A node imports it only if the option `backup` is set.
 
-export { checkMark, fetchMark, isRefusal } from './destination.ts';
+export { checkMark, fetchMark, needsOperator } from './destination.ts';
 export { withMark } from './marks.ts';
 export { newestSound } from './objects.ts';
 export { type BackupSettings, backupSettings } from './options.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { begun, type Drafting, drafting } from '../../test/support/drafted-backup.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import { recordName } from './format.ts';
-import { confirmedLoss, findLoss, isTooLongToList, seemsWhole } from './losses.ts';
+import { confirmedLoss, findLoss, isTooLongToList, seemsComplete } from './losses.ts';
 
 /** The newest recovery point is in record 3, and needs the entries of record 2. */
 async function threeRecords(): Promise<Drafting> {
@@ -18,7 +18,7 @@ async function threeRecords(): Promise<Drafting> {
 
 test('a backup seems whole while it lacks nothing and has no later record', async () => {
   const { chain, store } = await threeRecords();
-  const look = async () => [await seemsWhole(chain, chain.objects), await findLoss(chain)];
+  const look = async () => [await seemsComplete(chain, chain.objects), await findLoss(chain)];
   store.objects.delete(recordName(1));
   assert.deepEqual(await look(), [true, undefined]);
   store.objects.set(recordName(4), Buffer.of());
@@ -29,7 +29,7 @@ test('a backup seems whole while it lacks nothing and has no later record', asyn
 
 test('an empty place is not whole, and has lost nothing', async () => {
   const { chain } = await drafting();
-  assert.equal(await seemsWhole(chain, chain.objects), false);
+  assert.equal(await seemsComplete(chain, chain.objects), false);
   assert.equal((await findLoss(chain)) ?? (await confirmedLoss(chain, recordName(1))), undefined);
 });
 

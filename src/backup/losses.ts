@@ -7,7 +7,7 @@ import { checkDestination, newestSequence } from './destination.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
 import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
-import { missingObject, neededStates, tailSequence } from './retention.ts';
+import { firstNeededSequence, missingObject, neededStateNames } from './retention.ts';
 
 /**
  * Listing more unmerged records than this takes so many requests that only the periodic retention
@@ -19,7 +19,7 @@ const unmergedMax = 4_000;
  * Whether the newest recovery point needs too many unmerged records to list them at every check.
  */
 export function isTooLongToList({ origin }: Chain, head: Head): boolean {
-  return head.sequence - tailSequence(head) > unmergedMax && !origin.mayMerge();
+  return head.sequence - firstNeededSequence(head) > unmergedMax && !origin.mayMerge();
 }
 
 /**
@@ -29,7 +29,7 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
  *
  * @returns undefined if one listing cannot tell
  */
-export async function seemsWhole(chain: Chain, objects: Objects): Promise<boolean | undefined> {
+export async function seemsComplete(chain: Chain, objects: Objects): Promise<boolean | undefined> {
   const { head, expected } = chain;
   if (head === undefined) return false;
   const listed = await listedOnce(objects);
@@ -87,8 +87,8 @@ export async function confirmedLoss(
  */
 async function isNeededAndUnreadable(objects: Objects, head: Head, name: string): Promise<boolean> {
   if (!name.startsWith(recordsPrefix))
-    return neededStates(head).includes(name) && !(await isStateIntact(objects, name));
+    return neededStateNames(head).includes(name) && !(await isStateIntact(objects, name));
   const sequence = sequenceIn(name) ?? 0;
-  if (sequence < tailSequence(head)) return false;
+  if (sequence < firstNeededSequence(head)) return false;
   return (await unlessDamaged(new RecordReader(objects).get(sequence))) === undefined;
 }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sampleRecord } from '../../test/support/sample-backup.ts';
 import type { BackupRecord } from './format.ts';
-import { isMarked, markLimits, markOf, withMark } from './marks.ts';
+import { markLimits, markOf, matchesMark, withMark } from './marks.ts';
 import type { Mark } from './memory.ts';
 
 const recordAt = (sequence: number): BackupRecord => ({
@@ -20,7 +20,7 @@ function marksAfter(sequences: readonly number[], place = 'here', marks: readonl
 /** Which of the first twenty records the present mark recognises. */
 function recognised([mark]: readonly Mark[]): number[] {
   const sequences = Array.from({ length: 20 }, (_, at) => at + 1);
-  return sequences.filter((each) => mark !== undefined && isMarked(mark, recordAt(each)));
+  return sequences.filter((each) => mark !== undefined && matchesMark(mark, recordAt(each)));
 }
 
 test('a mark keeps its value, because disks and earlier releases have it', () => {
@@ -33,8 +33,8 @@ test('a mark keeps its value, because disks and earlier releases have it', () =>
 test('a record with the same number but other entries is not the marked one', () => {
   const mark = markOf('here', sampleRecord);
   const tails = sampleRecord.tails.map((tail) => ({ ...tail, checksum: tail.checksum + 1 }));
-  assert.equal(isMarked(mark, { ...sampleRecord, logs: [] }), true);
-  assert.equal(isMarked(mark, { ...sampleRecord, tails }), false);
+  assert.equal(matchesMark(mark, { ...sampleRecord, logs: [] }), true);
+  assert.equal(matchesMark(mark, { ...sampleRecord, tails }), false);
 });
 
 test('a record is large by the entries of all its partitions', () => {

@@ -34,7 +34,7 @@ function digestOf({ clusterId, writtenMs, runMs, layout, timeMs, tails }: Backup
 }
 
 /** Whether this is the record of the mark, or one of the few before it. */
-export function isMarked(mark: Mark, record: BackupRecord): boolean {
+export function matchesMark(mark: Mark, record: BackupRecord): boolean {
   return mark.digests[mark.sequence - record.sequence] === digestOf(record);
 }
 
@@ -48,5 +48,8 @@ export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   const distance = mark.sequence - (former?.sequence ?? -Infinity);
   const earlier = former !== undefined && distance <= 1 ? former.digests.slice(1 - distance) : [];
   const digests = [...mark.digests, ...earlier].slice(0, digestsMax);
-  return [{ ...mark, digests }, ...marks.filter((each) => each !== former)].slice(0, destinationsMax);
+  return [{ ...mark, digests }, ...marks.filter((each) => each !== former)].slice(
+    0,
+    destinationsMax,
+  );
 }

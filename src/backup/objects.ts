@@ -135,7 +135,7 @@ export async function newestRecord(objects: Objects): Promise<BackupRecord | und
 }
 
 /** The newest record that can be read, and the damaged ones after it. */
-export interface SoundRecord {
+export interface IntactRecord {
   readonly record: BackupRecord;
   /** The newer records, which are damaged, from the newest down. */
   readonly damaged: readonly { readonly sequence: number; readonly error: KommanderError }[];
@@ -145,8 +145,8 @@ export interface SoundRecord {
  * As `newestRecord`, but skips damaged ones, such as the last files of an interrupted copy.
  * @throws the error of the newest record, if none can be read
  */
-export async function newestSound(objects: Objects): Promise<SoundRecord | undefined> {
-  const damaged: SoundRecord['damaged'][number][] = [];
+export async function newestSound(objects: Objects): Promise<IntactRecord | undefined> {
+  const damaged: IntactRecord['damaged'][number][] = [];
   for await (const name of namesIn(objects, recordsPrefix, { limit: 8 })) {
     const sequence = sequenceIn(name);
     if (sequence === undefined) continue;
@@ -265,7 +265,11 @@ async function readStore<Result>(
   const canReadNewest = async (): Promise<boolean> => {
     const newest = newestName();
     if (newest === undefined || newest === name) return false;
-    return (await callStore(withoutRetries, fetchOperation(withoutRetries, newest)).catch(() => undefined)) !== undefined;
+    return (
+      (await callStore(withoutRetries, fetchOperation(withoutRetries, newest)).catch(
+        () => undefined,
+      )) !== undefined
+    );
   };
   for (let count = 1, objectFailureCount = 0; ; count++) {
     try {

@@ -9,7 +9,7 @@ import { errorCodeOf } from '../base/thrown.ts';
 import { proposedEntry } from '../raft/types.ts';
 import { timestampAt } from '../time/timestamp.ts';
 import type { Mark } from './memory.ts';
-import { checkMayBegin, checkOwn } from './ownership.ts';
+import { checkMayBegin, checkOwnership } from './ownership.ts';
 
 /** A mark of no record that a test writes. */
 function markAt(sequence: number, more: Partial<Mark> = {}): Mark {
@@ -32,7 +32,7 @@ async function verdictOn(rig: Drafting, indexes = [20, 20]): Promise<string | un
   const chain = await rig.reload();
   const map = must(chain.map ?? rig.cuts.known?.map, 'it has had a cut');
   const cut = { map, indexes: new Map(indexes.map((index, at) => [at + 1, index])), timestamp: 0 };
-  return await checkOwn(chain, must(chain.head, 'it has records'), cut).then(
+  return await checkOwnership(chain, must(chain.head, 'it has records'), cut).then(
     (kept) => (kept === undefined ? 'own' : `own, cut ${kept.stamp.count}`),
     errorCodeOf,
   );

@@ -15,7 +15,7 @@ import { timestampWallMs } from '../time/timestamp.ts';
 import { type Chain, type Head, isBehind } from './chain.ts';
 import { destinationError, foreignError } from './destination.ts';
 import { lastCutSequence } from './format.ts';
-import { isMarked } from './marks.ts';
+import { matchesMark } from './marks.ts';
 import type { Cut, Gathered, KeptCut } from './memory.ts';
 import { RecordReader } from './record-reader.ts';
 
@@ -53,7 +53,11 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
  * @returns the last cut of the backup, if the cluster still remembers it as unstored
  * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
-export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<KeptCut | undefined> {
+export async function checkOwnership(
+  chain: Chain,
+  head: Head,
+  cut: Cut,
+): Promise<KeptCut | undefined> {
   const { origin, objects, expected } = chain;
   const { title } = objects;
   const { marks } = origin.memory.summary();
@@ -67,7 +71,7 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
   if (isBehind(chain, cut)) throw foreign;
   if (destinationMark !== undefined && expected.sequenceMax < destinationMark.sequence)
     throw destinationError(title, 'shorter', destinationMark);
-  if (marks.some((mark) => isMarked(mark, head))) return undefined;
+  if (marks.some((mark) => matchesMark(mark, head))) return undefined;
   if (destinationMark !== undefined && head.sequence <= destinationMark.sequence) throw foreign;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   const hasLayout = chain.map !== undefined;

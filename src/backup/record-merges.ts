@@ -13,11 +13,11 @@ import {
   bundleCodec,
   bundleOf,
   bundleRecordsMax,
-  countOf,
   getBundle,
   hasRecord,
   listBundles,
-  type Row,
+  recordCountOf,
+  type SequenceRange,
   singleRecordsIn,
 } from './bundles.ts';
 import { type BackupRecord, recordName } from './format.ts';
@@ -123,7 +123,7 @@ async function deleteReplacedObjects(
   });
   if (due.length === 0) return;
   const singles = await singlesWithin(objects, due);
-  for (const bundle of due.sort((a, b) => countOf(b) - countOf(a))) {
+  for (const bundle of due.sort((a, b) => recordCountOf(b) - recordCountOf(a))) {
     if (!states.has(bundle.name)) continue;
     const records = [...singles].filter((sequence) => hasRecord(bundle, sequence));
     const narrower = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
@@ -159,9 +159,9 @@ async function singlesWithin(objects: Objects, bundles: readonly Bundle[]): Prom
 }
 
 /** `bundle` must have more records than `other`, so that two bundles never replace each other. */
-function replaces(bundle: Row, other: Row): boolean {
+function replaces(bundle: SequenceRange, other: SequenceRange): boolean {
   const hasAll = hasRecord(bundle, other.fromSequence) && hasRecord(bundle, other.throughSequence);
-  return hasAll && countOf(bundle) > countOf(other);
+  return hasAll && recordCountOf(bundle) > recordCountOf(other);
 }
 
 /** Merges the complete blocks after the last bundle. */
@@ -199,7 +199,7 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
     .filter(({ fromSequence }) => fromSequence > merging.wideThroughSequence)
     .filter(({ throughSequence }) => throughSequence <= lastSequence)
     .sort((a, b) => a.fromSequence - b.fromSequence || b.throughSequence - a.throughSequence);
-  const groups: { row: Row; byteLength: number; count: number }[] = [];
+  const groups: { row: SequenceRange; byteLength: number; count: number }[] = [];
   for (const bundle of candidates) {
     const { fromSequence, throughSequence, byteLength } = bundle;
     const last = groups.at(-1);
@@ -216,7 +216,7 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
 }
 
 /** Stores a range of records as one bundle, or as several if it is large or a record is lost. */
-async function mergeRange(pass: Pass, row: Row): Promise<void> {
+async function mergeRange(pass: Pass, row: SequenceRange): Promise<void> {
   const { bytesMax, recordsMin } = mergeLimits;
   let records: Uint8Array[] = [];
   let byteLength = 0;
@@ -253,7 +253,7 @@ async function putBundle(
   bundle: Bundle,
   records: readonly Uint8Array[],
 ): Promise<void> {
-  assert(records.length === countOf(bundle), 'a bundle has all records of its name');
+  assert(records.length === recordCountOf(bundle), 'a bundle has all records of its name');
   if (states.has(bundle.name)) return;
   // If the name is taken, another shipper has merged the same records.
   await putObject(objects, bundle.name, bundleCodec, records);

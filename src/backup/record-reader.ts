@@ -6,7 +6,14 @@
 import { assert } from '../base/assert.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode } from '../base/codec.ts';
-import { type Bundle, countOf, getBundle, hasRecord, listBundles, type Row } from './bundles.ts';
+import {
+  type Bundle,
+  getBundle,
+  hasRecord,
+  listBundles,
+  recordCountOf,
+  type SequenceRange,
+} from './bundles.ts';
 import { type BackupRecord, recordCodec, recordName } from './format.ts';
 import { damagedObject, getObject, isDamage, type Objects, unlessDamaged } from './objects.ts';
 
@@ -68,7 +75,7 @@ export class RecordReader {
       // deleted, a deposed shipper may write another record under its name.
       const bundles = (await listing)
         .filter((bundle) => hasRecord(bundle, sequence) && !tried.has(bundle.name))
-        .sort((a, b) => countOf(b) - countOf(a));
+        .sort((a, b) => recordCountOf(b) - recordCountOf(a));
       for (const bundle of bundles) {
         tried.add(bundle.name);
         const bytes = (await this.#recordsOf(bundle).catch(note))?.[sequence - bundle.fromSequence];
@@ -87,7 +94,7 @@ export class RecordReader {
   }
 
   /** The records of a range, in order. The next few are always being fetched. */
-  each(row: Row): Generator<Promise<BackupRecord>, undefined> {
+  each(row: SequenceRange): Generator<Promise<BackupRecord>, undefined> {
     return fetchedAhead(row, (sequence) => this.get(sequence));
   }
 
@@ -98,7 +105,7 @@ export class RecordReader {
    * @param passes holds for the records up to some point, and for none after it
    */
   async findLast(
-    row: Row,
+    row: SequenceRange,
     passes: (record: BackupRecord) => boolean,
   ): Promise<BackupRecord | undefined> {
     let found: BackupRecord | undefined;
@@ -115,7 +122,10 @@ export class RecordReader {
   }
 
   /** A readable record near the range's start. The steps double, because thousands may be lost. */
-  async #readableAmong({ fromSequence, throughSequence }: Row): Promise<BackupRecord | undefined> {
+  async #readableAmong({
+    fromSequence,
+    throughSequence,
+  }: SequenceRange): Promise<BackupRecord | undefined> {
     for (let offset = 0; ; offset = 2 * offset + 1) {
       const sequence = Math.min(fromSequence + offset, throughSequence);
       const record = await unlessDamaged(this.get(sequence));
@@ -134,7 +144,7 @@ export class RecordReader {
 
 /** Calls `fetch` for each record of a range, a few records ahead of the one that it yields. */
 export function* fetchedAhead<Value>(
-  { fromSequence, throughSequence }: Row,
+  { fromSequence, throughSequence }: SequenceRange,
   fetch: (sequence: number) => Promise<Value>,
 ): Generator<Promise<Value>, undefined> {
   const fetching: Promise<Value>[] = [];

@@ -14,7 +14,7 @@ import { lowerLimits } from '../../test/support/lower-limits.ts';
 import { timestampAt } from '../time/timestamp.ts';
 import type { BackupRecord } from './format.ts';
 import type { HeldBase, WantedBase } from './origin.ts';
-import { draftRecord, hasEndedUpload, recordLimits, tryRenew } from './records.ts';
+import { draftRecord, hasEndedUpload, recordLimits, tryRenewBase } from './records.ts';
 
 function cutsOf({ cuts }: BackupRecord): string[] {
   return cuts.map(({ indexes }) => indexes.join());
@@ -106,7 +106,7 @@ test('a cut without new entries keeps its own layout too', async () => {
 test('no base is renewed between two cuts of one record', async () => {
   const rig = await begun();
   changeHolds(rig, (held) => ({ ...held, index: 5 }));
-  tryRenew(rig.chain, 1);
+  tryRenewBase(rig.chain, 1);
   await rig.script.clock.settle();
   for (const index of [4, 6, 7]) rig.cut([index, 3]);
   await rig.ship();
@@ -119,7 +119,7 @@ test('a renewal is used only once it is stored, and at most two are under way', 
   const hold = rig.origin.hold.bind(rig.origin);
   rig.origin.hold = (...given) => holding.promise.then(() => hold(...given));
   rig.hazard = (_call, _moment, name) => (name.includes('-p1-') ? sending.promise : undefined);
-  tryRenew(rig.chain, 1);
+  tryRenewBase(rig.chain, 1);
   const logs: string[] = [];
   for (const [at, step] of [holding, sending, sending].entries()) {
     rig.cut([4 + at, 3]);
@@ -129,9 +129,9 @@ test('a renewal is used only once it is stored, and at most two are under way', 
     await rig.script.clock.settle();
   }
   assert.deepEqual(logs, ['1-4 1-3', '1-5 1-3', '3-6 1-3']);
-  const upload = tryRenew(rig.chain, 1) ?? assert.fail('none is under way');
+  const upload = tryRenewBase(rig.chain, 1) ?? assert.fail('none is under way');
   rig.chain.awaited.add({ ...upload });
-  assert.equal(tryRenew(rig.chain, 2), undefined);
+  assert.equal(tryRenewBase(rig.chain, 2), undefined);
 });
 
 test('the upload of a base that was replaced meanwhile does not bring it back', async () => {
@@ -267,8 +267,8 @@ test('a base is renewed after a quarter of `keep`, and then frees the older reco
 test('a renewed base waits for the entries up to it, and keeps those after it', async () => {
   const rig = await begun();
   changeHolds(rig, (held) => ({ ...held, index: 5 }));
-  const upload = tryRenew(rig.chain, 1);
-  assert.deepEqual([tryRenew(rig.chain, 1), tryRenew(rig.chain, 7)], [upload, undefined]);
+  const upload = tryRenewBase(rig.chain, 1);
+  assert.deepEqual([tryRenewBase(rig.chain, 1), tryRenewBase(rig.chain, 7)], [upload, undefined]);
   await rig.script.clock.settle();
   const logs: string[] = [];
   for (const index of [4, 6, 7]) {
@@ -299,20 +299,20 @@ test('a base is renewed when its entries exceed both a minimum and twice its siz
 test('a renewal that fails is logged, costs no cut, and is tried again after a minute', async () => {
   const rig = await begun();
   const asked = changeHolds(rig, failing);
-  tryRenew(rig.chain, 1);
+  tryRenewBase(rig.chain, 1);
   await rig.script.clock.settle();
   rig.cut([4, 4]);
   assert.deepEqual([cutsOf(await rig.ship()), rig.script.told], [['4,4'], ['backup-base-failed']]);
   rig.script.clock.stall(59_999);
-  assert.equal(tryRenew(rig.chain, 1), undefined);
+  assert.equal(tryRenewBase(rig.chain, 1), undefined);
   rig.script.clock.stall(1);
-  await tryRenew(rig.chain, 1)?.held;
+  await tryRenewBase(rig.chain, 1)?.held;
   assert.deepEqual(asked, ['1@3', '1@4']);
 });
 
 test('a renewal from before a merge does not replace the base of the merge', async () => {
   const rig = await begun();
-  tryRenew(rig.chain, 1);
+  tryRenewBase(rig.chain, 1);
   await rig.script.clock.settle();
   const map = mergedMap();
   changeHolds(rig, (held) => ({ ...held, index: 4 }));

@@ -18,10 +18,10 @@ import {
   runMsOf,
   shippedIndex,
 } from './chain.ts';
-import { type Cuts, dequeue, forgetKnown, type TakenCut } from './cuts.ts';
+import { type Cuts, dequeue, forceNextCut, type TakenCut } from './cuts.ts';
 import { type Base, sequenceIn } from './format.ts';
-import { timeAfter, withCut } from './spans.ts';
-import { keyOf, type Upload, uploadOf, uploadsMax } from './uploads.ts';
+import { nextCutTimeMs, spansWithCut } from './spans.ts';
+import { findOrBeginUpload, type Upload, uploadKeyOf, uploadsMax } from './uploads.ts';
 
 export const recordLimits = {
   /** A record ends after this many bytes of entries, if need be without a cut. */
@@ -45,18 +45,18 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
       // The node that wrote the backup before has stored more. If this was the last cut, a new one
       // must be taken.
       dequeue(cuts, cut);
-      if (cut === cuts.known) forgetKnown(cuts);
+      if (cut === cuts.known) forceNextCut(cuts);
       continue;
     }
     const isBegun = draft.cuts.length > 0 || draft.logs.length > 0;
-    const timeMs = timeAfter(chain.timeMs, timestampWallMs(cut.timestamp));
-    const needed = beginNeeded(chain, cut);
+    const timeMs = nextCutTimeMs(chain.timeMs, timestampWallMs(cut.timestamp));
+    const needed = beginNeededUploads(chain, cut);
     const isOtherLayout = needed.length > 0 || cut.map.version !== chain.map?.version;
     if (isBegun && (isOtherLayout || timeMs < chain.timeMs)) break;
     if (!(await areBasesUsable(chain, cut, needed))) {
       noteChange(chain, cut.sinceMs);
       dequeue(cuts, cut);
-      forgetKnown(cuts);
+      forceNextCut(cuts);
       continue;
     }
     if (!isBegun) adoptLayout(chain, cut, needed);
@@ -90,7 +90,7 @@ export function hasEndedUpload({ awaited }: Chain): boolean {
 }
 
 /** Begins the uploads of the partitions that have no base for this cut, and returns them. */
-export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
+export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]
     .filter(
       ({ partitionId: id, rangeVersion }) =>
@@ -109,7 +109,7 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
     !chain.broken.has(partitionId);
   const cutIndex = isMoved ? 0 : (cut.indexes.get(partitionId) ?? 0);
-  return uploadOf(chain.uploads, {
+  return findOrBeginUpload(chain.uploads, {
     partitionId,
     rangeVersion,
     index: Math.max(cutIndex, shippedIndex(chain, partitionId)),
@@ -124,12 +124,16 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
  *
  * @throws the failure of an upload
  */
-async function areBasesUsable(chain: Chain, cut: TakenCut, needed: readonly Upload[]): Promise<boolean> {
+async function areBasesUsable(
+  chain: Chain,
+  cut: TakenCut,
+  needed: readonly Upload[],
+): Promise<boolean> {
   for (const upload of needed) {
     await upload.held;
     if (upload.state === 'failed') throw upload.failure;
     // The replica may only have been behind, so the next cut tries again.
-    if (upload.state === 'gone') chain.uploads.unused.delete(keyOf(upload));
+    if (upload.state === 'gone') chain.uploads.unused.delete(uploadKeyOf(upload));
   }
   return needed.every((upload) => isBaseWithinCut(upload, cut));
 }
@@ -161,7 +165,7 @@ function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): vo
 }
 
 function adoptBase(chain: Chain, upload: Upload): void {
-  chain.uploads.unused.delete(keyOf(upload));
+  chain.uploads.unused.delete(uploadKeyOf(upload));
   setBase(chain, must(upload.base, 'the upload is held'));
 }
 
@@ -223,7 +227,7 @@ function oldBases({ bases, oldSequence }: Chain): Base[] {
  */
 export function isRenewalDue(chain: Chain): boolean {
   return oldBases(chain).some((base) => {
-    const state = chain.uploads.unused.get(keyOf(base))?.state;
+    const state = chain.uploads.unused.get(uploadKeyOf(base))?.state;
     return state === undefined ? mayRenew(chain) : state !== 'holding' && state !== 'uploading';
   });
 }
@@ -234,11 +238,11 @@ function mayRenew(chain: Chain): boolean {
 }
 
 /** The upload that renews a partition's base, begun now if allowed. A later cut starts using it. */
-export function tryRenew(chain: Chain, partitionId: PartitionId): Upload | undefined {
+export function tryRenewBase(chain: Chain, partitionId: PartitionId): Upload | undefined {
   const { lastCut, uploads } = chain;
   const entry = lastCut?.map.entries.get(partitionId);
   if (lastCut === undefined || entry === undefined) return undefined;
-  const begun = uploads.unused.get(keyOf(entry));
+  const begun = uploads.unused.get(uploadKeyOf(entry));
   return begun ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
 }
 
@@ -298,7 +302,7 @@ function addCut(chain: Chain, draft: RecordDraft, added: RecordDraft['cuts'][num
   assert(chain.broken.size === 0, 'every partition of a cut has a base');
   assert(!isBehind(chain, cut), 'a cut has all that the records before it have');
   draft.cuts.push(added);
-  chain.spans = withCut(chain.spans, { sequence: draft.sequence, timeMs }, chain);
+  chain.spans = spansWithCut(chain.spans, { sequence: draft.sequence, timeMs }, chain);
   chain.isJoined = true;
   chain.timeMs = timeMs;
   chain.changedMs = undefined;

@@ -9,7 +9,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
-import { hasRecord, listBundles, type Row, singleRecordsIn } from './bundles.ts';
+import { hasRecord, listBundles, type SequenceRange, singleRecordsIn } from './bundles.ts';
 import {
   type BackupRecord,
   type Base,
@@ -32,7 +32,7 @@ import {
   unlessDamaged,
 } from './objects.ts';
 import { fetchedAhead, RecordReader } from './record-reader.ts';
-import { pieceNames, tailSequence } from './retention.ts';
+import { firstNeededSequence, pieceNames } from './retention.ts';
 import { type Period, periodsOf } from './spans.ts';
 
 /** The times that can be restored. */
@@ -53,12 +53,12 @@ export interface Findings {
 }
 
 /** Consecutive records that have one layout. */
-interface RecordRange extends Row {
+interface RecordRange extends SequenceRange {
   readonly layout: string;
 }
 
 /** Consecutive records whose cuts cannot be restored. */
-interface Loss extends Row {
+interface Loss extends SequenceRange {
   readonly error: KommanderError;
 }
 
@@ -69,7 +69,7 @@ interface Survey {
   readonly reader: RecordReader;
   readonly findings: Findings;
   /** The records up to the head that the store lacks, in ascending order. */
-  readonly holes: readonly Row[];
+  readonly holes: readonly SequenceRange[];
   readonly losses: Loss[];
 }
 
@@ -138,7 +138,7 @@ async function surveyRecords(
 }
 
 /** Divides the records by their layouts, from the newest down. */
-async function stretchesOf(survey: Survey, listed: Row): Promise<RecordRange[]> {
+async function stretchesOf(survey: Survey, listed: SequenceRange): Promise<RecordRange[]> {
   const { findings, holes } = survey;
   const layouts = [...findings.names].filter((name) => name.includes('-layout-'));
   const bySequence = Map.groupBy(layouts, sequenceIn);
@@ -199,13 +199,13 @@ async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]
   let neededSequence = 0;
   for (const stretch of stretches.toReversed()) {
     const { throughSequence } = stretch;
-    const firstHole = (): Row | undefined =>
+    const firstHole = (): SequenceRange | undefined =>
       holes.find((hole) => overlap(hole, { fromSequence: neededSequence, throughSequence }));
     if (firstHole() === undefined) continue;
     // Within a stretch, a later record needs all that an earlier one needs.
     const stored = subtractRanges(stretch, holes).at(-1);
     const record = stored && (await recordAt(survey, stored.throughSequence));
-    if (record !== undefined) neededSequence = tailSequence(record);
+    if (record !== undefined) neededSequence = firstNeededSequence(record);
     const hole = firstHole();
     if (hole === undefined) continue;
     const fromSequence = Math.max(hole.fromSequence, stretch.fromSequence);
@@ -253,7 +253,7 @@ function lossOf(
 }
 
 /** The times of those cuts of a span that are in a range of records; at most one period. */
-async function partWithin({ reader }: Survey, span: Span, row: Row): Promise<Period[]> {
+async function partWithin({ reader }: Survey, span: Span, row: SequenceRange): Promise<Period[]> {
   const part = overlap(span, row);
   if (part === undefined) return [];
   let fromMs = part.fromSequence === span.fromSequence ? span.fromMs : undefined;
@@ -265,19 +265,19 @@ async function partWithin({ reader }: Survey, span: Span, row: Row): Promise<Per
   return fromMs === undefined || untilMs === undefined ? [] : [{ fromMs, untilMs }];
 }
 
-function missingRecordError(objects: Objects, { throughSequence }: Row): KommanderError {
+function missingRecordError(objects: Objects, { throughSequence }: SequenceRange): KommanderError {
   return damagedObject(objects, recordName(throughSequence), 'is missing');
 }
 
-function overlap(one: Row, other: Row): Row | undefined {
+function overlap(one: SequenceRange, other: SequenceRange): SequenceRange | undefined {
   const fromSequence = Math.max(one.fromSequence, other.fromSequence);
   const throughSequence = Math.min(one.throughSequence, other.throughSequence);
   return fromSequence <= throughSequence ? { fromSequence, throughSequence } : undefined;
 }
 
 /** @param others by ascending first record; they may overlap */
-function subtractRanges(all: Row, others: readonly Row[]): Row[] {
-  const rows: Row[] = [];
+function subtractRanges(all: SequenceRange, others: readonly SequenceRange[]): SequenceRange[] {
+  const rows: SequenceRange[] = [];
   let { fromSequence } = all;
   let lastStart = 0;
   for (const other of [...others, { fromSequence: Infinity, throughSequence: Infinity }]) {

@@ -10,7 +10,7 @@ import { bundleOf } from './bundles.ts';
 import type { Head } from './chain.ts';
 import { layoutCodec, recordCodec, recordName, stateName } from './format.ts';
 import { putObject } from './objects.ts';
-import { deleteBefore, floorOf, missingObject } from './retention.ts';
+import { deleteBefore, firstCutToKeep, missingObject } from './retention.ts';
 
 const [layout, base] = [stateName(1, 'layout'), stateName(2, 'base')];
 const bases = sampleLayout.bases.slice(0, 1).map((it) => ({ ...it, name: base, pieceCount: 11 }));
@@ -80,7 +80,7 @@ async function sixRecords(keepMs: number) {
   for (let count = 0; count < 6; count++) await writer.write();
   const chain = { ...writer.chain, keepMs, objects: objectsOf(script, store) };
   const floorWith = async (more: Partial<Head> = {}): Promise<number | undefined> => {
-    const floor = await floorOf(chain, { ...(chain.head as Head), ...more });
+    const floor = await firstCutToKeep(chain, { ...(chain.head as Head), ...more });
     assert.equal(floor?.timeMs, floor && script.timesMs[floor.sequence - 1]);
     return floor?.sequence;
   };

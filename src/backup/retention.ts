@@ -56,7 +56,7 @@ function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: strin
 }
 
 /** The first record whose entries the newest recovery point needs. */
-export function tailSequence({ sequence, tails }: BackupRecord): number {
+export function firstNeededSequence({ sequence, tails }: BackupRecord): number {
   return tails.reduce((min, { fromSequence }) => Math.min(min, fromSequence), sequence);
 }
 
@@ -65,11 +65,11 @@ export function tailSequence({ sequence, tails }: BackupRecord): number {
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 export async function missingObject(objects: Objects, head: Head): Promise<string | undefined> {
-  const unseen = new Set(neededStates(head));
+  const unseen = new Set(neededStateNames(head));
   for await (const name of namesIn(objects, statesPrefix)) unseen.delete(name);
   const [missing] = unseen;
   if (missing !== undefined) return missing;
-  const fromSequence = tailSequence(head);
+  const fromSequence = firstNeededSequence(head);
   const isStored = new Uint8Array(head.sequence + 1 - fromSequence);
   // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
   const row = { fromSequence, throughSequence: head.sequence };
@@ -84,7 +84,7 @@ export async function missingObject(objects: Objects, head: Head): Promise<strin
 }
 
 /** The names of the layout and the pieces that the newest recovery point needs. */
-export function neededStates(head: Head): string[] {
+export function neededStateNames(head: Head): string[] {
   return [head.layout, ...head.bases.flatMap(pieceNames)];
 }
 
@@ -99,7 +99,7 @@ export function pieceNames(base: Base): string[] {
  * @returns undefined if no earlier cut is listed
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
-export async function floorOf(chain: Chain, head: Head): Promise<CutPosition | undefined> {
+export async function firstCutToKeep(chain: Chain, head: Head): Promise<CutPosition | undefined> {
   const { spans } = head;
   const fromSequence = spans[0]?.fromSequence ?? head.sequence;
   const reader = new RecordReader(chain.objects);

@@ -11,16 +11,16 @@ import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
-import { type Cuts, forgetKnown, newCuts, recallCuts, takeNext } from './cuts.ts';
-import { checkDestination, isRefusal } from './destination.ts';
-import { confirmedLoss, findLoss, seemsWhole } from './losses.ts';
+import { type Cuts, forceNextCut, newCuts, recallCuts, takeNextCut } from './cuts.ts';
+import { checkDestination, needsOperator } from './destination.ts';
+import { confirmedLoss, findLoss, seemsComplete } from './losses.ts';
 import type { Gathered } from './memory.ts';
 import { damagedObject, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
-import { checkMayBegin, checkOwn } from './ownership.ts';
-import { beginNeeded, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
-import { freeRoom, keepUp } from './upkeep.ts';
+import { checkMayBegin, checkOwnership } from './ownership.ts';
+import { beginNeededUploads, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
+import { freeSpace, runMaintenance } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
@@ -124,7 +124,7 @@ function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped 
     head: chain?.head,
     currentMs: seenMs === undefined ? undefined : Math.min(seenMs, unreadMs),
     failure: error === undefined ? undefined : messageOf(error),
-    isRefused: isRefusal(error),
+    isRefused: needsOperator(error),
     isDamaged: failures.has('damage'),
   };
 }
@@ -161,12 +161,12 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     }
     shipping.cutMs = origin.clock.monotonicMs();
     try {
-      const cut = await takeNext(origin, cuts, signal);
+      const cut = await takeNextCut(origin, cuts, signal);
       const { chain } = shipping;
       // The copies for new bases are begun here, because the loop that writes may be waiting for
       // the store. A copy that was taken later would be of no use to this cut.
       if (cut && chain && chain.uploads.unused.size < cut.indexes.size + spareUploadsMax)
-        beginNeeded(chain, cut);
+        beginNeededUploads(chain, cut);
       shipping.failures.delete('cut');
     } catch (error) {
       noteFailure(shipping, 'cut', error);
@@ -200,7 +200,7 @@ async function keepWriting(shipping: Shipping): Promise<void> {
     await ship(shipping, objects, fail).catch(fail);
     end();
     signal.removeEventListener('abort', end);
-    if (shipping.chain !== undefined) forgetKnown(shipping.cuts);
+    if (shipping.chain !== undefined) forceNextCut(shipping.cuts);
     shipping.chain = undefined;
     for (const work of ['look', 'damage', 'verify', 'probe'] as const) failures.delete(work);
     shipping.unreadMs = undefined;
@@ -234,7 +234,7 @@ async function ship(
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
   };
-  void keepUp(chain, onSuspect);
+  void runMaintenance(chain, onSuspect);
   const reporting = (work: 'verify' | 'probe'): Reporting => ({
     onSuspect,
     onRead: (error) => objects.signal.aborted || noteRead(shipping, work, error),
@@ -263,7 +263,7 @@ async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Pr
   if (nowMs - shipping.stuckMs < stuckMsMax) return;
   shipping.stuckMs = nowMs;
   noteFailure(shipping, 'write', error);
-  await freeRoom(chain);
+  await freeSpace(chain);
 }
 
 /** @throws why this cluster must not write to the destination */
@@ -280,7 +280,7 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
     if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
     while (!objects.signal.aborted && !isUsable(cuts)) await sleep(shipping, sleepMsMax);
     objects.signal.throwIfAborted();
-    const stored = await checkOwn(chain, head, must(cuts.known, 'the cut is usable'));
+    const stored = await checkOwnership(chain, head, must(cuts.known, 'the cut is usable'));
     const missing = await findLoss(chain);
     objects.signal.throwIfAborted();
     rememberHead(chain, stored);
@@ -331,7 +331,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
     if (signal.aborted) return;
     try {
       const nowMs = origin.clock.monotonicMs();
-      const isWhole = nowMs >= nextTryMs && (await seemsWhole(chain, objects));
+      const isWhole = nowMs >= nextTryMs && (await seemsComplete(chain, objects));
       if (isWhole === undefined) nextTryMs = nowMs + wholeListingPauseMs;
       await checkDestination(objects, chain.expected, !isWhole);
       if (!isWhole) noteDamage(shipping, chain, await findLoss(chain, objects));
@@ -346,7 +346,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
 async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
-    if (cuts.waiting.length === 0 && isRenewalDue(chain)) forgetKnown(cuts);
+    if (cuts.waiting.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
 }
 
 async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
@@ -391,7 +391,7 @@ function noteDamage(
   for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
   chain.lastCut = undefined;
   chain.storedCut = undefined;
-  forgetKnown(cuts);
+  forceNextCut(cuts);
 }
 
 /** Logs a failure when it begins, and not at every attempt. */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Span, spansMax } from './format.ts';
-import { fromCut, periodsOf, spanAt, timeAfter, withCut } from './spans.ts';
+import { nextCutTimeMs, periodsOf, spanAt, spansFromCut, spansWithCut } from './spans.ts';
 
 /** The cut of record n is at second n. */
 function span(fromSequence: number, throughSequence: number, untilMs?: number): Span {
@@ -13,13 +13,13 @@ function span(fromSequence: number, throughSequence: number, untilMs?: number): 
 
 function added(spans: readonly Span[], sequence: number, more: object = {}): readonly Span[] {
   const joining = { changedMs: undefined, isJoined: true, intervalMs: 1_000, ...more };
-  return withCut(spans, { sequence, timeMs: sequence * 1_000 }, joining);
+  return spansWithCut(spans, { sequence, timeMs: sequence * 1_000 }, joining);
 }
 
 test('the times of cuts rise, unless the clock has gone back by more than a minute', () => {
   const wallsMs = [100_500, 100_000, 40_000, 39_999];
   assert.deepEqual(
-    wallsMs.map((wallMs) => timeAfter(100_000, wallMs)),
+    wallsMs.map((wallMs) => nextCutTimeMs(100_000, wallMs)),
     [100_500, 100_001, 100_001, 39_999],
   );
 });
@@ -52,7 +52,8 @@ test('a cut from before the last one begins a span, and a gap too stays within t
 
 test('the spans from a cut on have that cut and all later ones', () => {
   const spans = [span(1, 3), span(5, 8), span(20, 21)];
-  const from = (sequence: number) => fromCut(spans, { sequence, timeMs: sequence * 1_000 + 1 });
+  const from = (sequence: number) =>
+    spansFromCut(spans, { sequence, timeMs: sequence * 1_000 + 1 });
   assert.deepEqual(from(5), spans.slice(1));
   assert.deepEqual(from(8), [{ ...span(8, 8), fromMs: 8_001 }, span(20, 21)]);
 });

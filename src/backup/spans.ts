@@ -13,7 +13,7 @@ export interface CutPosition {
 const backMsMax = 60_000;
 
 /** The time to give a cut taken at `wallMs`. It is after `lastMs`, unless the clock leapt back. */
-export function timeAfter(lastMs: number, wallMs: number): number {
+export function nextCutTimeMs(lastMs: number, wallMs: number): number {
   return wallMs < lastMs - backMsMax ? wallMs : Math.max(wallMs, lastMs + 1);
 }
 
@@ -28,7 +28,7 @@ interface Joining {
 }
 
 /** Adds a cut to the last span, or begins a span if a write has waited too long for the cut. */
-export function withCut(
+export function spansWithCut(
   spans: readonly Span[],
   { sequence, timeMs }: CutPosition,
   { changedMs = timeMs, isJoined, intervalMs }: Joining,
@@ -46,7 +46,7 @@ export function withCut(
 }
 
 /** The spans without the cuts before `floor`. */
-export function fromCut(spans: readonly Span[], floor: CutPosition): readonly Span[] {
+export function spansFromCut(spans: readonly Span[], floor: CutPosition): readonly Span[] {
   return spans
     .filter(({ throughSequence }) => throughSequence >= floor.sequence)
     .map((span) =>

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { type Hazard, memoryStore } from '../../test/support/memory-store.ts';
 import { newScript, restoredCount, scriptedShipper } from '../../test/support/scripted-backup.ts';
 import { recordName } from './format.ts';
-import { freeRoom } from './upkeep.ts';
+import { freeSpace } from './upkeep.ts';
 
 const minuteMs = 60_000;
 
@@ -20,7 +20,7 @@ async function overdue(hazard?: Hazard) {
 test('a full store is freed of the cuts beyond `keep`, and of no others', async () => {
   using backup = await overdue();
   const { script, store, shipper } = backup;
-  await freeRoom(shipper.chain);
+  await freeSpace(shipper.chain);
   assert.ok(!store.objects.has(recordName(5)));
   for (const count of [9, 12])
     assert.equal(await restoredCount(store, script.timesMs[count - 1]), count);
@@ -33,7 +33,7 @@ test('while the newest recovery point lacks an object, no older cut is given up 
   const { chain } = shipper;
   const piece = `${chain.bases.get(1)?.name}/0`;
   store.objects.delete(piece);
-  await freeRoom(chain);
+  await freeSpace(chain);
   shipper.keepUp();
   await script.clock.run(minuteMs);
   assert.deepEqual([chain.floor, store.objects.has(recordName(1))], [undefined, true]);
@@ -56,7 +56,7 @@ test('an empty place is left alone', async () => {
   const script = newScript();
   using shipper = await scriptedShipper(script, memoryStore());
   shipper.keepUp();
-  await freeRoom(shipper.chain);
+  await freeSpace(shipper.chain);
   await script.clock.run(minuteMs);
   assert.deepEqual(script.told, []);
 });

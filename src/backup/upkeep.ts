@@ -8,7 +8,13 @@ import type { Chain, Head } from './chain.ts';
 import { recordName } from './format.ts';
 import type { Objects } from './objects.ts';
 import { merge, mergeLimits, newMerging } from './record-merges.ts';
-import { deleteBefore, floorOf, missingObject, oldSequenceOf, tailSequence } from './retention.ts';
+import {
+  deleteBefore,
+  firstCutToKeep,
+  firstNeededSequence,
+  missingObject,
+  oldSequenceOf,
+} from './retention.ts';
 
 const sweepMsMax = 3_600_000;
 /** Attempts of one call of the store. The next sweep or pass tries again. */
@@ -19,7 +25,10 @@ const attemptsMax = 3;
  *
  * @param onMissing is called with the name of a lost object that the newest recovery point needs
  */
-export async function keepUp(chain: Chain, onMissing: (name: string) => void): Promise<void> {
+export async function runMaintenance(
+  chain: Chain,
+  onMissing: (name: string) => void,
+): Promise<void> {
   const { origin, keepMs } = chain;
   const { clock, signal } = chain.objects;
   const objects = withFewAttempts(chain);
@@ -40,13 +49,14 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
     // ones work.
     if (missing !== undefined) onMissing(missing);
     else {
-      const floor = await floorOf({ ...chain, objects }, head);
+      const floor = await firstCutToKeep({ ...chain, objects }, head);
       if (floor !== undefined && floor.sequence > (chain.floor?.sequence ?? 0)) chain.floor = floor;
     }
   };
   const mergeOnce = async (head: Head): Promise<void> => {
     const lostSequence = (await merge(merging, head)) ?? 0;
-    if (lostSequence >= tailSequence(chain.head ?? head)) onMissing(recordName(lostSequence));
+    if (lostSequence >= firstNeededSequence(chain.head ?? head))
+      onMissing(recordName(lostSequence));
   };
   const pauseMs = Math.min(sweepMs, mergeLimits.graceMs);
   let sweepAtMs = clock.monotonicMs();
@@ -66,11 +76,11 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
 }
 
 /** Deletes the cuts older than `keep` at once, although records still list them. Never rejects. */
-export function freeRoom(chain: Chain): Promise<void> {
+export function freeSpace(chain: Chain): Promise<void> {
   const objects = withFewAttempts(chain);
   const free = async ({ head }: Chain): Promise<void> => {
     if (head === undefined || (await missingObject(objects, head)) !== undefined) return;
-    const floor = await floorOf({ ...chain, objects }, head);
+    const floor = await firstCutToKeep({ ...chain, objects }, head);
     const firstSequence = floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
   };

@@ -54,17 +54,17 @@ export function newUploads(given: Pick<Uploads, 'origin' | 'objects' | 'onEnd'>)
   };
 }
 
-export function keyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} ${number}` {
+export function uploadKeyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} ${number}` {
   return `${wanted.partitionId} ${wanted.rangeVersion}`;
 }
 
 /** The unused upload of this partition and range version, which is begun if there is none. */
-export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
-  const known = uploads.unused.get(keyOf(wanted));
+export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Upload {
+  const known = uploads.unused.get(uploadKeyOf(wanted));
   if (known !== undefined) return known;
   const { promise: held, resolve } = Promise.withResolvers<void>();
   const upload: Upload = { ...wanted, held, state: 'holding', base: undefined, failure: undefined };
-  uploads.unused.set(keyOf(wanted), upload);
+  uploads.unused.set(uploadKeyOf(wanted), upload);
   const run = async (): Promise<void> => {
     const { origin, objects } = uploads;
     const { partitionId, rangeVersion, index } = wanted;

@@ -11,7 +11,7 @@ import { pieceName, recordName } from './format.ts';
 import { isTooLongToList } from './losses.ts';
 import { getObject, isDamage, type Objects, probeObject } from './objects.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
-import { neededStates, tailSequence } from './retention.ts';
+import { firstNeededSequence, neededStateNames } from './retention.ts';
 
 /** The pause after a pass grows with what it has read, so that the cost has a bound. */
 const pauses = {
@@ -87,10 +87,11 @@ function completeHead({ head, broken, awaited }: Chain): Head | undefined {
 type Read = readonly [name: string, read: () => Promise<unknown>];
 
 function* fullReads(chain: Chain, head: Head, objects: Objects): Generator<Read, undefined> {
-  for (const name of neededStates(head)) yield [name, () => getObject(objects, name, wholeContent)];
+  for (const name of neededStateNames(head))
+    yield [name, () => getObject(objects, name, wholeContent)];
   if (isTooLongToList(chain, head)) return;
   const reader = new RecordReader(objects);
-  for (let sequence = tailSequence(head); sequence <= head.sequence; sequence++)
+  for (let sequence = firstNeededSequence(head); sequence <= head.sequence; sequence++)
     yield [recordName(sequence), () => reader.encoded(sequence)];
 }
 

@@ -6,13 +6,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Chain, Head } from './chain.ts';
-import { type Cuts, forgetKnown } from './cuts.ts';
+import { type Cuts, forceNextCut } from './cuts.ts';
 import { type Base, layoutCodec } from './format.ts';
 import type { VersionNeed } from './memory.ts';
 import { getObject, unlessDamaged } from './objects.ts';
 import type { ServiceVersion } from './origin.ts';
 import { RecordReader } from './record-reader.ts';
-import { tryRenew } from './records.ts';
+import { tryRenewBase } from './records.ts';
 
 type Services = ReadonlyMap<PartitionId, ServiceVersion>;
 
@@ -39,9 +39,9 @@ function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
     // Renewing a base that is a log gains nothing: a new copy is replayed from the same beginning.
     if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
       continue;
-    const state = tryRenew(chain, partitionId)?.state;
+    const state = tryRenewBase(chain, partitionId)?.state;
     // Only a cut puts a finished upload into the backup, and an idle cluster would take no cut.
-    if (state !== undefined && state !== 'holding' && state !== 'uploading') forgetKnown(cuts);
+    if (state !== undefined && state !== 'holding' && state !== 'uploading') forceNextCut(cuts);
   }
 }
 

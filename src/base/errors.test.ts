@@ -6,10 +6,10 @@ import { test } from 'node:test';
 import { errorDetailNames } from './error-details.ts';
 import {
   errorCatalogue,
-  FreeKommanderError,
   isBlockedSwitch,
   isKommanderError,
   KommanderError,
+  UntypedKommanderError,
 } from './errors.ts';
 
 test('every code has details of its own, and asking for the code makes them known', () => {
@@ -30,11 +30,11 @@ test('the library makes no error with other details than those of its code', () 
     // @ts-expect-error one has another type
     new KommanderError('', { code: 'UNKNOWN_NODE', details: { nodeId: 1 } }),
   ];
-  assert.ok(made.every((error) => error instanceof FreeKommanderError));
+  assert.ok(made.every((error) => error instanceof UntypedKommanderError));
 });
 
 test('the errors of a user have whatever details their maker gives them', () => {
-  class ShardError extends FreeKommanderError {}
+  class ShardError extends UntypedKommanderError {}
   const error = new ShardError('lost', { code: 'WAL_FAILED', details: { shard: 3 } });
   assert.ok(isKommanderError(error, 'WAL_FAILED'));
   assert.equal(error.details.shard, 3);

@@ -89,19 +89,24 @@ Object.defineProperty(KommanderError.prototype, 'toJSON', {
  * fit the code. That is needed for errors that come from peers, servers, and users' adapters and
  * state machines.
  */
-export const FreeKommanderError: Omit<typeof KommanderError, 'prototype'> & {
+export const UntypedKommanderError: Omit<typeof KommanderError, 'prototype'> & {
   readonly prototype: KommanderError;
   new (
     message: string,
     options: ErrorOptions<ErrorCode> & { readonly details?: ErrorDetails },
   ): KommanderError;
 } = KommanderError as never;
-export type FreeKommanderError = KommanderError;
+export type UntypedKommanderError = KommanderError;
 
 /** The same error for a write that certainly had no effect. */
 export function withoutEffect(error: KommanderError): KommanderError {
   const { code, details, cause } = error;
-  return new FreeKommanderError(error.message, { code, details, cause, mayHaveCommitted: false });
+  return new UntypedKommanderError(error.message, {
+    code,
+    details,
+    cause,
+    mayHaveCommitted: false,
+  });
 }
 
 /**

@@ -26,7 +26,7 @@ export interface Span {
 export type Spans = Span[];
 
 /** A single span that gives every hash the same value. */
-export function evenSpans(value: number): Spans {
+export function uniformSpans(value: number): Spans {
   return [{ endHash: hashEnd, value }];
 }
 
@@ -35,7 +35,7 @@ export function spanAt(spans: Spans, hash: number): Span {
 }
 
 /** The spans within a range, cut to it. */
-export function piecesOf(spans: Spans, range: SpanRange = allHashes): (Span & SpanRange)[] {
+export function spansWithin(spans: Spans, range: SpanRange = allHashes): (Span & SpanRange)[] {
   const pieces: (Span & SpanRange)[] = [];
   for (let at = countThrough(spans, range.fromHash), { fromHash } = range; ; at++) {
     if (fromHash >= range.endHash) return pieces;
@@ -54,7 +54,10 @@ export function update(spans: Spans, range: SpanRange, change: (value: number) =
   const next = [
     before,
     fromHash > (before?.endHash ?? 0) ? { endHash: fromHash, value: head.value } : undefined,
-    ...piecesOf(spans, range).map((each) => ({ endHash: each.endHash, value: change(each.value) })),
+    ...spansWithin(spans, range).map((each) => ({
+      endHash: each.endHash,
+      value: change(each.value),
+    })),
     endHash < tail.endHash ? tail : undefined,
     spans[last + 1],
   ].filter((each) => each !== undefined);
@@ -78,13 +81,13 @@ export function overlay(
   source: Spans,
   join: (old: number, value: number) => number = (_old, value) => value,
 ): void {
-  for (const piece of piecesOf(source, range))
+  for (const piece of spansWithin(source, range))
     update(spans, piece, (old) => join(old, piece.value));
 }
 
 /** A copy that is 0 outside the range. */
-export function only(spans: Spans, range: SpanRange): Spans {
-  const part = evenSpans(0);
+export function restrictedTo(spans: Spans, range: SpanRange): Spans {
+  const part = uniformSpans(0);
   overlay(part, range, spans);
   return part;
 }

@@ -2,7 +2,7 @@
 // table is exhaustive, so that a new code does not compile without a status.
 
 import { type ErrorCode, type ErrorDetails, KommanderError } from './errors.ts';
-import { harmless } from './shown-json.ts';
+import { escapeControlCharacters } from './shown-json.ts';
 
 /** Status of each error code. It is 500 for codes that a client can get only because of a bug. */
 export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
@@ -147,7 +147,7 @@ export function clientError(error: unknown): KommanderError {
 
 /** The JSON body of an error, newline included. */
 export function errorBody(error: KommanderError): string {
-  return `${harmless(JSON.stringify(errorFields(error)))}\n`;
+  return `${escapeControlCharacters(JSON.stringify(errorFields(error)))}\n`;
 }
 
 export function errorFields(error: KommanderError): HttpErrorBody {

@@ -9,7 +9,7 @@ const shownLengthMax = 40;
  * number of up to 17 digits with a point or an exponent, because that is how other languages print
  * a float.
  */
-export function changedNumberIn(json: string): string | undefined {
+export function precisionLossIn(json: string): string | undefined {
   // Any number of up to 15 digits survives.
   if (!/\d[\d.]{15}/.test(json)) return undefined;
   for (const [token] of json.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g)) {

@@ -30,14 +30,14 @@ export function withoutMarkers(sql: string): string {
   return sql.replace(markers, '');
 }
 
-/** Notes the file of the statement at this position of `sql`, for `namingFile`. */
+/** Notes the file of the statement at this position of `sql`, for `prefixWithFile`. */
 export function noteFile(error: unknown, sql: string, position: number): void {
   const file = filesIn(sql.slice(0, position)).at(-1);
   if (file && error instanceof Error) withNotes(error, { file });
 }
 
 /** Begins the message of an error with the file that was noted for `original`. */
-export function namingFile(error: unknown, original: unknown = error): unknown {
+export function prefixWithFile(error: unknown, original: unknown = error): unknown {
   const { file } = notesOf(original);
   // An error of Kommander is about the node or its disk, and may be thrown again elsewhere.
   if (file !== undefined && error instanceof Error && !isKommanderError(error))

@@ -4,7 +4,7 @@
  * Escapes characters that control a terminal or the direction of text, as JSON does; newlines and
  * tabs stay. The meaning of JSON text does not change.
  */
-export function harmless(text: string): string {
+export function escapeControlCharacters(text: string): string {
   return text.replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (character) =>
     character === '\n' || character === '\t'
       ? character
@@ -15,7 +15,7 @@ export function harmless(text: string): string {
 /** `value` as JSON, cut to `charsMax` characters, or a description when it has no JSON form. */
 export function shownJson(value: unknown, charsMax: number): string {
   try {
-    return harmless(JSON.stringify(value) ?? 'nothing').slice(0, charsMax);
+    return escapeControlCharacters(JSON.stringify(value) ?? 'nothing').slice(0, charsMax);
   } catch (error) {
     // `JSON.parse` accepts any depth; `JSON.stringify` does not.
     if (error instanceof RangeError) return 'a value with too many levels';

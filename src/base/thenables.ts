@@ -7,6 +7,6 @@ export function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T
 }
 
 /** Reports a later rejection of `outcome`, which is not awaited. */
-export function watch(outcome: unknown, failed: (error: unknown) => void): void {
+export function onRejection(outcome: unknown, failed: (error: unknown) => void): void {
   if (isThenable(outcome)) Promise.resolve(outcome).catch(failed);
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError, utf8Bytes } from './bytes.ts';
-import { writtenPem, writtenText } from './written-text.ts';
+import { decodePemFile, decodeTextFile } from './written-text.ts';
 
 const marked = '\uFEFF{"näme": "🦊"}\r\n';
 
@@ -15,8 +15,8 @@ test('a string is the same in UTF-8 with and without a byte order mark, and in U
     Buffer.from(marked, 'utf16le'),
     Buffer.from(marked, 'utf16le').swap16(),
   ];
-  for (const bytes of encoded) assert.equal(writtenText(bytes), text);
-  assert.equal(writtenText(new Uint8Array(0)), '');
+  for (const bytes of encoded) assert.equal(decodeTextFile(bytes), text);
+  assert.equal(decodeTextFile(new Uint8Array(0)), '');
 });
 
 test('a string in another encoding is refused with what to do, and none of it is shown', () => {
@@ -24,7 +24,7 @@ test('a string in another encoding is refused with what to do, and none of it is
   const halved = Buffer.from(marked, 'utf16le').subarray(0, -1);
   for (const bytes of [latin1, halved]) {
     const message = 'it is not UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8';
-    assert.throws(() => writtenText(bytes), new MalformedBytesError(message));
+    assert.throws(() => decodeTextFile(bytes), new MalformedBytesError(message));
   }
 });
 
@@ -36,6 +36,6 @@ test('a PEM file is read however its lines end and are indented, and whatever it
     utf8Bytes(`\uFEFF${lines.join('\r\n')}\r\n`),
     Buffer.from(`\uFEFF  ${lines.join(' \r\n\r\n  ')}\n\n`, 'utf16le'),
   ];
-  for (const bytes of forms) assert.equal(writtenPem(bytes), pem);
-  assert.equal(writtenPem(Buffer.from(`Zürich\n${pem}`, 'latin1')), `Z\uFFFDrich\n${pem}`);
+  for (const bytes of forms) assert.equal(decodePemFile(bytes), pem);
+  assert.equal(decodePemFile(Buffer.from(`Zürich\n${pem}`, 'latin1')), `Z\uFFFDrich\n${pem}`);
 });

@@ -17,7 +17,7 @@ declare class TextDecoder {
  * @throws MalformedBytesError the encoding is another one; the message says what to do and quotes
  *   nothing of the file
  */
-export function writtenText(bytes: Uint8Array): string {
+export function decodeTextFile(bytes: Uint8Array): string {
   try {
     return new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes);
   } catch {
@@ -31,15 +31,15 @@ export function writtenText(bytes: Uint8Array): string {
  * The text of a file in which only comments may be other than ASCII. U+FFFD replaces invalid
  * characters.
  */
-export function writtenAscii(bytes: Uint8Array): string {
+export function decodeAsciiFile(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes), { fatal: false }).decode(bytes);
 }
 
 /**
  * The text of a PEM file without empty lines and surrounding blanks, which OpenSSL does not accept.
  */
-export function writtenPem(bytes: Uint8Array): string {
-  const lines = writtenAscii(bytes).split(/[\r\n]+/);
+export function decodePemFile(bytes: Uint8Array): string {
+  const lines = decodeAsciiFile(bytes).split(/[\r\n]+/);
   return lines.map((line) => (line.trim() === '' ? '' : `${line.trim()}\n`)).join('');
 }
 

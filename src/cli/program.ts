@@ -4,7 +4,7 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../base/release.ts';
-import { choosing, examplesText } from './command.ts';
+import { examplesText, withChoices } from './command.ts';
 import { addBackupCommands } from './commands/backup.ts';
 import { addBalanceCommands } from './commands/balance.ts';
 import { addCallCommands } from './commands/call.ts';
@@ -108,7 +108,10 @@ function newProgram(): Command {
     )
     .version(releaseVersion, '-V, --version', 'print the version')
     .addOption(
-      choosing(new Option('--output <FORMAT>', 'format of results and errors'), ['text', 'json']),
+      withChoices(new Option('--output <FORMAT>', 'format of results and errors'), [
+        'text',
+        'json',
+      ]),
     )
     .helpOption('-h, --help', 'show this help')
     .helpCommand(false)

@@ -7,8 +7,8 @@ import { type KeyClient, keysOf } from './keys/methods.ts';
 
 export {
   type ErrorCode,
-  FreeKommanderError as KommanderError,
   isKommanderError,
+  UntypedKommanderError as KommanderError,
 } from '../base/errors.ts';
 
 /** @throws INVALID_OPTION */

@@ -3,7 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
-import { followingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
+import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
 import {
@@ -43,7 +43,7 @@ export function recipesOf(
   ownerId: string,
 ): SharedRecipes & ListMethods & Pick<Client, 'close'> {
   const closing = new AbortController();
-  const context = newContext(followingLink(linkOf(writer, ownerId)), closing.signal);
+  const context = newContext(longPollingLink(linkOf(writer, ownerId)), closing.signal);
   const closed = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
   return {
     ...sharedRecipes(context),
@@ -93,7 +93,9 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     },
     awaitChange(call, unlike, signal) {
       return waits.run(signal, (mayBeHeld) => {
-        const waitMs = mayBeHeld ? Math.ceil(Math.min(longPollMsMax, longPollShare * writer.attemptMs)) : 1;
+        const waitMs = mayBeHeld
+          ? Math.ceil(Math.min(longPollMsMax, longPollShare * writer.attemptMs))
+          : 1;
         return send({ ...requestOf(jsonTextOf(call), { unlike, waitMs }), waitMs }, { signal });
       });
     },
@@ -156,11 +158,13 @@ function requestOf(json: string, callOptions: RecipeCallOptions): Request<Recipe
     ...callOptions,
     ageMs: callOptions.idempotencyKey === undefined ? undefined : ageMs,
   });
-  const isSmall = 3 * (json.length + (callOptions.unlike?.length ?? 0)) <= batchLimits.valueBytesMax;
+  const isSmall =
+    3 * (json.length + (callOptions.unlike?.length ?? 0)) <= batchLimits.valueBytesMax;
   return {
     method: 'POST',
     key: recipesKey,
-    path: (ageMs) => `/v1/recipes${ageMs > 0 && callOptions.idempotencyKey ? `?age-ms=${ageMs}` : ''}`,
+    path: (ageMs) =>
+      `/v1/recipes${ageMs > 0 && callOptions.idempotencyKey ? `?age-ms=${ageMs}` : ''}`,
     headers: () => ({ 'content-type': 'application/json' }),
     body: `{"call":${json},${JSON.stringify({ op: 'recipe', ...callOptions }).slice(1)}`,
     take: async (reply) => outcomeIn(fieldsIn(await reply.text())),

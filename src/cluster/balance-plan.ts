@@ -17,13 +17,13 @@ import {
   addTo,
   canElect,
   isAvailable,
-  lowest,
+  lowestRanked,
   mayVote,
   type Nodes,
-  neighbourCount,
   type PlacedNode,
-  scatter,
+  sameZoneCount,
   type Tally,
+  tieBreaker,
 } from './placement.ts';
 import { learnerRepair, type Repair, voterRepair, votersOf } from './placement-repair.ts';
 
@@ -111,7 +111,10 @@ function holders({ voters, leader }: LedPartition, kind: MoveKind): readonly Nod
 
 function firstRequiredMove(draft: LayoutDraft, kind: MoveKind): Move | undefined {
   for (const partition of draft.unchecked[kind]) {
-    const move = kind === 'leader' ? requiredLeaderMove(draft, partition) : requiredReplicaMove(draft, partition);
+    const move =
+      kind === 'leader'
+        ? requiredLeaderMove(draft, partition)
+        : requiredReplicaMove(draft, partition);
     if (move !== undefined) return move;
     draft.unchecked[kind].delete(partition);
   }
@@ -123,7 +126,7 @@ function requiredLeaderMove(draft: LayoutDraft, partition: LedPartition): Move |
   const voters = votersOf(draft.nodes, partition);
   const from = voters.find(({ nodeId }) => nodeId === partition.leader);
   if (from === undefined || !isAvailable(from)) return undefined;
-  const better = voters.filter((node) => claimToLead(node) > claimToLead(from));
+  const better = voters.filter((node) => leadershipPriority(node) > leadershipPriority(from));
   const to = bestLeader(draft, partition, better);
   if (to === undefined) return undefined;
   const reason = `${from.nodeId} ${from.state === 'slow' ? 'is slow' : `has a lower election priority than ${to}`}`;
@@ -143,7 +146,7 @@ function requiredLeaderMove(draft: LayoutDraft, partition: LedPartition): Move |
  * A node's effective election priority. The voters with the highest should lead; a node with 0 gets
  * no leadership.
  */
-export function claimToLead({ state, electionPriority }: PlacedNode): number {
+export function leadershipPriority({ state, electionPriority }: PlacedNode): number {
   return state === 'healthy' ? electionPriority : 0;
 }
 
@@ -153,8 +156,8 @@ function bestLeader(
   voters: readonly PlacedNode[],
 ): NodeId | undefined {
   const { load, number } = draft.tallies.leader;
-  return lowest(voters, (node) => [
-    -claimToLead(node),
+  return lowestRanked(voters, (node) => [
+    -leadershipPriority(node),
     Number(node.state === 'unreachable'),
     -node.electionPriority,
     heat * amountOf(load, node),
@@ -221,12 +224,12 @@ function bestMoveFor(
   const helps = ({ heat }: LedPartition): boolean =>
     measure === 'load' ? heat > 0 && heat < gap - tolerated : heat === 0 || heat <= gap;
   const position = draft.nodes.indexOf(to);
-  const partition = lowest(
+  const partition = lowestRanked(
     held.filter((each) => helps(each) && isAllowed(draft, imbalance, each)),
     ({ heat, leader, partitionId }) => [
       measure === 'load' ? heat * (heat - gap) : heat,
       Number(leader === from.nodeId),
-      scatter(partitionId, position),
+      tieBreaker(partitionId, position),
     ],
   );
   if (partition === undefined) return undefined;
@@ -249,13 +252,14 @@ function isAllowed(
 ): boolean {
   if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
   const isVoter = partition.voters.includes(to.nodeId);
-  if (kind === 'leader') return isVoter && claimToLead(to) >= Math.max(1, claimToLead(from));
+  if (kind === 'leader')
+    return isVoter && leadershipPriority(to) >= Math.max(1, leadershipPriority(from));
   if (isVoter || !mayVote(to, partition)) return false;
   const others = votersOf(nodes, partition).filter((node) => node !== from);
   if (!others.every(isAvailable) || !canElect([to, ...others])) return false;
   if (siblingsOf(to, others).length > 0) return false;
   if (siblingsOf(from, others).length > 0) return true;
-  return neighbourCount(to, others) <= neighbourCount(from, others);
+  return sameZoneCount(to, others) <= sameZoneCount(from, others);
 }
 
 function amountOf(tally: Tally, { nodeId }: PlacedNode): number {

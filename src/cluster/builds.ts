@@ -81,7 +81,9 @@ export function nextBuilds(
   const empty = { space, versions: [], migrations: [], cancelling: undefined };
   const history = historyOf(builds, space) ?? empty;
   const isNumbering = command.kind === 'numberBuild';
-  const next = isNumbering ? withNumberedBuild(history, command.proposal) : cancelling(history, command);
+  const next = isNumbering
+    ? withNumberedBuild(history, command.proposal)
+    : cancelling(history, command);
   if (typeof next !== 'object') return next;
   const { numberedCount = 0, histories = [] } = builds ? withoutHistoryOf(builds, space) : {};
   return { numberedCount: numberedCount + Number(isNumbering), histories: [...histories, next] };
@@ -109,7 +111,8 @@ function withNumberedBuild(
     return `a service can have ${historyLimits.migrationsMax} migrations`;
   // An operator may have added a command since the proposal was made.
   const { build, commands: wanted = [] } = history.cancelling ?? {};
-  const isOpen = build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
+  const isOpen =
+    build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
   const kept = isOpen || proposed.isFirst ? history.cancelling : undefined;
   return { ...history, versions, migrations: [...all.values()], cancelling: kept };
 }

@@ -69,7 +69,7 @@ export function plainHashes({ fromHash, endHash }: Hashes): Hashes {
 }
 
 /** All hashes of the space that has `hash`. */
-export function spaceAround(hash: number): Hashes {
+export function hashesOfSpaceAt(hash: number): Hashes {
   const fromHash = spaceOfHash(hash) * hashEnd;
   return { fromHash, endHash: fromHash + hashEnd };
 }

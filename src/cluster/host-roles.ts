@@ -5,7 +5,7 @@
 import type { NodeId } from '../ports/node-id.ts';
 import { keptVotersMin, type Site, siblingsOf } from './hosts.ts';
 import { type MemberRole, membersRefused } from './member-plan.ts';
-import { hasReachableMajority, isAvailable, lowest, type PlacedNode } from './placement.ts';
+import { hasReachableMajority, isAvailable, lowestRanked, type PlacedNode } from './placement.ts';
 
 /**
  * Gives the learners of partition 0 the role of a voter on their host.
@@ -75,7 +75,7 @@ export function surplusVoter(voters: readonly PlacedNode[], leader: NodeId): Nod
       siblingsOf(node, voters).some((each) => isAvailable(each) || !isAvailable(node)) &&
       hasReachableMajority(voters.filter((each) => each !== node)),
   );
-  return lowest(surplus, (node) => [
+  return lowestRanked(surplus, (node) => [
     -siblingsOf(node, voters).length,
     Number(isAvailable(node)),
     node.electionPriority,

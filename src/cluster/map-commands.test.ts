@@ -8,12 +8,17 @@ import { seededRandom } from '../base/random.ts';
 import { brokenRuleOf, evenRanges, spaceCountMax } from './hash-ranges.ts';
 import { type MapCommand, nextMap } from './map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from './map-format.ts';
-import { anywhere, firstMap, mapLimits, type PartitionMap } from './partition-map.ts';
+import { defaultPlacement, firstMap, mapLimits, type PartitionMap } from './partition-map.ts';
 import { withPhases } from './roster.ts';
 import { decodeSystemState, encodeSystemState, genesisState } from './system-state.ts';
 
 const system = genesisState(new Map([['a', undefined]]), 3);
-const create: MapCommand = { kind: 'create', placement: anywhere, voters: [1], learners: [] };
+const create: MapCommand = {
+  kind: 'create',
+  placement: defaultPlacement,
+  voters: [1],
+  learners: [],
+};
 const split = (partitionId: number, atHash?: number): MapCommand => ({
   kind: 'split',
   partitionId,

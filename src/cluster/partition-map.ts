@@ -102,7 +102,7 @@ export const mapLimits = {
   labelsMax: 16,
 } as const;
 
-export const anywhere: Placement = { replicationFactor: undefined, labels: [] };
+export const defaultPlacement: Placement = { replicationFactor: undefined, labels: [] };
 const fromGenesis: Origin = { kind: 'genesis' };
 
 /** The map of a new cluster. */
@@ -115,13 +115,13 @@ export function firstMap(
     range: { fromHash, endHash },
     rangeVersion: 0,
     origin: fromGenesis,
-    placement: anywhere,
+    placement: defaultPlacement,
   }));
   return {
     version: 0,
     keyRouting,
     nextPartitionId: 1 + ranges.reduce((last, { partitionId }) => Math.max(last, partitionId), 0),
-    ...indexed(entries),
+    ...indexEntries(entries),
     changes: [],
     mergedIds: [],
     policy: { replicationFactor: undefined, isBalancing: undefined },
@@ -131,7 +131,7 @@ export function firstMap(
 }
 
 /** Indexes the entries by id and by hash. If two have the same id, the later one counts. */
-export function indexed(all: readonly MapEntry[]): Pick<PartitionMap, 'entries' | 'ranges'> {
+export function indexEntries(all: readonly MapEntry[]): Pick<PartitionMap, 'entries' | 'ranges'> {
   const sorted = all.toSorted((a, b) => a.partitionId - b.partitionId);
   const entries = new Map(sorted.map((entry) => [entry.partitionId, entry]));
   const ranges = [...entries.values()]

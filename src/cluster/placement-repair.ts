@@ -12,7 +12,7 @@ import {
   hasLabels,
   hasReachableMajority,
   isAvailable,
-  lowest,
+  lowestRanked,
   mayVote,
   type Nodes,
   type PlacedNode,
@@ -31,7 +31,7 @@ export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | un
   const grown = to === undefined ? present : [...present, to];
   const surplus = grown.length > best.length ? present.filter((node) => !best.includes(node)) : [];
   const siblings = to === undefined ? [] : siblingsOf(to, present);
-  const from = lowest(siblings.length > 0 ? siblings : surplus, (node) => [
+  const from = lowestRanked(siblings.length > 0 ? siblings : surplus, (node) => [
     Number(node.state !== 'unreachable'),
     -(all.votes.get(node.nodeId) ?? 0),
   ]);
@@ -102,7 +102,7 @@ function hasReplicaOnSameHost(
 }
 
 /** Why these nodes cannot give the partition its placement. */
-export function shortage(
+export function placementShortage(
   nodes: readonly PlacedNode[],
   partition: PlacedPartition,
 ): string | undefined {

@@ -76,7 +76,7 @@ export function hasReachableMajority(voters: readonly PlacedNode[]): boolean {
 }
 
 /** How many of `others` are in the node's zone. A node without a zone shares none. */
-export function neighbourCount({ zone }: PlacedNode, others: readonly PlacedNode[]): number {
+export function sameZoneCount({ zone }: PlacedNode, others: readonly PlacedNode[]): number {
   return zone === undefined ? 0 : others.filter((other) => other.zone === zone).length;
 }
 
@@ -121,17 +121,17 @@ export function bestVoters(
     unfitness(nodes, node, partition),
     Number(node.electionPriority === 0 && !canElect(chosen)),
     siblingsOf(node, chosen).length,
-    neighbourCount(node, chosen),
+    sameZoneCount(node, chosen),
     Number(!isVoter(node)),
     // An interrupted move continues with the node that has begun to catch up.
     Number(!learners.includes(node.nodeId)),
     Number(node.state === 'unreachable'),
     Number(node.state !== 'healthy'),
     votes.get(node.nodeId) ?? 0,
-    scatter(partitionId, nodes.indexOf(node)),
+    tieBreaker(partitionId, nodes.indexOf(node)),
   ];
   while (chosen.length < count) {
-    const next = lowest(candidates, rank);
+    const next = lowestRanked(candidates, rank);
     if (next === undefined) break;
     take(next);
     chosen.push(next);
@@ -151,13 +151,13 @@ function unfitness(
 }
 
 /** Breaks ties differently per partition, so that the same nodes are not always together. */
-export function scatter(partitionId: PartitionId, position: number): number {
+export function tieBreaker(partitionId: PartitionId, position: number): number {
   const mixed = Math.imul(partitionId, 0x9e37_79b1) ^ Math.imul(position + 1, 0x85eb_ca6b);
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2_ae35);
 }
 
 /** The first item with the lowest rank. The first number in which two ranks differ decides. */
-export function lowest<Item>(
+export function lowestRanked<Item>(
   items: Iterable<Item>,
   rankOf: (item: Item) => readonly number[],
 ): Item | undefined {

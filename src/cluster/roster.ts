@@ -77,14 +77,14 @@ export function nextReplicaId(replicaId: ReplicaId): ReplicaId {
 }
 
 /** Whether the member with the number `present` had the number `former` before. */
-export function isFormerOf(present: ReplicaId, former: ReplicaId): boolean {
+export function isFormerReplicaIdOf(present: ReplicaId, former: ReplicaId): boolean {
   return former < present && (present - former) % memberCountMax === 0;
 }
 
 /** Whether the replica belongs to a removed node. False if only a later version knows it. */
 export function isRemoved({ members, removedIdMax }: Roster, replicaId: ReplicaId): boolean {
   const isOwner = ({ firstReplicaId }: RosterMember): boolean =>
-    firstReplicaId === replicaId || isFormerOf(replicaId, firstReplicaId);
+    firstReplicaId === replicaId || isFormerReplicaIdOf(replicaId, firstReplicaId);
   return replicaId <= removedIdMax && !members.some(isOwner);
 }
 

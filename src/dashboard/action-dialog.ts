@@ -9,7 +9,7 @@ import { refresh, refreshPage } from './polling.ts';
 import { Refusal, reasonOf } from './requests.ts';
 import { canAct, state, type Task, update } from './state.ts';
 import type { Tone } from './verdict.ts';
-import { sentence, whole } from './words.ts';
+import { formatInteger, sentence } from './words.ts';
 
 const tones: Partial<Record<Task['phase'], Tone>> = {
   planned: 'warning',
@@ -141,7 +141,9 @@ function partView({ title, count, entries }: ActionOutcome['parts'][number]): Te
     </li>`,
   );
   const rest =
-    count > entries.length ? html`<li>and ${whole(count - entries.length)} more</li>` : nothing;
+    count > entries.length
+      ? html`<li>and ${formatInteger(count - entries.length)} more</li>`
+      : nothing;
   return html`<div class="account"><h3>${title}</h3><ul class="card" tabindex="0">${groups}${rest}</ul></div>`;
 }
 

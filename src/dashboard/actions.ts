@@ -6,9 +6,9 @@ import type { StepsJson } from '../http/operators/json/members.ts';
 import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.ts';
 import type { ClusterOverview, Explanation } from '../index.ts';
 import { archiveBytesMax, archiveOf } from './backup-archive.ts';
-import { ask, send } from './requests.ts';
+import { fetchJson, send } from './requests.ts';
 import type { Tone } from './verdict.ts';
-import { counted, idRuns, size, whole } from './words.ts';
+import { formatBytes, formatIdRanges, formatInteger, pluralize } from './words.ts';
 
 export interface Action {
   readonly title: string;
@@ -66,7 +66,9 @@ export function moveLeader(partitionId: number): Action {
       },
     },
     async plan(signal, to) {
-      const { partition } = await ask<Explanation>(`explain?partition=${partitionId}`, { signal });
+      const { partition } = await fetchJson<Explanation>(`explain?partition=${partitionId}`, {
+        signal,
+      });
       const leader = partition?.replicas.find(({ role }) => role === 'leader')?.nodeId;
       if (leader === undefined) throw new Error('the partition has no leader that could hand over');
       return {
@@ -76,7 +78,7 @@ export function moveLeader(partitionId: number): Action {
           'If the balancer is on, it may move the leader again later.',
         ],
         async run(signal) {
-          await ask(`partitions/${partitionId}/transfer`, { body: { to }, signal });
+          await fetchJson(`partitions/${partitionId}/transfer`, { body: { to }, signal });
           return `Node ${to} leads partition ${partitionId}.`;
         },
       };
@@ -90,13 +92,15 @@ export function split(partitionId: number): Action {
     title: `Split partition ${partitionId}`,
     verb: 'Split',
     async plan(signal) {
-      const { partition, partitions, voters } = await ask<ChangeJson>(path, {
+      const { partition, partitions, voters } = await fetchJson<ChangeJson>(path, {
         body: { plan: true },
         signal,
       });
       const at = partitions.find((each) => each.partition === partition)?.range?.fromHash;
       const rows = partitions.flatMap(({ partition: id, range }) =>
-        range ? [[String(id), whole(range.fromHash), whole(range.endHash - 1)]] : [],
+        range
+          ? [[String(id), formatInteger(range.fromHash), formatInteger(range.endHash - 1)]]
+          : [],
       );
       return {
         steps: [
@@ -105,7 +109,7 @@ export function split(partitionId: number): Action {
         ],
         table: [['Partition', 'First hash', 'Last hash'], ...rows],
         async run(signal) {
-          const made = await ask<ChangeJson>(path, { body: { at }, signal });
+          const made = await fetchJson<ChangeJson>(path, { body: { at }, signal });
           return `Partition ${partitionId} is split. The new half is partition ${made.partition}.`;
         },
       };
@@ -131,10 +135,13 @@ export function addNode({ nodes }: ClusterOverview): Action {
         connected(cluster).filter((nodeId) => !cluster.partitions[0]?.voters.includes(nodeId)),
     },
     async plan(signal, nodeId) {
-      const { replicationFactor, state } = await ask<BalanceJson>('balance', { signal });
+      const { replicationFactor, state } = await fetchJson<BalanceJson>('balance', { signal });
       const isEverywhere = replicationFactor === 0;
       const body = { members: { [nodeId]: 'voter' }, ...(!isEverywhere && { partitions: [0] }) };
-      const { steps } = await ask<StepsJson>('members', { body: { ...body, plan: true }, signal });
+      const { steps } = await fetchJson<StepsJson>('members', {
+        body: { ...body, plan: true },
+        signal,
+      });
       const isWaiting = !isEverywhere && (state === 'off' || state === 'paused');
       return {
         steps: [
@@ -147,7 +154,7 @@ export function addNode({ nodes }: ClusterOverview): Action {
         table: stepsTable(steps),
         cautions: isWaiting ? [`The balancer is ${state} now.`] : [],
         async run(signal) {
-          await ask('members', { body, signal });
+          await fetchJson('members', { body, signal });
           return `Node ${nodeId} is a voter.`;
         },
       };
@@ -162,8 +169,11 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
     verb: 'Remove the node',
     typed: nodeId,
     async plan(signal) {
-      const { steps } = await ask<StepsJson>('members', { body: { ...body, plan: true }, signal });
-      const live = connected(await ask<ClusterOverview>('cluster', { signal }));
+      const { steps } = await fetchJson<StepsJson>('members', {
+        body: { ...body, plan: true },
+        signal,
+      });
+      const live = connected(await fetchJson<ClusterOverview>('cluster', { signal }));
       const fragile = [
         ...new Map(steps.map(({ partition, voters }) => [partition, voters])).values(),
       ].filter(
@@ -177,14 +187,14 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
         table: stepsTable(steps),
         cautions: [
           ...(fragile.length > 0
-            ? [`Afterwards, one more failure can stop ${counted(fragile.length, 'partition')}.`]
+            ? [`Afterwards, one more failure can stop ${pluralize(fragile.length, 'partition')}.`]
             : []),
           ...(nodeId === cluster.nodeId
             ? ['This node serves the page that you are looking at.']
             : []),
         ],
         async run(signal) {
-          await ask('members', { body, signal });
+          await fetchJson('members', { body, signal });
           return `Node ${nodeId} has left the cluster.`;
         },
       };
@@ -195,20 +205,20 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
 export function backUp({ nodeId, partitions, clusterId = '' }: ClusterOverview): Action {
   const plan: Plan = {
     steps: [
-      `Node ${nodeId} copies all ${whole(partitions.length)} partitions. Reads and writes continue.`,
+      `Node ${nodeId} copies all ${formatInteger(partitions.length)} partitions. Reads and writes continue.`,
       'When the copy is complete, your browser saves it as a tar file. It is not encrypted.',
     ],
-    cautions: [`For more than ${size(archiveBytesMax)}, use \`kommander backup\`.`],
+    cautions: [`For more than ${formatBytes(archiveBytesMax)}, use \`kommander backup\`.`],
     async run(signal, onProgress) {
       const response = await send('backup', { body: {}, signal });
       const time = new Date(response.headers.get('date') ?? 0);
       const name = `kommander-${clusterId.slice(0, 8)}-${time.toISOString().replace(/[-:]|\.\d+/g, '')}`;
-      const onBytes = (bytes: number): void => onProgress(`${size(bytes)} received…`);
+      const onBytes = (bytes: number): void => onProgress(`${formatBytes(bytes)} received…`);
       const archive = await archiveOf(response, { name, time, onBytes });
       const href = URL.createObjectURL(archive);
       Object.assign(document.createElement('a'), { href, download: `${name}.tar` }).click();
       signal.addEventListener('abort', () => URL.revokeObjectURL(href));
-      return `The backup is complete: \`${name}.tar\`, ${size(archive.size)}. Unpack it for \`kommander restore\`.`;
+      return `The backup is complete: \`${name}.tar\`, ${formatBytes(archive.size)}. Unpack it for \`kommander restore\`.`;
     },
   };
   return {
@@ -232,7 +242,7 @@ function stepsTable(steps: StepsJson['steps']): string[][] {
       `${changes.map(({ kind, node }) => `${node} ${verbs[kind]}`).join(', ')}\n${voters.join(', ')}`,
   );
   const rows = [...groups].map(([cells, group]) => [
-    idRuns(group.map(({ partition }) => partition)),
+    formatIdRanges(group.map(({ partition }) => partition)),
     ...cells.split('\n'),
   ]);
   return [['Partitions', 'Step', 'Voters then'], ...rows];

@@ -8,9 +8,9 @@ import { Refusal, reasonOf } from './requests.ts';
  * The number of concurrent requests. A browser has six connections to the node, and polling needs
  * some too.
  */
-export const batchWidth = 4;
+export const batchConcurrency = 4;
 
-export interface Account<Item> {
+export interface BatchResult<Item> {
   doneCount: number;
   /** Items that were already deleted or in another state. */
   readonly unchanged: Item[];
@@ -30,19 +30,25 @@ export interface Batch<Item> {
    * known.
    */
   readonly signal: AbortSignal;
-  readonly onProgress: (result: Readonly<Account<Item>>) => void;
+  readonly onProgress: (result: Readonly<BatchResult<Item>>) => void;
 }
 
 /** Error codes that concern a single item, so that the batch continues. */
-const perItemErrorCodes: readonly unknown[] = ['COMMAND_REFUSED', 'INVALID_ARGUMENT', 'CURSOR_GONE'];
+const perItemErrorCodes: readonly unknown[] = [
+  'COMMAND_REFUSED',
+  'INVALID_ARGUMENT',
+  'CURSOR_GONE',
+];
 
 /** Never rejects. */
-export async function runBatch<Item>(batch: Batch<Item>): Promise<Account<Item>> {
-  const result: Account<Item> = { doneCount: 0, unchanged: [], refused: [], unsure: [] };
+export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<Item>> {
+  const result: BatchResult<Item> = { doneCount: 0, unchanged: [], refused: [], unsure: [] };
   try {
     for await (const group of batch.groups) {
       const remainingItems = group.values();
-      await Promise.all(Array.from({ length: batchWidth }, () => runWorker(batch, remainingItems, result)));
+      await Promise.all(
+        Array.from({ length: batchConcurrency }, () => runWorker(batch, remainingItems, result)),
+      );
       if (result.stopReason !== undefined) break;
     }
   } catch (error) {
@@ -54,7 +60,7 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<Account<Item>>
 async function runWorker<Item>(
   { apply, signal, onProgress }: Batch<Item>,
   remainingItems: Iterable<Item>,
-  result: Account<Item>,
+  result: BatchResult<Item>,
 ): Promise<void> {
   for (const item of remainingItems) {
     if (signal.aborted) result.stopReason ??= 'you have stopped it';
@@ -66,7 +72,8 @@ async function runWorker<Item>(
       const isDefiniteRefusal = error instanceof Refusal && !error.mayHaveCommitted;
       if (isDefiniteRefusal) result.refused.push({ item, reason: error.message });
       else result.unsure.push(item);
-      if (!isDefiniteRefusal || !perItemErrorCodes.includes(error.code)) result.stopReason ??= reasonOf(error);
+      if (!isDefiniteRefusal || !perItemErrorCodes.includes(error.code))
+        result.stopReason ??= reasonOf(error);
     }
     onProgress(result);
   }

@@ -41,7 +41,10 @@ export function withReports(
     if (report === undefined) return nodeReports;
     // A restart resets the node's counters.
     if (nodeReports.some(({ uptimeMs }) => uptimeMs > report.uptimeMs)) return [report];
-    return [...nodeReports.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs), report];
+    return [
+      ...nodeReports.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs),
+      report,
+    ];
   });
 }
 

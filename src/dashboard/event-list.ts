@@ -3,13 +3,13 @@
 import { html, type TemplateResult } from 'lit-html';
 import { icon } from './parts.ts';
 import { state } from './state.ts';
-import { age, timeOfDay } from './words.ts';
+import { formatAge, timeOfDay } from './words.ts';
 
 export function eventsView(): TemplateResult {
   const items = state.events.map(
     ({ atMs, tone, text }) => html`<li>
       <span class="muted number">${timeOfDay(atMs)}</span>${icon(tone)}<span>${text}</span>
-      <small>${age(state.nowMs - atMs)} ago</small>
+      <small>${formatAge(state.nowMs - atMs)} ago</small>
     </li>`,
   );
   return html`<section>

@@ -4,7 +4,7 @@
 
 import type { ClusterOverview, Finding, NodeOverview } from '../index.ts';
 import type { Tone } from './verdict.ts';
-import { capitalized, counted, gist, idRuns, latency } from './words.ts';
+import { capitalized, formatIdRanges, formatLatency, pluralize, shortSummary } from './words.ts';
 
 export const eventsMax = 100;
 /**
@@ -65,12 +65,14 @@ function withCoalesced(
   atMs: number,
 ): ClusterEvent[] {
   const { kind } = run;
-  const recentEvent = events.find((each) => each.run?.kind === kind && atMs - each.atMs <= coalesceMs);
+  const recentEvent = events.find(
+    (each) => each.run?.kind === kind && atMs - each.atMs <= coalesceMs,
+  );
   const ids = [...new Set([...(recentEvent?.run?.ids ?? []), ...run.ids])];
   const which =
     ids.length > 8
-      ? counted(ids.length, 'partition')
-      : `${ids.length === 1 ? 'partition' : 'partitions'} ${idRuns(ids)}`;
+      ? pluralize(ids.length, 'partition')
+      : `${ids.length === 1 ? 'partition' : 'partitions'} ${formatIdRanges(ids)}`;
   return [
     { atMs, tone: 'info', text: `${kind} ${which}`, run: { kind, ids } },
     ...events.filter((each) => each !== recentEvent),
@@ -85,7 +87,7 @@ function pastEventsOf({ nodeId, report, silentMs }: NodeOverview): Change[] {
   if (blocked)
     changes.push([
       'warning',
-      `Node ${nodeId} stood still for ${latency(blocked.forMs)}`,
+      `Node ${nodeId} stood still for ${formatLatency(blocked.forMs)}`,
       blocked.agoMs,
     ]);
   if (clockJump) changes.push(['warning', `The clock of node ${nodeId} jumped`, clockJump.agoMs]);
@@ -105,10 +107,10 @@ function findingChanges(before: ClusterOverview, cluster: ClusterOverview): Chan
   const keyOf = ({ cause, nodeId }: Finding): string => `${cause} ${nodeId}`;
   return [
     ...missing(earlier, present, keyOf).map(
-      (each): Change => ['good', `Over: ${gist(each.summary)}`],
+      (each): Change => ['good', `Over: ${shortSummary(each.summary)}`],
     ),
     ...missing(present, earlier, keyOf).map(
-      (each): Change => [each.severity, capitalized(gist(each.summary), cluster.nodes)],
+      (each): Change => [each.severity, capitalized(shortSummary(each.summary), cluster.nodes)],
     ),
   ];
 }

@@ -7,7 +7,7 @@ import type { ClusterOverview, Finding } from '../index.ts';
 import { hrefOf } from './address.ts';
 import { findingsOf, linkOf, worstOf } from './links.ts';
 import { type Page, type Section, sections } from './page.ts';
-import { blank, heading } from './page-parts.ts';
+import { emptyState, heading } from './page-parts.ts';
 import { icon, notice } from './parts.ts';
 import { signOut } from './polling.ts';
 import { tokenKey } from './requests.ts';
@@ -15,12 +15,12 @@ import { mayShow, state } from './state.ts';
 import { switchTheme } from './theme.ts';
 import { verdictOf } from './verdict.ts';
 import { findingsView } from './why.ts';
-import { age, capitalized, timeOfDay } from './words.ts';
+import { capitalized, formatAge, timeOfDay } from './words.ts';
 
 export function topBar(): TemplateResult {
   const { cluster, staleReason, access, nowMs, answeredMs, address } = state;
   const source = staleReason
-    ? html`<span class="source warning">Stale for ${age(nowMs - answeredMs)}</span>`
+    ? html`<span class="source warning">Stale for ${formatAge(nowMs - answeredMs)}</span>`
     : html`<span class="source info" title="Cluster ${cluster?.clusterId}">Live from node ${cluster?.nodeId}</span>`;
   const leave = html`<button class="quiet" @click=${() => signOut('no-token')}>Sign out</button>`;
   return html`<header class="top">
@@ -68,7 +68,7 @@ function contentOf(page: Page, cluster: ClusterOverview): unknown {
   const section = sections.find((each) => each === state.address.path[0]);
   return html`${heading({ title: page.title })}
     ${section && findingsView(findingsOf(cluster, section))}
-    ${blank('This page needs a token with full access', 'It shows data of the application, which a read-only token may not read. Sign out, and the next sign-in leads back here.')}`;
+    ${emptyState('This page needs a token with full access', 'It shows data of the application, which a read-only token may not read. Sign out, and the next sign-in leads back here.')}`;
 }
 
 function fullVerdict(): TemplateResult {

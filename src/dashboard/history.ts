@@ -5,7 +5,7 @@ import type { ClusterOverview, NodeReport } from '../index.ts';
 
 export const historyMsMax = 600_000;
 
-export type Figure =
+export type MetricName =
   | 'writes'
   | 'reads'
   | 'failures'
@@ -21,7 +21,7 @@ export type Figure =
  * gap, not a zero.
  */
 export type Point = { readonly atMs: number; readonly slowestDisk?: string | undefined } & {
-  readonly [Name in Figure]?: number | undefined;
+  readonly [Name in MetricName]?: number | undefined;
 };
 
 interface PollResults {

@@ -2,10 +2,10 @@
 // list. A `Kind` describes one type of item, and a `Verb` is one operation on it, such as a retry.
 
 import type { Action, ActionOutcome } from './actions.ts';
-import { type Account, type Batch, runBatch } from './batch.ts';
-import { answerSignal } from './requests.ts';
+import { type Batch, type BatchResult, runBatch } from './batch.ts';
+import { timeoutSignal } from './requests.ts';
 import { state, update } from './state.ts';
-import { counted, sentence, whole } from './words.ts';
+import { formatInteger, pluralize, sentence } from './words.ts';
 
 export interface Kind<Item> {
   /** Such as `run`. */
@@ -30,7 +30,7 @@ export interface Verb<Item> {
 }
 
 /** All items of a list, also those beyond its page. */
-export interface Whole<Item> {
+export interface AllItems<Item> {
   /** Such as `failed runs of checkout`. */
   readonly text: string;
   /** Undefined if only some are known. */
@@ -45,7 +45,7 @@ const namedMax = 100;
 export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readonly Item[]): Action {
   const [first, second] = items;
   const isOne = first !== undefined && second === undefined;
-  const object = isOne ? `the ${kind.noun}` : counted(items.length, kind.noun);
+  const object = isOne ? `the ${kind.noun}` : pluralize(items.length, kind.noun);
   return batchAction(kind, verb, {
     title: `${verb.name} ${object}${isOne ? ` “${kind.nameOf(first)}”` : ''}`,
     verb: `${verb.name} ${object}`,
@@ -54,10 +54,10 @@ export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readon
   });
 }
 
-export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: Whole<Item>): Action {
+export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: AllItems<Item>): Action {
   const { text, count, groups } = all;
   return batchAction(kind, verb, {
-    title: `${verb.name} all ${count === undefined ? '' : `${whole(count)} `}${text}`,
+    title: `${verb.name} all ${count === undefined ? '' : `${formatInteger(count)} `}${text}`,
     verb: `${verb.name} all`,
     ...(verb.isFinal && { typed: verb.name.toLowerCase() }),
     count,
@@ -79,14 +79,14 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
     let shownMs = 0;
     const result = await runBatch({
       groups: groups(),
-      apply: (item) => verb.apply(item, answerSignal()),
+      apply: (item) => verb.apply(item, timeoutSignal()),
       signal,
       onProgress(result) {
         // Progress is shown once per `nowMs`: drawing for each item would outlast the requests.
         if (shownMs === state.nowMs) return;
         shownMs = state.nowMs;
-        const total = count === undefined ? '' : ` of ${whole(count)}`;
-        onProgress(`${whole(triedCount(result))}${total}… Keep this page open.`);
+        const total = count === undefined ? '' : ` of ${formatInteger(count)}`;
+        onProgress(`${formatInteger(triedCount(result))}${total}… Keep this page open.`);
       },
     });
     update({ chosen: new Set() });
@@ -95,17 +95,18 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
   return { ...words, plan: () => Promise.resolve({ steps: verb.effects, run }) };
 }
 
-function triedCount({ doneCount, unchanged, refused, unsure }: Account<unknown>): number {
+function triedCount({ doneCount, unchanged, refused, unsure }: BatchResult<unknown>): number {
   return doneCount + unchanged.length + refused.length + unsure.length;
 }
 
 function outcomeOf<Item>(
   kind: Kind<Item>,
   verb: Verb<Item>,
-  result: Account<Item>,
+  result: BatchResult<Item>,
 ): ActionOutcome {
   const { doneCount, unchanged, refused, unsure, stopReason } = result;
-  const were = (count: number): string => counted(count, `${kind.noun} was`, `${kind.noun}s were`);
+  const were = (count: number): string =>
+    pluralize(count, `${kind.noun} was`, `${kind.noun}s were`);
   const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({
     title,
     count: entries.length,
@@ -118,7 +119,7 @@ function outcomeOf<Item>(
   const bare = (items: readonly Item[]): { item: Item }[] => items.map((item) => ({ item }));
   const parts = [
     part(`${were(refused.length)} refused`, refused),
-    part(`${counted(unsure.length, kind.noun)} may have been ${verb.participle}`, bare(unsure)),
+    part(`${pluralize(unsure.length, kind.noun)} may have been ${verb.participle}`, bare(unsure)),
     part(`${were(unchanged.length)} gone or in another state by then`, bare(unchanged)),
   ].filter(({ count }) => count > 0);
   const stop = stopReason === undefined ? '' : ` No others were tried. ${sentence(stopReason)}`;

@@ -3,17 +3,17 @@
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { actionButton } from './action-dialog.ts';
-import { actionOn, actionOnAll, type Kind, type Whole } from './item-actions.ts';
+import { type AllItems, actionOn, actionOnAll, type Kind } from './item-actions.ts';
 import { type Column, listTable } from './list-table.ts';
 import { canAct, state, update } from './state.ts';
-import { capitalized, whole } from './words.ts';
+import { capitalized, formatInteger } from './words.ts';
 
 export interface ItemList<Item> {
   readonly kind: Kind<Item>;
   readonly columns: readonly Column<Item>[];
   readonly items: readonly Item[];
   /** Absent if the items are not all in one state. */
-  readonly all?: Whole<Item> | undefined;
+  readonly all?: AllItems<Item> | undefined;
   /** The text to show if the list is empty. */
   readonly none: string;
   readonly footer?: unknown;
@@ -47,12 +47,12 @@ function barView<Item>({ kind, items, all }: ItemList<Item>): TemplateResult {
         ? actionButton(`${verb.name} all`, actionOnAll(kind, verb, all))
         : nothing;
     const eligible = chosen.filter(verb.suits);
-    const label = `${verb.name} ${whole(eligible.length)}`;
+    const label = `${verb.name} ${formatInteger(eligible.length)}`;
     return eligible.length > 0 ? actionButton(label, actionOn(kind, verb, eligible)) : nothing;
   });
-  const idle = all?.count === undefined ? 'None selected' : `${whole(all.count)} in all`;
+  const idle = all?.count === undefined ? 'None selected' : `${formatInteger(all.count)} in all`;
   return html`<header class="bar">
-    <span class="spacer muted" aria-live="polite">${chosen.length > 0 ? `${whole(chosen.length)} selected` : idle}</span>
+    <span class="spacer muted" aria-live="polite">${chosen.length > 0 ? `${formatInteger(chosen.length)} selected` : idle}</span>
     ${buttons}
   </header>`;
 }

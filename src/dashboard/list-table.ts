@@ -4,7 +4,7 @@
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { Tone } from './verdict.ts';
-import { whole } from './words.ts';
+import { formatInteger } from './words.ts';
 
 export interface Column<Item> {
   readonly title: string;
@@ -54,8 +54,8 @@ export function countCell(
   if (count === 0) return undefined;
   const look = tone ? `marked ${tone}` : '';
   return href === undefined
-    ? html`<span class=${look}>${whole(count)}</span>`
-    : html`<a class=${look} href=${href}>${whole(count)}</a>`;
+    ? html`<span class=${look}>${formatInteger(count)}</span>`
+    : html`<a class=${look} href=${href}>${formatInteger(count)}</a>`;
 }
 
 function cellView<Item>({ title, look }: Column<Item>, content: unknown): TemplateResult {

@@ -5,7 +5,7 @@ import { html, render } from 'lit-html';
 import { actionDialog } from './action-dialog.ts';
 import { addressOf, hrefOf } from './address.ts';
 import { pageView, topBar } from './frame.ts';
-import { arrive, keepScrollPlaces } from './navigation.ts';
+import { restoreScrollAndFocus, trackScrollPositions } from './navigation.ts';
 import { pageOf } from './pages/routes.ts';
 import { refreshPage, startPolling } from './polling.ts';
 import { signInForm } from './sign-in.ts';
@@ -25,7 +25,7 @@ addEventListener('keydown', (event) => {
 addEventListener('resize', draw);
 addEventListener('hashchange', followAddress);
 applyTheme();
-keepScrollPlaces();
+trackScrollPositions();
 followAddress();
 startPolling();
 
@@ -66,5 +66,5 @@ function draw(): void {
   const isWaiting = page.read && mayShow(page) && (reading.answer ?? reading.error) === undefined;
   if (!state.isArriving || !cluster || isWaiting) return;
   update({ isArriving: false });
-  arrive();
+  restoreScrollAndFocus();
 }

@@ -9,7 +9,7 @@ export function hrefWith(changes: Query): string {
   return hrefOf(state.address.path, { ...state.address.query, ...changes });
 }
 
-export function go(href: string): void {
+export function navigateTo(href: string): void {
   location.hash = href;
 }
 
@@ -19,7 +19,7 @@ export function replaceAddress(href: string): void {
   dispatchEvent(new Event('hashchange'));
 }
 
-export function keepScrollPlaces(): void {
+export function trackScrollPositions(): void {
   history.scrollRestoration = 'manual';
   // Until its data has come, a page is short, and the browser scrolls up by itself. That position
   // must not replace the stored one.
@@ -31,7 +31,7 @@ export function keepScrollPlaces(): void {
 }
 
 /** Called once, when a page has been drawn with its answer. */
-export function arrive(): void {
+export function restoreScrollAndFocus(): void {
   const { scrollY = 0 } = (history.state ?? {}) as { readonly scrollY?: number };
   scrollTo(0, scrollY);
   if (document.activeElement?.closest('main, dialog')) return;

@@ -10,7 +10,7 @@ import { memoryFigures } from './memory.ts';
 import { icon, nodeName } from './parts.ts';
 import { canAct } from './state.ts';
 import type { Tone } from './verdict.ts';
-import { age, counted, latency, size, whole } from './words.ts';
+import { formatAge, formatBytes, formatInteger, formatLatency, pluralize } from './words.ts';
 
 export function nodesView(cluster: ClusterOverview): TemplateResult {
   return html`<section>
@@ -31,7 +31,7 @@ function zonesView(cluster: ClusterOverview): TemplateResult {
       const stoppedCount = workingCount - working(up);
       const loss =
         stoppedCount > 0
-          ? `Its loss stops ${counted(stoppedCount, 'partition')}`
+          ? `Its loss stops ${pluralize(stoppedCount, 'partition')}`
           : 'Its loss stops no partition';
       return html`<div class="zone" role="group" aria-label=${zone === undefined ? 'No known zone' : `Zone ${zone}`}>
         <header>
@@ -51,7 +51,11 @@ function cards(cluster: ClusterOverview, nodes: readonly NodeOverview[]): Templa
 function card(cluster: ClusterOverview, node: NodeOverview): TemplateResult {
   const { nodeId, endpoint, report } = node;
   const [tone, condition] = conditionOf(cluster, node);
-  const facts = [endpoint, report && `v${report.release}`, report && `up ${age(report.uptimeMs)}`];
+  const facts = [
+    endpoint,
+    report && `v${report.release}`,
+    report && `up ${formatAge(report.uptimeMs)}`,
+  ];
   return html`<article class="card node ${tone}" aria-label="Node ${nodeId}">
     <header><h3>${nodeName(nodeId)}</h3><span class="condition">${icon(tone)}<span>${condition}</span></span></header>
     ${report ? [figures(report), memoryView(cluster, report)] : html`<p class="absence">${absenceText(node)}</p>`}
@@ -66,7 +70,9 @@ function conditionOf(
   { findings }: ClusterOverview,
   { nodeId, report, phase }: NodeOverview,
 ): [Tone, string] {
-  const nodeFindings = findings.filter((each) => each.nodeId === nodeId && each.severity !== 'info');
+  const nodeFindings = findings.filter(
+    (each) => each.nodeId === nodeId && each.severity !== 'info',
+  );
   const worst = nodeFindings.find(({ severity }) => severity === 'critical') ?? nodeFindings[0];
   if (worst) return [worst.severity, worst.cause.replace(/^node-/, '').replaceAll('-', ' ')];
   if (!report) return ['unknown', 'no report'];
@@ -82,13 +88,13 @@ function figures({
   return html`<dl>
     <div>
       <dt>Leads</dt>
-      <dd>${whole(leaderCount)} <small>of ${whole(replicaCount)}</small></dd>
+      <dd>${formatInteger(leaderCount)} <small>of ${formatInteger(replicaCount)}</small></dd>
     </div>
     <div>
       <dt>Disk free</dt>
-      <dd>${space ? html`${size(space.freeBytes)} <small>of ${size(space.totalBytes)}</small>` : '–'}</dd>
+      <dd>${space ? html`${formatBytes(space.freeBytes)} <small>of ${formatBytes(space.totalBytes)}</small>` : '–'}</dd>
     </div>
-    <div><dt>Sync</dt><dd>${syncMs === undefined ? '–' : latency(syncMs)}</dd></div>
+    <div><dt>Sync</dt><dd>${syncMs === undefined ? '–' : formatLatency(syncMs)}</dd></div>
   </dl>`;
 }
 
@@ -102,7 +108,7 @@ function memoryView({ findings }: ClusterOverview, report: NodeReport): Template
   const tone = isNearlyFull ? 'warning' : 'unknown';
   return html`<div class="memory ${isRefusing ? 'critical' : tone}"
     title="Writes that may add data are refused at 100 %, before the limit is exceeded.">
-    <span><small>${title}</small> <b>${size(usedBytes)}</b> <small>of ${size(limitBytes)}</small></span>
+    <span><small>${title}</small> <b>${formatBytes(usedBytes)}</b> <small>of ${formatBytes(limitBytes)}</small></span>
     <small class="share">${isRefusing ? 'Refuses new data' : `${percent} % full`}</small>
     <div role="meter" aria-label=${title} aria-valuenow=${percent} .style=${`--share: ${percent}%`}></div>
   </div>`;
@@ -111,5 +117,5 @@ function memoryView({ findings }: ClusterOverview, report: NodeReport): Template
 function absenceText({ absence, silentMs }: NodeOverview): string {
   if (absence === 'earlier-release') return 'It runs an earlier release, which sends no report.';
   if (absence === 'no-answer') return 'It is connected, but did not answer in time.';
-  return silentMs < 1_000 ? 'No contact.' : `No contact for ${age(silentMs)}.`;
+  return silentMs < 1_000 ? 'No contact.' : `No contact for ${formatAge(silentMs)}.`;
 }

@@ -2,11 +2,11 @@
 // long list.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
-import { go } from './navigation.ts';
+import { navigateTo } from './navigation.ts';
 import { icon } from './parts.ts';
-import { clusterMs, state } from './state.ts';
+import { clusterNowMs, state } from './state.ts';
 import type { Tone } from './verdict.ts';
-import { age, dateAndTime, whole } from './words.ts';
+import { dateAndTime, formatAge, formatInteger } from './words.ts';
 
 interface Heading {
   readonly title: string;
@@ -25,12 +25,12 @@ export function heading({ title, above = [], badge, tools }: Heading): TemplateR
   </div>`;
 }
 
-export function condition(tone: Tone, text: string): TemplateResult {
+export function statusBadge(tone: Tone, text: string): TemplateResult {
   return html`<span class="condition ${tone}">${icon(tone)}<span>${text}</span></span>`;
 }
 
 /** Shown instead of a page's content when there is none. */
-export function blank(title: string, text: unknown): TemplateResult {
+export function emptyState(title: string, text: unknown): TemplateResult {
   return html`<div class="card none"><h2>${title}</h2><p>${text}</p></div>`;
 }
 
@@ -38,7 +38,7 @@ export function blank(title: string, text: unknown): TemplateResult {
  * Shown until the page's data has arrived. After a failure it shows nothing, because the
  * frame of the page reports the error.
  */
-export function waiting(): TemplateResult | undefined {
+export function loading(): TemplateResult | undefined {
   return state.reading.error ? undefined : html`<p class="card none">Asking the cluster…</p>`;
 }
 
@@ -54,15 +54,15 @@ export interface Tab {
 export function tabs(label: string, all: readonly Tab[]): TemplateResult {
   const links = all.map(
     ({ text, href, isCurrent, count, tone }) =>
-      html`<a href=${href} aria-current=${isCurrent ? 'true' : nothing}>${text} <small class=${count && tone ? `marked ${tone}` : ''}>${count === undefined ? '' : whole(count)}</small></a>`,
+      html`<a href=${href} aria-current=${isCurrent ? 'true' : nothing}>${text} <small class=${count && tone ? `marked ${tone}` : ''}>${count === undefined ? '' : formatInteger(count)}</small></a>`,
   );
   return html`<nav class="tabs" aria-label=${label}>${links}</nav>`;
 }
 
-export function search(label: string, hrefFor: (text: string) => string, text = ''): unknown {
+export function searchForm(label: string, hrefFor: (text: string) => string, text = ''): unknown {
   const submit = (event: Event): void => {
     event.preventDefault();
-    go(hrefFor((document.getElementById('filter') as HTMLInputElement).value));
+    navigateTo(hrefFor((document.getElementById('filter') as HTMLInputElement).value));
   };
   return html`<form role="search" @submit=${submit}>
     <input id="filter" type="search" maxlength="256" autocapitalize="off" aria-label=${label} placeholder=${label} .value=${text} />
@@ -88,7 +88,7 @@ export function pager(text: string, links: Readonly<Record<string, string | fals
 }
 
 /** Facts that are undefined are left out. */
-export function facts(all: Readonly<Record<string, unknown>>): TemplateResult {
+export function factList(all: Readonly<Record<string, unknown>>): TemplateResult {
   const views = Object.entries(all).map(([title, fact]) =>
     fact === undefined ? nothing : html`<div><dt>${title}</dt><dd>${fact}</dd></div>`,
   );
@@ -96,9 +96,9 @@ export function facts(all: Readonly<Record<string, unknown>>): TemplateResult {
 }
 
 /** Such as `5 min ago` or `in 2 h`, by the cluster's clock. */
-export function when(timeMs: number): TemplateResult {
-  const aheadMs = timeMs - clusterMs();
-  const text = aheadMs > 1_000 ? `in ${age(aheadMs)}` : `${age(-aheadMs)} ago`;
+export function relativeTime(timeMs: number): TemplateResult {
+  const aheadMs = timeMs - clusterNowMs();
+  const text = aheadMs > 1_000 ? `in ${formatAge(aheadMs)}` : `${formatAge(-aheadMs)} ago`;
   return html`<time title=${dateAndTime(timeMs)}>${text}</time>`;
 }
 

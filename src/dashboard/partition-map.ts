@@ -4,7 +4,7 @@
 import { html, svg, type TemplateResult } from 'lit-html';
 import type { Row } from './partition-rows.ts';
 import { icon } from './parts.ts';
-import { counted, whole } from './words.ts';
+import { formatInteger, pluralize } from './words.ts';
 
 /** Cells shrink until the map is about this high, and then the map grows. */
 const heightPx = 130;
@@ -43,9 +43,9 @@ function countsView({ all, filter, failedJobs, onFilter }: MapOptions): Template
     );
   // A number before a problem, as in "1 runs failed", would seem to count its subject.
   const textOf = (condition: string, count: number, tone: string): TemplateResult => {
-    if (tone === 'good') return html`<b>${whole(count)}</b> ${condition}`;
+    if (tone === 'good') return html`<b>${formatInteger(count)}</b> ${condition}`;
     if (condition === 'jobs failed' && failedJobs) return html`<b>${failedJobs}</b> failed`;
-    return html`${condition} in <b>${counted(count, 'partition')}</b>`;
+    return html`${condition} in <b>${pluralize(count, 'partition')}</b>`;
   };
   const buttons = states.map(
     ({ condition, count, tone }) => html`<button aria-pressed=${filter === condition}

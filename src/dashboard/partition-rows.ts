@@ -7,7 +7,7 @@ import { absentNodes, findingsIn } from './margin.ts';
 import { icon, nodeName } from './parts.ts';
 import { state } from './state.ts';
 import { isViewPartial, type Tone } from './verdict.ts';
-import { counted, shortId, size, whole } from './words.ts';
+import { formatBytes, formatInteger, pluralize, shortId } from './words.ts';
 
 export interface Row extends PartitionOverview {
   readonly tone: Tone;
@@ -58,7 +58,7 @@ export const columns: Readonly<Record<string, Column>> = {
   },
   Replicas: { cell: replicas, rank: (row) => row.voters.length, look: 'wide' },
   Size: {
-    cell: ({ stateBytes }) => (stateBytes === undefined ? '–' : size(stateBytes)),
+    cell: ({ stateBytes }) => (stateBytes === undefined ? '–' : formatBytes(stateBytes)),
     // An unknown size comes after an empty state.
     rank: ({ stateBytes = -1 }) => -stateBytes,
     isDescending: true,
@@ -68,7 +68,7 @@ export const columns: Readonly<Record<string, Column>> = {
     cell: ({ lagEntries, isLagUnknown, laggingNode }) =>
       isLagUnknown && laggingNode === undefined
         ? '–'
-        : html`${isLagUnknown ? '?' : whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
+        : html`${isLagUnknown ? '?' : formatInteger(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
     // A replica that has confirmed nothing may be the furthest behind.
     rank({ lagEntries, isLagUnknown, laggingNode }) {
       if (!isLagUnknown) return -lagEntries;
@@ -78,13 +78,13 @@ export const columns: Readonly<Record<string, Column>> = {
     look: 'number',
   },
   Log: {
-    cell: (row) => (row.keptBy ? counted(row.logEntries, 'entry', 'entries') : '–'),
+    cell: (row) => (row.keptBy ? pluralize(row.logEntries, 'entry', 'entries') : '–'),
     rank: (row) => -row.logEntries,
     isDescending: true,
     look: 'number wide',
   },
   'Since checkpoint': {
-    cell: (row) => (row.keptBy ? size(row.bytesSinceCheckpoint) : '–'),
+    cell: (row) => (row.keptBy ? formatBytes(row.bytesSinceCheckpoint) : '–'),
     rank: (row) => -row.bytesSinceCheckpoint,
     isDescending: true,
     look: 'number widest',
@@ -120,7 +120,7 @@ export function rowsOf(
 }
 
 /** All partitions, by their ids. */
-export function judgedRows(cluster: ClusterOverview): Row[] {
+export function rowsWithHealth(cluster: ClusterOverview): Row[] {
   const { nodes, partitions } = cluster;
   const isPartial = isViewPartial(cluster);
   const absent = absentNodes(cluster);

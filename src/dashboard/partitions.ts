@@ -5,12 +5,12 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { ClusterOverview } from '../index.ts';
-import { go, hrefWith, replaceAddress } from './navigation.ts';
+import { hrefWith, navigateTo, replaceAddress } from './navigation.ts';
 import { heading } from './page-parts.ts';
 import { mapView } from './partition-map.ts';
-import { columns, judgedRows, type Row, rowsOf } from './partition-rows.ts';
+import { columns, type Row, rowsOf, rowsWithHealth } from './partition-rows.ts';
 import { state, update } from './state.ts';
-import { whole } from './words.ts';
+import { formatInteger } from './words.ts';
 
 const rowPx = 38;
 const visibleRows = 14;
@@ -40,7 +40,7 @@ export function partitionsView(
   const { order } = state;
   const { filter = '' } = state.address.query;
   const inputs = [cluster, filter, order];
-  if (cluster !== sources[0]) all = judgedRows(cluster);
+  if (cluster !== sources[0]) all = rowsWithHealth(cluster);
   if (inputs.some((input, at) => input !== sources[at]))
     rows = rowsOf(cluster, all, { filter, order });
   sources = inputs;
@@ -62,7 +62,7 @@ export function partitionsView(
       onOpen: open,
     }),
   );
-  const badge = html`<span class="muted">${filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</span>`;
+  const badge = html`<span class="muted">${filter && `${formatInteger(rows.length)} of `}${formatInteger(cluster.partitions.length)}</span>`;
   const tools = html`<input id="filter" type="search" aria-label="Filter" placeholder="Id, leader, state or key"
     autocapitalize="off" .value=${filter} @keydown=${onFilterKey}
     @input=${({ target }: Event) => setFilter((target as HTMLInputElement).value)} />`;
@@ -128,7 +128,7 @@ function onFilterKey(event: KeyboardEvent): void {
 
 function open({ partitionId }: Row): void {
   update({ cursorId: partitionId });
-  go(hrefWith({ partition: String(partitionId) }));
+  navigateTo(hrefWith({ partition: String(partitionId) }));
 }
 
 /** Each machine has keys of its own. The option `stateMachine` has the empty name. */
@@ -144,7 +144,7 @@ function keyButton(machine: string): TemplateResult {
 }
 
 function findKey(machine: string | undefined): void {
-  go(hrefWith({ key: state.address.query.filter, machine }));
+  navigateTo(hrefWith({ key: state.address.query.filter, machine }));
 }
 
 function setFilter(filter: string): void {

@@ -2,35 +2,35 @@
 // user points at, or the newest.
 
 import { html, nothing, svg, type TemplateResult } from 'lit-html';
-import { type Figure, historyMsMax, type Point, ticksOf } from './history.ts';
+import { historyMsMax, type MetricName, type Point, ticksOf } from './history.ts';
 import { state, update } from './state.ts';
-import { age, latency, roughly, shortId, timeOfDay } from './words.ts';
+import { formatAge, formatCompact, formatLatency, shortId, timeOfDay } from './words.ts';
 
 interface Plot {
   readonly title: string;
   /** Formats a value for the legend and the axis. */
   readonly text: (value: number) => string;
   /** The metric that each line shows, by its label. */
-  readonly lines: Readonly<Record<string, Figure>>;
+  readonly lines: Readonly<Record<string, MetricName>>;
 }
 
 const plots: readonly Plot[] = [
   {
     title: 'Requests per second',
-    text: roughly,
+    text: formatCompact,
     lines: { writes: 'writes', reads: 'reads', failed: 'failures' },
   },
   {
     title: 'Latency',
-    text: latency,
+    text: formatLatency,
     lines: { 'write p50': 'writeMedianMs', 'write p99': 'writeTailMs', 'read p99': 'readTailMs' },
   },
   {
     title: 'Disk sync',
-    text: latency,
+    text: formatLatency,
     lines: { p50: 'syncMedianMs', 'worst p99': 'syncTailMs' },
   },
-  { title: 'Lag in entries', text: roughly, lines: { 'slowest replica': 'lagEntries' } },
+  { title: 'Lag in entries', text: formatCompact, lines: { 'slowest replica': 'lagEntries' } },
 ];
 
 export function plotsView(): TemplateResult {
@@ -40,7 +40,7 @@ export function plotsView(): TemplateResult {
   return html`<section>
     <header>
       <h2>Activity</h2>
-      <span class="muted">${isPointed ? `at ${timeOfDay(shown.atMs)}` : `last ${age(spanMs())}`}</span>
+      <span class="muted">${isPointed ? `at ${timeOfDay(shown.atMs)}` : `last ${formatAge(spanMs())}`}</span>
     </header>
     <div class="plots" tabindex="0" role="group" aria-label="Plots; the arrow keys move in time"
       @keydown=${onArrowKey} @blur=${clearPointer} @pointerleave=${clearPointer}>
@@ -53,7 +53,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
   const metrics = Object.values(lines);
   const values = state.points.flatMap((point) => metrics.flatMap((metric) => point[metric] ?? []));
   const top = roundedUp(Math.max(1, ...values));
-  const colour = (metric: Figure): string =>
+  const colour = (metric: MetricName): string =>
     metric === 'failures' ? 'failures' : `line-${metrics.indexOf(metric)}`;
   const legend = Object.entries(lines).map(([label, metric]) => {
     const value = shown?.[metric];
@@ -84,7 +84,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
 }
 
 /** One curve for each stretch without a gap. */
-function curves(metric: Figure, top: number): TemplateResult[] {
+function curves(metric: MetricName, top: number): TemplateResult[] {
   const stretches: [number, number][][] = [[]];
   for (const each of state.points) {
     const value = each[metric];

@@ -10,7 +10,7 @@ import type { ClusterOverview, NodeReport } from '../index.ts';
 import { withReports } from './calls.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
-import { answerSignal, ask, Refusal, reasonOf, tokenKey } from './requests.ts';
+import { fetchJson, Refusal, reasonOf, timeoutSignal, tokenKey } from './requests.ts';
 import { mayShow, type State, state, update } from './state.ts';
 
 /** Milliseconds by which an answer may be overdue before the page says so. */
@@ -72,7 +72,7 @@ export async function refreshPage(): Promise<void> {
   const startMs = Date.now();
   pageTimes = { startMs };
   try {
-    const answer = await page.read(AbortSignal.any([replaced, answerSignal()]), cluster);
+    const answer = await page.read(AbortSignal.any([replaced, timeoutSignal()]), cluster);
     if (!replaced.aborted) update({ reading: { answer, answeredMs: Date.now() } });
   } catch (error) {
     if (!replaced.aborted) notePageFailure(reasonOf(error));
@@ -99,10 +99,10 @@ export async function refresh(): Promise<void> {
   clusterPoll = new AbortController();
   dueMs = undefined;
   const replaced = clusterPoll.signal;
-  const signal = AbortSignal.any([replaced, answerSignal()]);
+  const signal = AbortSignal.any([replaced, timeoutSignal()]);
   try {
-    const { access } = await ask<{ access: Access }>('access', { signal });
-    const cluster = withKnownZones(await ask<ClusterOverview>('cluster', { signal }));
+    const { access } = await fetchJson<{ access: Access }>('access', { signal });
+    const cluster = withKnownZones(await fetchJson<ClusterOverview>('cluster', { signal }));
     const nowMs = Date.now();
     const answers = { atMs: nowMs, before: reports, cluster };
     const gap = state.staleReason ? [{ atMs: nowMs - 1 }] : [];

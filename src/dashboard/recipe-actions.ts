@@ -7,8 +7,8 @@ import type { JobState } from '../recipes/queues/types.ts';
 import type { Action } from './actions.ts';
 import { hrefOf } from './address.ts';
 import type { Kind } from './item-actions.ts';
-import { ask } from './requests.ts';
-import { counted } from './words.ts';
+import { fetchJson } from './requests.ts';
+import { pluralize } from './words.ts';
 
 const downgradeWarning = 'After the first such change, you cannot downgrade to release 0.3.0.';
 
@@ -16,7 +16,7 @@ const downgradeWarning = 'After the first such change, you cannot downgrade to r
  * Sends a call in the body, as `kommander/client` does, because not every name fits into a path.
  */
 export async function callRecipe<Result>(call: object, signal: AbortSignal): Promise<Result> {
-  return (await ask<{ result: Result }>('recipes', { body: { op: 'recipe', call }, signal }))
+  return (await fetchJson<{ result: Result }>('recipes', { body: { op: 'recipe', call }, signal }))
     .result;
 }
 
@@ -91,7 +91,7 @@ export function drainQueue(name: string): Action {
       let count = 0;
       for (let step: Partial<Drained> = {}; !step.isDone; count += step.count ?? 0)
         step = await callRecipe({ kind: 'queue.drain', name, throughId: step.throughId }, signal);
-      return `${counted(count, 'job is', 'jobs are')} removed.`;
+      return `${pluralize(count, 'job is', 'jobs are')} removed.`;
     },
   );
 }

@@ -33,7 +33,7 @@ export const tokenKey = 'kommander-token';
 const answerMsMax = 20_000;
 
 /** Ends a request whose answer does not come. */
-export function answerSignal(): AbortSignal {
+export function timeoutSignal(): AbortSignal {
   return AbortSignal.timeout(answerMsMax);
 }
 
@@ -53,12 +53,12 @@ export async function send(path: string, { body, signal }: RequestOptions): Prom
 }
 
 /** For answers with values of the application, in which null must stay null. */
-export async function askValues<Json>(path: string, call: RequestOptions): Promise<Json> {
+export async function fetchJsonWithNulls<Json>(path: string, call: RequestOptions): Promise<Json> {
   return (await (await send(path, call)).json()) as Json;
 }
 
 /** The JSON of an answer. What was undefined on the node, and sent as null, is undefined again. */
-export async function ask<Json>(path: string, call: RequestOptions): Promise<Json> {
+export async function fetchJson<Json>(path: string, call: RequestOptions): Promise<Json> {
   const json: unknown = await (await send(path, call)).json();
   // A reviver would be called for each of the many values, at several times the cost.
   const objects = [json as Record<string, unknown>];

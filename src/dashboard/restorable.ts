@@ -13,7 +13,7 @@ export interface TimeRange {
 }
 
 /** The stretches, sorted by their beginnings. They overlap only where the clock was set back. */
-export function stretchesOf(
+export function timeRangesOf(
   { periods, isDamaged }: BackupTimesJson,
   { ageMs, newestCutMs }: Pick<BackupStatus, 'ageMs' | 'newestCutMs'>,
   nowMs: number,
@@ -41,7 +41,10 @@ export function stretchesOf(
 /**
  * The ends of a gap can be restored. Undefined before the first recovery point, and in the future.
  */
-export function stretchAt(stretches: readonly TimeRange[], timeMs: number): TimeRange | undefined {
+export function timeRangeAt(
+  stretches: readonly TimeRange[],
+  timeMs: number,
+): TimeRange | undefined {
   const around = stretches.filter(({ fromMs, untilMs }) => fromMs <= timeMs && timeMs <= untilMs);
   return around.find(({ kind }) => kind === 'restorable') ?? around[0];
 }

@@ -5,7 +5,7 @@ import type { RunStatus, RunSummary } from '../workflows/index.ts';
 import type { Action } from './actions.ts';
 import { hrefOf } from './address.ts';
 import { actionOn, type Kind, type Verb } from './item-actions.ts';
-import { askValues, Refusal } from './requests.ts';
+import { fetchJsonWithNulls, Refusal } from './requests.ts';
 import type { Tone } from './verdict.ts';
 
 /** In the order in which they deserve a look. */
@@ -27,7 +27,7 @@ export async function callWorkflows<Result>(
   signal: AbortSignal,
 ): Promise<Result | undefined> {
   const body = { service: 'workflows', name, input: JSON.stringify(input) };
-  const { result, refusal, details } = await askValues<CallJson>('call', { body, signal });
+  const { result, refusal, details } = await fetchJsonWithNulls<CallJson>('call', { body, signal });
   if (refusal === undefined || refusal === 'NO_SUCH_RUN') return result as Result | undefined;
   const message = typeof details === 'string' ? `${refusal}: ${details}` : refusal;
   throw new Refusal({ code: 'COMMAND_REFUSED', message });

@@ -2,7 +2,7 @@
 // ask a node of release 0.4.0, which has the query `inspect` but not `timeline`.
 
 import type { RunDetails, StepSummary } from '../workflows/index.ts';
-import type { Phase, Timeline, TimelineQuestion } from '../workflows/service/timeline.ts';
+import type { Phase, Timeline, TimelineRequest } from '../workflows/service/timeline.ts';
 import { Refusal } from './requests.ts';
 import { callWorkflows } from './run-actions.ts';
 
@@ -15,7 +15,7 @@ const stepsMax = 50;
 
 /** Undefined for a run that is not kept. @throws Refusal */
 export async function askTimeline(
-  question: TimelineQuestion,
+  question: TimelineRequest,
   signal: AbortSignal,
 ): Promise<ShownRun | undefined> {
   try {
@@ -28,7 +28,7 @@ export async function askTimeline(
   }
 }
 
-function timelineFrom(run: RunDetails, question: TimelineQuestion): ShownRun {
+function timelineFrom(run: RunDetails, question: TimelineRequest): ShownRun {
   const narrowed = run.steps.filter(
     ({ name, status, failureCount }) =>
       status !== 'done' || failureCount > 0 || name.startsWith('undo:'),

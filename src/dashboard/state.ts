@@ -67,7 +67,7 @@ export function update(changes: Partial<State>): void {
 }
 
 /** The time of the node that serves the page. The browser's clock may be far from it. */
-export function clusterMs(): number {
+export function clusterNowMs(): number {
   const { cluster, nowMs, answeredMs } = state;
   const report = cluster?.nodes.find(({ nodeId }) => nodeId === cluster.nodeId)?.report;
   return report === undefined ? nowMs : report.wallMs + nowMs - answeredMs;

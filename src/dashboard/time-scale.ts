@@ -18,7 +18,9 @@ const folding = { msMin: 2_000, factor: 5, share: 0.2 } as const;
 /** @param times at least one, in any order */
 export function timeScaleOf(times: readonly number[]): TimeScale {
   const sortedTimes = [...new Set(times)].sort((a, b) => a - b);
-  const stretches = sortedTimes.slice(1).map((untilMs, at) => ({ fromMs: sortedTimes[at] ?? 0, untilMs }));
+  const stretches = sortedTimes
+    .slice(1)
+    .map((untilMs, at) => ({ fromMs: sortedTimes[at] ?? 0, untilMs }));
   const lengths = stretches.map(({ fromMs, untilMs }) => untilMs - fromMs);
   let [keptMs, foldedFromMs] = [0, Infinity];
   for (const ms of lengths.toSorted((a, b) => a - b)) {

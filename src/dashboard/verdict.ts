@@ -3,7 +3,15 @@
 
 import type { ClusterOverview, Finding } from '../index.ts';
 import { isOutage, marginsOf } from './margin.ts';
-import { age, capitalized, counted, gist, sentence, timeOfDay, whole } from './words.ts';
+import {
+  capitalized,
+  formatAge,
+  formatInteger,
+  pluralize,
+  sentence,
+  shortSummary,
+  timeOfDay,
+} from './words.ts';
 
 export type Tone = Finding['severity'] | 'good' | 'unknown';
 
@@ -35,7 +43,7 @@ export function verdictOf({ cluster, staleReason, answeredMs, nowMs }: Contact):
     tone: 'warning',
     headline: `No contact with node ${cluster.nodeId}`,
     detail:
-      `${sentence(staleReason)} What you see is from ${timeOfDay(answeredMs)}, ${age(nowMs - answeredMs)} ago. ` +
+      `${sentence(staleReason)} What you see is from ${timeOfDay(answeredMs)}, ${formatAge(nowMs - answeredMs)} ago. ` +
       'The cluster may still work: open the dashboard of another node. This page keeps trying.',
   };
 }
@@ -69,13 +77,13 @@ function clusterVerdict(cluster: ClusterOverview): Verdict {
   const isPartial = isViewPartial(cluster);
   const detail = isPartial
     ? `Node ${nodeId} sees only a part of the cluster. The other nodes may still work: open the dashboard of one.`
-    : `${nodes.length - silentCount} of ${counted(nodes.length, 'node reports', 'nodes report')}. ` +
-      `${whole(partitions.length - leaderlessCount)} of ${whole(partitions.length)} partitions have a leader.` +
-      (cluster.backup ? ` The backup is at most ${age(cluster.backup.ageMs)} behind.` : '');
+    : `${nodes.length - silentCount} of ${pluralize(nodes.length, 'node reports', 'nodes report')}. ` +
+      `${formatInteger(partitions.length - leaderlessCount)} of ${formatInteger(partitions.length)} partitions have a leader.` +
+      (cluster.backup ? ` The backup is at most ${formatAge(cluster.backup.ageMs)} behind.` : '');
   const lost = findings.find(({ cause }) => cause === 'quorum-lost');
   if (lost) {
     const { partitionCount = partitions.length } = lost;
-    const where = ` in ${whole(partitionCount)} of ${whole(partitions.length)} partitions`;
+    const where = ` in ${formatInteger(partitionCount)} of ${formatInteger(partitions.length)} partitions`;
     return {
       tone,
       detail,
@@ -86,7 +94,7 @@ function clusterVerdict(cluster: ClusterOverview): Verdict {
     return {
       tone,
       detail,
-      headline: `${counted(leaderlessCount, 'partition has', 'partitions have')} no known leader`,
+      headline: `${pluralize(leaderlessCount, 'partition has', 'partitions have')} no known leader`,
     };
   if (worst) {
     const effects = isPartial ? [] : consequences(problems);
@@ -96,7 +104,7 @@ function clusterVerdict(cluster: ClusterOverview): Verdict {
     return { tone, detail: [...effects, detail].join(' '), headline };
   }
   if (silentCount > 0)
-    return { tone, detail, headline: `No report from ${counted(silentCount, 'node')}` };
+    return { tone, detail, headline: `No report from ${pluralize(silentCount, 'node')}` };
   return { tone: 'good', detail, headline: 'All is well' };
 }
 
@@ -116,13 +124,13 @@ function marginText(cluster: ClusterOverview, problems: readonly Finding[]): str
     weakest.length === margins.length &&
     weakest.every(({ partition }) => partition.votersOutgoing === undefined) &&
     new Set(weakest.map(({ voters }) => voters.join())).size === 1;
-  const count = ['one', 'two', 'three'][spareCount] ?? whole(spareCount + 1);
+  const count = ['one', 'two', 'three'][spareCount] ?? formatInteger(spareCount + 1);
   const failures = `${count} more ${spareCount === 0 ? 'failure' : 'failures'}`;
   if (isUniform) return `Writes work; ${failures} ${spareCount === 0 ? 'stops' : 'stop'} them`;
   // Whether they stop depends on which nodes fail.
   const where =
     weakest.length < margins.length
-      ? `${whole(weakest.length)} of ${whole(margins.length)}`
+      ? `${formatInteger(weakest.length)} of ${formatInteger(margins.length)}`
       : 'some';
   return `Writes work; ${failures} can stop them in ${where} partitions`;
 }
@@ -131,8 +139,8 @@ function problemsText(worst: Finding, problems: readonly Finding[]): string {
   const alike = problems.filter(({ cause }) => cause === worst.cause);
   const joint = alike.length > 1 ? jointSummary(worst, alike) : undefined;
   const otherCount = problems.length - (joint === undefined ? 1 : alike.length);
-  const problem = joint ?? gist(worst.summary);
-  return otherCount > 0 ? `${problem}, and ${counted(otherCount, 'more problem')}` : problem;
+  const problem = joint ?? shortSummary(worst.summary);
+  return otherCount > 0 ? `${problem}, and ${pluralize(otherCount, 'more problem')}` : problem;
 }
 
 /**
@@ -145,7 +153,7 @@ function jointSummary({ cause }: Finding, alike: readonly Finding[]): string | u
   if (cause === 'memory-nearly-full') return `the memory of ${alike.length} nodes is nearly full`;
   if (cause !== 'replicas-differ') return undefined;
   const count = alike.reduce((sum, { partitionCount = 1 }) => sum + partitionCount, 0);
-  return `the replicas of ${whole(count)} partitions hold different states`;
+  return `the replicas of ${formatInteger(count)} partitions hold different states`;
 }
 
 /** What clients notice in a cluster that has all its leaders, and so looks as if it worked. */

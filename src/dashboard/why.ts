@@ -10,7 +10,7 @@ import { linkOf } from './links.ts';
 import { hrefWith, replaceAddress } from './navigation.ts';
 import { icon, nodeName, notice, prose, table } from './parts.ts';
 import { state } from './state.ts';
-import { capitalized, sentence, size, whole } from './words.ts';
+import { capitalized, formatBytes, formatInteger, sentence } from './words.ts';
 
 /** Root causes come first; further findings are folded, so that the nodes stay in sight. */
 const unfoldedMax = 3;
@@ -80,7 +80,7 @@ function answersView({ partitionId, answers, replicas }: PartitionExplanation): 
       return [
         nodeName(nodeId),
         stopped ? 'stopped' : part,
-        ...[term, lastIndex, commitIndex, lastApplied].map(whole),
+        ...[term, lastIndex, commitIndex, lastApplied].map(formatInteger),
       ];
     },
   );
@@ -88,7 +88,7 @@ function answersView({ partitionId, answers, replicas }: PartitionExplanation): 
     <div><h3>Who leads?</h3><p>${sentence(answers.leader, state.cluster?.nodes)}</p></div>
     <div><h3>What do writes wait for?</h3><p>${sentence(answers.writes, state.cluster?.nodes)}</p></div>
     <div><h3>What keeps the log?</h3><p>${sentence(answers.log, state.cluster?.nodes)}</p></div>
-    ${stateBytes === undefined ? nothing : html`<div><h3>How large is its state?</h3><p>About ${size(stateBytes)}.</p></div>`}
+    ${stateBytes === undefined ? nothing : html`<div><h3>How large is its state?</h3><p>About ${formatBytes(stateBytes)}.</p></div>`}
     ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
 }
 

@@ -6,27 +6,27 @@ const time = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const date = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 const runsMax = 8;
 
-export const whole = (value: number): string => exact.format(value);
-export const roughly = (value: number): string => rounded.format(value);
+export const formatInteger = (value: number): string => exact.format(value);
+export const formatCompact = (value: number): string => rounded.format(value);
 export const timeOfDay = (wallMs: number): string => time.format(wallMs);
 export const dateAndTime = (wallMs: number): string =>
   `${date.format(wallMs)}, ${timeOfDay(wallMs)}`;
 
-export function counted(count: number, one: string, many = `${one}s`): string {
-  return `${whole(count)} ${count === 1 ? one : many}`;
+export function pluralize(count: number, one: string, many = `${one}s`): string {
+  return `${formatInteger(count)} ${count === 1 ? one : many}`;
 }
 
-export function size(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
-  return `${roughly(bytes / 1_024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power] ?? ''}`;
+  return `${formatCompact(bytes / 1_024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power] ?? ''}`;
 }
 
-export function latency(ms: number): string {
+export function formatLatency(ms: number): string {
   if (ms < 1) return `${Number(ms.toPrecision(1))} ms`;
-  return ms < 999.5 ? `${roughly(ms)} ms` : `${roughly(ms / 1_000)} s`;
+  return ms < 999.5 ? `${formatCompact(ms)} ms` : `${formatCompact(ms / 1_000)} s`;
 }
 
-export function age(ms: number): string {
+export function formatAge(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1_000));
   if (seconds < 120) return `${seconds} s`;
   if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
@@ -35,9 +35,9 @@ export function age(ms: number): string {
     : `${Math.floor(seconds / 86_400)} days`;
 }
 
-/** As `age`, but exact for what has taken less than a minute. */
-export function duration(ms: number): string {
-  return ms < 60_000 ? latency(Math.max(0, ms)) : age(ms);
+/** As `formatAge`, but exact for what has taken less than a minute. */
+export function formatDuration(ms: number): string {
+  return ms < 60_000 ? formatLatency(Math.max(0, ms)) : formatAge(ms);
 }
 
 type Nodes = readonly { readonly nodeId: string }[];
@@ -49,7 +49,7 @@ export function capitalized(text: string, nodes: Nodes = []): string {
 }
 
 /** What follows a colon in the summary of a finding is detail, which the finding itself shows. */
-export function gist(summary: string): string {
+export function shortSummary(summary: string): string {
   return summary.replace(/: .*/, '');
 }
 
@@ -69,7 +69,7 @@ export function shortId(nodeId: string, nodes: Nodes): string {
 }
 
 /** Such as `1–3, 7`. */
-export function idRuns(ids: readonly number[]): string {
+export function formatIdRanges(ids: readonly number[]): string {
   const all = new Set(ids);
   const sorted = [...all].sort((a, b) => a - b);
   const lasts = sorted.filter((id) => !all.has(id + 1));
@@ -78,6 +78,6 @@ export function idRuns(ids: readonly number[]): string {
     .map((first, at) => [...new Set([first, lasts[at]])].join('–'));
   return (
     runs.slice(0, runsMax).join(', ') +
-    (runs.length > runsMax ? `, … (${whole(all.size)} in all)` : '')
+    (runs.length > runsMax ? `, … (${formatInteger(all.size)} in all)` : '')
   );
 }

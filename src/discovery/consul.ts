@@ -130,7 +130,10 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
     });
   }
 
-  function queryInstances<Result>(call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>, wait = '') {
+  function queryInstances<Result>(
+    call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>,
+    wait = '',
+  ) {
     const path = `/v1/health/service/${service}?passing=true${wait}`;
     return http.call({ method: 'GET', path, headers, ...call });
   }
@@ -168,7 +171,10 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
       }),
     // At least 1: with 0 every query would return at once.
     awaitChange: (signal) =>
-      queryInstances({ signal, isWatch: true, read: () => {} }, `&index=${Math.max(1, index)}&wait=60s`),
+      queryInstances(
+        { signal, isWatch: true, read: () => {} },
+        `&index=${Math.max(1, index)}&wait=60s`,
+      ),
     close: () => http.close(),
   };
 }

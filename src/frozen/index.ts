@@ -7,7 +7,7 @@ import type { PartitionId } from '../ports/wal.ts';
 import type { AnyDefinition } from '../services/definition.ts';
 import { type Deployed, deployedKey } from '../services/deployed.ts';
 import { instanceOf } from '../services/machine.ts';
-import { placedCommands } from '../services/service/message-addresses.ts';
+import { labelledCommands } from '../services/service/message-addresses.ts';
 import { buildsFormat } from './builds/format.ts';
 import { type BuildsFolder, openBuilds } from './builds/open-versions.ts';
 import { chainOf, type Defined, define, draftOf, type VersionParts } from './chain.ts';
@@ -21,7 +21,7 @@ import { joinedSql, recordFormat } from './record.ts';
 export const bundledVersions: object = {
   _define(definition: AnyDefinition): object {
     const { queries, events } = definition;
-    return { definition, commands: placedCommands(definition), queries, events };
+    return { definition, commands: labelledCommands(definition), queries, events };
   },
 };
 

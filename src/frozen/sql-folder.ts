@@ -80,7 +80,13 @@ function filesIn(folder: string, frozenNames: ReadonlySet<string>): SqlFile[] {
     const text = asStored(bytes.toString());
     const { sql, problem } = upSectionOf(text);
     const isDown = !listed.includes(name) && undoesAnother(name, names);
-    return { name, sql, text, isDown, problem: ambiguityOf(name) ?? problemOfBytes(bytes) ?? problem };
+    return {
+      name,
+      sql,
+      text,
+      isDown,
+      problem: ambiguityOf(name) ?? problemOfBytes(bytes) ?? problem,
+    };
   });
 }
 

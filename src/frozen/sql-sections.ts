@@ -30,7 +30,8 @@ export function upSectionOf(text: string): UpSection {
   let doubtful: string | undefined;
   for (const { 0: found, 1: comment, index } of text.matchAll(sqlToken)) {
     if (comment === undefined) {
-      if (doubtful !== undefined && !found.startsWith('/*')) return ambiguousSection(text, doubtful);
+      if (doubtful !== undefined && !found.startsWith('/*'))
+        return ambiguousSection(text, doubtful);
       if (found === '(') depth++;
       if (found === ')' || found === ';') depth = found === ';' ? 0 : depth - 1;
       continue;

@@ -6,7 +6,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../base/endpoint.ts';
-import type { Carried } from '../client/protocol/socket.ts';
+import type { SocketMode } from '../client/protocol/socket.ts';
 import {
   listenAt,
   openTlsMaterial,
@@ -56,7 +56,7 @@ export interface HttpApiOptions<Given = unknown> {
    * What a WebSocket may carry. Absent: all requests, but only streams where a proxy or middleware
    * may be what checks the callers.
    */
-  readonly webSocket?: Carried | undefined;
+  readonly webSocket?: SocketMode | undefined;
   /** Read at every request until a node is attached. */
   readonly start?: ServerStart;
   /** The clock for the reports of refusals, and the reading of the token file. */

@@ -9,7 +9,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 
 const aCount = { min: 0, max: Number.MAX_SAFE_INTEGER };
 
-export const onceRules: Readonly<Record<string, Rule>> = {
+export const idempotencyRules: Readonly<Record<string, Rule>> = {
   idempotencyKey: {
     expected: '1 to 255 characters of printable ASCII',
     accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),

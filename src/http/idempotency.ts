@@ -33,13 +33,13 @@ const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
 const bareKey = /^[!#-~]{1,255}$/;
 
 /** The node that a request has reached, and how long it remembers an idempotency key. */
-export interface Remembering {
+export interface SessionSettings {
   readonly node: Pick<KommanderNode, 'clock'>;
   readonly sessionMs: number;
 }
 
 /**
- * The options of a write; none if its request has no key. See `onceOptions`.
+ * The options of a write; none if its request has no key. See `idempotentWriteOptions`.
  *
  * @param age the parameter `idempotency-age-ms`
  * @throws INVALID_ARGUMENT
@@ -48,7 +48,7 @@ export interface Remembering {
 export function parseIdempotency(
   headers: RouteContext['headers'],
   age: string | undefined,
-  served: Remembering,
+  served: SessionSettings,
 ): WriteOptions {
   const given = headers['idempotency-key']?.toString();
   const name = 'idempotency-sequence';
@@ -60,7 +60,7 @@ export function parseIdempotency(
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
     throw invalidArgument('idempotency-key', message);
   }
-  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, served);
+  return idempotentWriteOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, served);
 }
 
 /**
@@ -69,9 +69,9 @@ export function parseIdempotency(
  *
  * @throws SESSION_EXPIRED
  */
-export function onceOptions(
+export function idempotentWriteOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
-  { node, sessionMs }: Remembering,
+  { node, sessionMs }: SessionSettings,
 ): HandleOptions {
   if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {

@@ -136,7 +136,9 @@ function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
     );
 }
 
-function likelyMistakeIn(token: string): { readonly advice: string; readonly meant?: string } | undefined {
+function likelyMistakeIn(
+  token: string,
+): { readonly advice: string; readonly meant?: string } | undefined {
   if (misplacedLimit.test(token)) return { advice: misplacedAdvice };
   // The part before the comma is not accepted as read-only: its holder could append the rest, and
   // would have full access.

@@ -6,7 +6,7 @@ import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { assert } from '../base/assert.ts';
 import { messageOf } from '../base/thrown.ts';
-import { writtenAscii } from '../base/written-text.ts';
+import { decodeAsciiFile } from '../base/written-text.ts';
 import type { Claims } from '../client/protocol/signed-tokens.ts';
 import { readWrittenBytes } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -115,7 +115,7 @@ export function readTokenFile(file: string): string {
     // A pipe can be read only once; the next read would block.
     if (statSync(file, { throwIfNoEntry: false })?.isFile() === false)
       throw new Error('it is not a file');
-    return writtenAscii(readWrittenBytes(file));
+    return decodeAsciiFile(readWrittenBytes(file));
   } catch (cause) {
     throw badTokens(file, `it cannot be read: ${messageOf(cause)}`, cause);
   }

@@ -4,14 +4,14 @@
 
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
 import { usageError } from '../base/usage-error.ts';
-import { writtenText } from '../base/written-text.ts';
+import { decodeTextFile } from '../base/written-text.ts';
 
 /** Bytes of a file that a person writes. */
 const writtenBytesMax = 1_048_576;
 
 /** @throws Error the file cannot be read; the message fits after "cannot be read: " */
 export function readWrittenText(path: string): string {
-  return writtenText(readWrittenBytes(path));
+  return decodeTextFile(readWrittenBytes(path));
 }
 
 /** Reads a file without decoding it. The file may be a pipe: `--config <(…)`. */

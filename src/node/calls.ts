@@ -3,7 +3,7 @@
 // reaches the log only after the state machine has accepted it.
 
 import { KommanderError } from '../base/errors.ts';
-import { isThenable, watch } from '../base/thenables.ts';
+import { isThenable, onRejection } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import { isForOperators } from '../services/service/answer-query.ts';
 import { isServing } from './api/index.ts';
@@ -18,7 +18,7 @@ import {
   partitionOf,
   queryHere,
   queryThere,
-  refused,
+  refusedByMachine,
   routedVersion,
 } from './replica/index.ts';
 import type { KommanderNode, NodeSettings } from './shared/index.ts';
@@ -39,7 +39,7 @@ export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
       return { index, term, timestamp, resultJson: jsonOf(result) };
     },
     async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
-      if (isForOperators(query)) throw refused('query', undefined);
+      if (isForOperators(query)) throw refusedByMachine('query', undefined);
       const read = checkedRead(layers.replicas, {
         consistency,
         maxStalenessMs,
@@ -99,11 +99,14 @@ export function checkAccepted(
   try {
     isAccepted = machine.accepts(type, data);
   } catch (error) {
-    throw refused('command', error);
+    throw refusedByMachine('command', error);
   }
   if (isAccepted === true) return;
-  if (!isThenable(isAccepted)) throw refused('command', undefined);
+  if (!isThenable(isAccepted)) throw refusedByMachine('command', undefined);
   // If this promise is rejected, the unhandled rejection must not end the process.
-  watch(isAccepted, () => {});
-  throw refused('command', new Error('its accepts() returned a promise instead of a boolean'));
+  onRejection(isAccepted, () => {});
+  throw refusedByMachine(
+    'command',
+    new Error('its accepts() returned a promise instead of a boolean'),
+  );
 }

@@ -142,6 +142,9 @@ function checkFrames(settings: NodeSettings, frameBytesMax: number | undefined):
   for (const option of ['entryBytesMax', 'appendBytesMax'] as const) {
     if (settings[option] + frameOverheadBytes <= frameBytesMax) continue;
     const limitBytes = frameBytesMax - frameOverheadBytes;
-    throw invalidOption(option, `is ${settings[option]}; the limit of this transport is ${limitBytes}`);
+    throw invalidOption(
+      option,
+      `is ${settings[option]}; the limit of this transport is ${limitBytes}`,
+    );
   }
 }

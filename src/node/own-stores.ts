@@ -33,7 +33,8 @@ export function checkOwnStores(layers: Layers): void {
     // entry that it has left out. The state machine's store may have passed those entries.
     const { afterIndex = 0, throughIndex = 0 } = gaps.at(-1) ?? {};
     const logIndex = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
-    if (logIndex <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0)) continue;
+    if (logIndex <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0))
+      continue;
     throw new KommanderError(
       `the store of the state machine of partition ${partitionId} ends at entry ${index}, which the restored or recovered log does not have. Give it an empty store, or the one that the recovery plan names`,
       { code: 'APPLY_FAILED', details: { partitionId, index } },

@@ -33,7 +33,7 @@ import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
 import type { Layers } from './layers.ts';
 import { notePartOfFrame } from './peers/index.ts';
 import type { FirstMembers, NodeSettings } from './shared/index.ts';
-import { clusterIdOf, formedBy, recoveredFrom } from './shared/index.ts';
+import { clusterIdOf, describeFormation, recoveredFrom } from './shared/index.ts';
 
 /** A node as the network sees it. */
 export interface Presence {
@@ -112,7 +112,7 @@ export async function attachLayers(
   Object.assign(identity, {
     clusterId,
     incarnation,
-    formedBy: formedBy(genesis),
+    formedBy: describeFormation(genesis),
     recoveredFrom: recoveredFrom(genesis),
   });
   presence.layers = layers;

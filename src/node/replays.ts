@@ -172,10 +172,18 @@ export async function storeMachines(
   let refusedCount = [...notes.values()].reduce((sum, note) => sum + refusedIn(note), 0);
   let isChanged = false;
   const storeNext = async (): Promise<void> => {
-    for (let next = pendingPartitions.pop(); next && !replicas.node.isDrained; next = pendingPartitions.pop()) {
+    for (
+      let next = pendingPartitions.pop();
+      next && !replicas.node.isDrained;
+      next = pendingPartitions.pop()
+    ) {
       const earlierCount = refusedIn(notes.get(next));
       const currentOutcomes = await outcomesOf(replicas, next);
-      if (!currentOutcomes || refusedCount - earlierCount + currentOutcomes.refused.length > refusedCountMax) continue;
+      if (
+        !currentOutcomes ||
+        refusedCount - earlierCount + currentOutcomes.refused.length > refusedCountMax
+      )
+        continue;
       refusedCount += currentOutcomes.refused.length - earlierCount;
       const snapshotName = await snapshotAtStop(replicas, next, drained);
       const outcomes = snapshotName && (await outcomesOf(replicas, next));

@@ -5,7 +5,7 @@
 import { inspect } from 'node:util';
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
-import { harmless } from '../base/shown-json.ts';
+import { escapeControlCharacters } from '../base/shown-json.ts';
 import { plainHashes } from '../cluster/hash-ranges.ts';
 import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
 import { type PartitionMap, partitionIdsOf, partitionsOfSpace } from '../cluster/partition-map.ts';
@@ -17,7 +17,6 @@ import {
   storedMap,
   storedRoster,
 } from '../node/shared/formats/genesis-record.ts';
-import { type SessionEntry, sessionEntryCodec } from '../node/shared/formats/session-entries.ts';
 import {
   checkRestored,
   decodeMetadata,
@@ -25,6 +24,7 @@ import {
   metaKeys,
 } from '../node/shared/formats/meta.ts';
 import { decodePayload } from '../node/shared/formats/payload.ts';
+import { type SessionEntry, sessionEntryCodec } from '../node/shared/formats/session-entries.ts';
 import type { NamedSnapshot } from '../node/shared/formats/snapshot-descriptor.ts';
 import { systemTypes } from '../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../ports/clock.ts';
@@ -173,7 +173,8 @@ type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
 
 function contentOf(type: string, data: Uint8Array): Content {
   if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
-  if (type === systemTypes.sessionTable) return { data: sessionTableText(decode(sessionEntryCodec, data)) };
+  if (type === systemTypes.sessionTable)
+    return { data: sessionTableText(decode(sessionEntryCodec, data)) };
   if (type === systemTypes.service) return { data: serviceText(decode(serviceStepCodec, data)) };
   if (type !== systemTypes.map) return { data: callText(type, data) ?? data };
   const { kind, ...fields } = decode(mapCommandCodec, data);
@@ -214,7 +215,7 @@ function callText(type: string, data: Uint8Array): string | undefined {
   const keyText = key === '' ? '' : `, key ${JSON.stringify(key)}`;
   const from = call.caller === undefined ? '' : `, caller ${JSON.stringify(call.caller)}`;
   const given = shown.join(' | ').slice(0, shownBytesMax);
-  return harmless(`${name}(${given})${keyText}${from}, ${versionsText(call)}`);
+  return escapeControlCharacters(`${name}(${given})${keyText}${from}, ${versionsText(call)}`);
 }
 
 /** A caller who does not know the number of its build names the beginning of the build's hash. */
@@ -233,11 +234,14 @@ function sessionTableText(entry: SessionEntry): string {
       : [];
   const rest = commands.length === 0 ? '' : `: ${commands.join(', ')}`;
   if ('id' in entry)
-    return harmless(`${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`);
-  if (entry.kind === 'decide') return harmless(`decide ${entry.ticket} ${entry.decision}${rest}`);
+    return escapeControlCharacters(
+      `${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`,
+    );
+  if (entry.kind === 'decide')
+    return escapeControlCharacters(`decide ${entry.ticket} ${entry.decision}${rest}`);
   if (entry.kind === 'expire')
     return `expire cached responses through entry ${entry.throughIndex}, and overdue tickets`;
-  return harmless(Object.values(entry).join(' '));
+  return escapeControlCharacters(Object.values(entry).join(' '));
 }
 
 function changeText(payload: Uint8Array): string {

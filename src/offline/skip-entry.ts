@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { encode } from '../base/codec.ts';
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import { readNotes } from '../node/shared/apply-notes.ts';
-import { hasPayload } from '../node/shared/formats/session-entries.ts';
 import { checkRestored, metaKeys } from '../node/shared/formats/meta.ts';
+import { hasPayload } from '../node/shared/formats/session-entries.ts';
 import {
   entryName,
   type Stop,

@@ -61,7 +61,7 @@ export interface PeerCertificates {
   judgePeer(nodeId: string, chain: string): CertificateVerdict;
 }
 
-export function firstEnd(
+export function earliestExpiry(
   ends: readonly (CertificateEnd | undefined)[],
 ): CertificateEnd | undefined {
   return ends.flatMap((end) => end ?? []).sort((a, b) => a.endsAtMs - b.endsAtMs)[0];

@@ -2,7 +2,7 @@
 // observer must not block or throw; what it throws is ignored.
 
 import { withJsonForm } from '../base/error-json.ts';
-import { watch } from '../base/thenables.ts';
+import { onRejection } from '../base/thenables.ts';
 
 /**
  * An event. `fields` are plain JSON values, except `error`: an `Error`, or any other value that was
@@ -28,7 +28,7 @@ export const silentObserver: Observer = () => {};
 export function guardedObserver(observer: (event: ObservedEvent) => unknown): Observer {
   return (event) => {
     try {
-      watch(observer(readyForJson(event)), () => {});
+      onRejection(observer(readyForJson(event)), () => {});
     } catch {
       // There is no other observer to report it to.
     }

@@ -320,7 +320,11 @@ export function recordHeartbeat(raft: Raft, message: Heartbeat): void {
   const { words, at } = recording;
   const { from, readRound: round = noRound } = message;
   const commit = message.leaderCommit - recording.baseIndex;
-  if (!isAddressEncodable(raft, from, message.to) || (commit | 0) !== commit || (round | 0) !== round) {
+  if (
+    !isAddressEncodable(raft, from, message.to) ||
+    (commit | 0) !== commit ||
+    (round | 0) !== round
+  ) {
     return recordMessage(raft, message);
   }
   words[at] = Code.heartbeat | (from << codeBits);
@@ -356,7 +360,8 @@ export function recordAppend(raft: Raft, message: AppendEntries): void {
   const prevIndex = prevLogIndex - baseIndex;
   const commit = message.leaderCommit - baseIndex;
   const fitsInWords = (prevIndex | 0) === prevIndex && (commit | 0) === commit;
-  if (!isAddressEncodable(raft, from, message.to) || !fitsInWords) return recordMessage(raft, message);
+  if (!isAddressEncodable(raft, from, message.to) || !fitsInWords)
+    return recordMessage(raft, message);
   const first = entries[0];
   const bytes = first === undefined ? 0 : first.end - first.start;
   let mismatchBits = message.prevLogTerm - term;

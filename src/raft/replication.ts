@@ -185,7 +185,11 @@ export function handleAppendEntriesResponse(
  * The follower's log does not match at the probed index: probe lower, past all entries that cannot
  * match (§5.3).
  */
-function handleRejection(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
+function handleRejection(
+  state: RaftState,
+  progress: Progress,
+  message: AppendEntriesResponse,
+): void {
   const { hintIndex, hintTerm } = message;
   if (progress.state === 'snapshot') {
     // The snapshot was refused, so another is sent once the peer responds again. Any other refusal
@@ -202,7 +206,11 @@ function handleRejection(state: RaftState, progress: Progress, message: AppendEn
   trySendAppend(state, message.from, progress, true);
 }
 
-function handleAcknowledgement(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
+function handleAcknowledgement(
+  state: RaftState,
+  progress: Progress,
+  message: AppendEntriesResponse,
+): void {
   const hasMatchAdvanced = tryAdvanceMatch(progress, message.index);
   // A known match still ends a probe: the replica was unreachable and is back.
   const endsProbe = progress.matchIndex === message.index && progress.state === 'probe';

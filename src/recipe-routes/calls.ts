@@ -6,7 +6,7 @@
 import { invalidArgument } from '../base/errors.ts';
 import { type Rule, timerMsMax } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
-import { harmless } from '../base/shown-json.ts';
+import { escapeControlCharacters } from '../base/shown-json.ts';
 import {
   batchLimits,
   consistencies,
@@ -14,13 +14,13 @@ import {
   type RecipeOutcome,
 } from '../client/protocol/batch.ts';
 import { countAs } from '../http/batch.ts';
-import { checkFields, onceRules } from '../http/fields.ts';
+import { checkFields, idempotencyRules } from '../http/fields.ts';
 import type { BatchOperations, HttpContext } from '../http/group.ts';
-import { onceOptions, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
+import { idempotentWriteOptions, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
 import { whileWaiting } from '../http/waits.ts';
 import type { ReadOptions } from '../index.ts';
 import { type HttpAnswer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
-import { idOf } from '../recipes/node/partition.ts';
+import { partitionIdOf } from '../recipes/node/partition.ts';
 import { awaitChange, checkedCall } from '../recipes/node/remote-recipes.ts';
 import { addAll, type NewJob } from '../recipes/queues/add-commands.ts';
 import { checkNumbers } from './numbers.ts';
@@ -29,7 +29,7 @@ import type { RecipeService } from './request.ts';
 /** Milliseconds for which a long-polling query is held open, at most. */
 const heldMsMax = 10_000;
 
-const commandRules = new Map(Object.entries(onceRules));
+const commandRules = new Map(Object.entries(idempotencyRules));
 const queryRules = new Map(
   Object.entries<Rule>({
     consistency: { choices: consistencies },
@@ -70,7 +70,7 @@ export async function callAlone(service: RecipeService, context: HttpContext): P
   checkNumbers(body);
   const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given);
   const headers = { 'kommander-node': service.node.nodeId };
-  return { status: 200, headers, body: `${harmless(JSON.stringify(outcome))}\n` };
+  return { status: 200, headers, body: `${escapeControlCharacters(JSON.stringify(outcome))}\n` };
 }
 
 /** @throws INVALID_ARGUMENT, PERMISSION_DENIED, and as the command or query */
@@ -92,7 +92,11 @@ async function runCall(
   const recipes = service.recipes.context();
   let result: unknown;
   if (isCommand) {
-    const idempotency = scopedOptions(caller, call.name, onceOptions(operation, service));
+    const idempotency = scopedOptions(
+      caller,
+      call.name,
+      idempotentWriteOptions(operation, service),
+    );
     result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...idempotency });
   } else if (unlike === undefined || waitMs === undefined) {
     result = await recipes.query(call, { consistency, maxStalenessMs } as ReadOptions);
@@ -102,7 +106,7 @@ async function runCall(
     );
     (await context.authorize()).check('read', { key: call.name });
   }
-  const partitionId = idOf(recipes);
+  const partitionId = partitionIdOf(recipes);
   const leader = partitionId === undefined ? undefined : service.node.leaderOf(partitionId);
   return { result, leader: leader ?? null };
 }

@@ -4,9 +4,9 @@
 export { type BackoffOptions, firstPauseMsOf, pauseAfterAttempt } from '../base/backoff.ts';
 export { errorText, errorTextLengthMax } from '../base/error-text.ts';
 export {
-  FreeKommanderError as KommanderError,
   invalidArgument,
   isKommanderError,
+  UntypedKommanderError as KommanderError,
 } from '../base/errors.ts';
 export { isJson } from '../base/json-flaws.ts';
 export { onAbort } from '../base/on-abort.ts';

@@ -125,7 +125,7 @@ function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
  * Runs whichever of `operations` a call names. The call is checked here again, because anybody may
  * have written it.
  */
-export function runnerOf(
+export function dispatcherOf(
   operations: readonly Operation[],
   version: Version,
 ): (state: State, call: OperationCall, log?: Log) => unknown {

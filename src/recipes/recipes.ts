@@ -10,7 +10,7 @@ import {
 } from '../index.ts';
 import { ask } from './calls/context.ts';
 import { mapOf, type ReplicatedMap } from './maps/map.ts';
-import { startRunning } from './node/background-work.ts';
+import { startBackgroundWork } from './node/background-work.ts';
 import {
   type LeaderTask,
   type LeaderTaskOptions,
@@ -80,7 +80,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
     throw new KommanderError(message, { code: 'INVALID_OPTION', details: { option } });
   }
   const partition = partitionOf(node, recipeMachine, partitionId);
-  const running = startRunning(linkOf(node, partition, clock));
+  const running = startBackgroundWork(linkOf(node, partition, clock));
   const { context } = running;
 
   async function close(): Promise<void> {

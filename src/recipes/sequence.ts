@@ -4,7 +4,7 @@
 import { ask, type Context, type RecipeWriteOptions, send } from './calls/context.ts';
 import { KommanderError, type ReadOptions } from './library.ts';
 import { aName, aNumber, type Operation, type Operations, operation } from './operation.ts';
-import { grow, type State, sizeOf } from './state.ts';
+import { reserveSize, type State, sizeOf } from './state.ts';
 
 /**
  * Gives the numbers 1, 2, 3, … once each in the whole cluster. It has a gap only where a caller has
@@ -44,7 +44,7 @@ function reserveNumbers(state: State, { name, count }: { name: string; count: nu
       details: { argument: 'count' },
     });
   }
-  if (lastIssued === 0) grow(state, sizeOf(name));
+  if (lastIssued === 0) reserveSize(state, sizeOf(name));
   state.sequences.set(name, lastIssued + count);
   return lastIssued + 1;
 }

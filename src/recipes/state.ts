@@ -164,7 +164,7 @@ export function sizeOf(...texts: readonly string[]): number {
 }
 
 /** Must come before any other change of a command. @throws STATE_FULL */
-export function grow(state: State, size: number): void {
+export function reserveSize(state: State, size: number): void {
   if (state.size + size > limits.sizeMax) throw stateFull('sizeMax');
   state.size += size;
 }

@@ -95,15 +95,21 @@ function checkKind(definition: AnyDefinition): void {
     throw definitionError('apply', 'is missing: give commands');
   // Nodes that still run the definition without `commands` would skip their entries.
   if (apply !== undefined && commands !== undefined && version === 1)
-    throw definitionError('commands', 'can join apply only in a new version: give version and previous');
+    throw definitionError(
+      'commands',
+      'can join apply only in a new version: give version and previous',
+    );
   for (const name of ['name', 'events', 'journal', 'publicEvents', 'authorize'] as const)
     if (definition[name] !== undefined && commands === undefined)
       throw definitionError(name, 'needs commands');
   if (definition.health !== undefined && commands === undefined)
     throw definitionError('health', 'needs commands');
   const unknown = events && definition.publicEvents?.find((name) => !Object.hasOwn(events, name));
-  if (unknown !== undefined) throw definitionError('publicEvents', `has "${unknown}", which events lacks`);
-  const strayOption = (['check', 'accepts', 'frees', 'codec'] as const).find((name) => definition[name]);
+  if (unknown !== undefined)
+    throw definitionError('publicEvents', `has "${unknown}", which events lacks`);
+  const strayOption = (['check', 'accepts', 'frees', 'codec'] as const).find(
+    (name) => definition[name],
+  );
   if (apply === undefined && strayOption !== undefined)
     throw definitionError(
       strayOption,
@@ -120,8 +126,11 @@ function checkStorage(definition: AnyDefinition): void {
   }
   if (definition.commands === undefined)
     throw definitionError('commands', `is missing: a state in ${storage.kind} needs commands`);
-  const unsupportedOption = (['keyed', 'split', 'stateCodec'] as const).find((name) => definition[name]);
-  if (unsupportedOption !== undefined) throw definitionError(unsupportedOption, `does not apply to a state in ${storage.kind}`);
+  const unsupportedOption = (['keyed', 'split', 'stateCodec'] as const).find(
+    (name) => definition[name],
+  );
+  if (unsupportedOption !== undefined)
+    throw definitionError(unsupportedOption, `does not apply to a state in ${storage.kind}`);
 }
 
 function checkVersion(definition: AnyDefinition): void {
@@ -131,13 +140,18 @@ function checkVersion(definition: AnyDefinition): void {
     const strayOption = (['migrate', 'migrateTimer'] as const).find(
       (name) => definition[name] !== undefined,
     );
-    if (strayOption !== undefined) throw definitionError(strayOption, 'needs previous, the version before');
+    if (strayOption !== undefined)
+      throw definitionError(strayOption, 'needs previous, the version before');
     return;
   }
   const expected = (previous.version ?? 1) + 1;
-  if (version !== expected) throw definitionError('version', `must be ${expected}, one above previous`);
+  if (version !== expected)
+    throw definitionError('version', `must be ${expected}, one above previous`);
   if (storageOf(definition)?.kind !== storageOf(previous)?.kind)
-    throw definitionError('initial', 'must keep the state where previous does: in memory, or in SQLite');
+    throw definitionError(
+      'initial',
+      'must keep the state where previous does: in memory, or in SQLite',
+    );
   if (previous.name !== undefined && definition.name !== previous.name)
     throw definitionError('name', `must be "${previous.name}", that of previous`);
   // Entries and kept results do not say which version has encoded them.
@@ -167,9 +181,13 @@ function checkOperations(definition: AnyDefinition): void {
   for (const [name, { options }] of Object.entries(commands)) {
     checkName('commands', name);
     checkPublic('commands', name, options);
-    if (Object.hasOwn(queries, name)) throw definitionError('queries', `has "${name}", as commands does`);
+    if (Object.hasOwn(queries, name))
+      throw definitionError('queries', `has "${name}", as commands does`);
     if (isSplit && options?.key === undefined)
-      throw definitionError('commands', `has "${name}" without a key, although the state can be split`);
+      throw definitionError(
+        'commands',
+        `has "${name}" without a key, although the state can be split`,
+      );
   }
   for (const [name, { options }] of Object.entries(queries)) {
     checkName('queries', name);
@@ -185,13 +203,19 @@ function checkOperations(definition: AnyDefinition): void {
 /** The HTTP port takes no input without a schema. A constant key needs none. */
 function checkPublic(option: string, name: string, options: Operation['options']): void {
   if (options?.public && options.key?.length && options.input === undefined)
-    throw definitionError(option, `has "${name}" with public and key, but no schema: add the option input`);
+    throw definitionError(
+      option,
+      `has "${name}" with public and key, but no schema: add the option input`,
+    );
 }
 
 /** A handle with a method `then` would be treated as a promise. */
 function checkName(option: string, name: string): void {
   if (name === '' || name === 'then' || name.startsWith('_') || !isKey(name))
-    throw definitionError(option, `has "${name}"; a name must not be empty or "then", nor begin with "_"`);
+    throw definitionError(
+      option,
+      `has "${name}"; a name must not be empty or "then", nor begin with "_"`,
+    );
 }
 
 function definitionError(option: string, problem: string): KommanderError {

@@ -21,10 +21,10 @@ const inlineBytesMax = 1_048_576;
 const rowErrorCodes: readonly number[] = [1, corruptVirtualTableCode];
 
 /** The setting that lets a database give free pages back. It must precede the first table. */
-export const shrinkable = 'PRAGMA auto_vacuum = INCREMENTAL';
+export const autoVacuumPragma = 'PRAGMA auto_vacuum = INCREMENTAL';
 
 /** How to read the whole database: on the event loop if it is small, and else in a thread. */
-export function readerOf({ path, disk }: Files): Disk {
+export function diskForFullRead({ path, disk }: Files): Disk {
   const sizeOf = (each: string): number => statSync(each, { throwIfNoEntry: false })?.size ?? 0;
   return sizeOf(path) + sizeOf(`${path}-wal`) <= inlineBytesMax ? inlineDisk : disk;
 }
@@ -62,11 +62,11 @@ export async function copyRowsTo(
   files: Files,
   { source, target, isShrinkable }: Record<'source' | 'target', string> & { isShrinkable: boolean },
 ): Promise<void> {
-  const { copy } = readerOf(files);
+  const { copy } = diskForFullRead(files);
   await copy(source, [
     'PRAGMA busy_timeout = 1000',
     'PRAGMA synchronous = OFF',
-    ...(isShrinkable ? [] : [shrinkable]),
+    ...(isShrinkable ? [] : [autoVacuumPragma]),
     `VACUUM INTO '${target.replaceAll("'", "''")}'`,
   ]);
   await checkPages(copy, target);

@@ -13,10 +13,10 @@ import type { Instance, OwnStore } from '../services/instance.ts';
 import type { Header } from '../services/service/header.ts';
 import type { Versions } from '../services/service/versions.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { abandon, type Connection, closedError } from './connection.ts';
+import { abandonTransaction, type Connection, closedError } from './connection.ts';
 import * as disk from './files.ts';
-import { awaitRoom, rolledBack } from './full-disk.ts';
-import { Health, isDamage, isFull, isLocked, isPassing } from './health.ts';
+import { awaitDiskSpace, rolledBack } from './full-disk.ts';
+import { Health, isDamage, isFull, isLocked, isTransientError } from './health.ts';
 import * as open from './open-database.ts';
 import { Transaction } from './transaction.ts';
 import { Upkeep } from './upkeep.ts';
@@ -136,7 +136,7 @@ export class DatabaseFile implements OwnStore {
       if (database === undefined || database.log.isAttached()) return database;
       await this.#walRepair;
       if (database === this.#database && database.connection.failure === undefined)
-        await awaitRoom({ ...database, clock: this.#clock }, attempt, () => this.check());
+        await awaitDiskSpace({ ...database, clock: this.#clock }, attempt, () => this.check());
     }
   }
 
@@ -172,7 +172,7 @@ export class DatabaseFile implements OwnStore {
         onWait?.();
         this.#health.end(isLock ? 'full' : 'locked');
         if (isLock) await awaitUnlock(clock, this.#database?.connection, onPoll);
-        else await awaitRoom({ files, clock }, attempt, () => this.#checkOpen());
+        else await awaitDiskSpace({ files, clock }, attempt, () => this.#checkOpen());
         try {
           return await work();
         } catch (error) {
@@ -196,7 +196,8 @@ export class DatabaseFile implements OwnStore {
     if (failure === undefined) return;
     // A query has found no space for a temporary file, or a migration's dry run has hit a lock.
     // Neither has harmed the database.
-    if (isPassing(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
+    if (isTransientError(failure, files) && !connection.raw.isTransaction)
+      connection.failure = undefined;
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
   }
 
@@ -300,7 +301,7 @@ export class DatabaseFile implements OwnStore {
     try {
       database.transaction.resume(this.#use(rolledBack(database), database));
     } catch (failure) {
-      throw abandon(database.connection, failure);
+      throw abandonTransaction(database.connection, failure);
     }
     this.#instance.outcomes = noOutcomes();
     // Later commits can then use the space that the write-ahead log already has.
@@ -324,7 +325,7 @@ export class DatabaseFile implements OwnStore {
     this.#walRepair = log
       .detach(reopen)
       .catch((error: unknown) => {
-        if (isPassing(error, files)) return;
+        if (isTransientError(error, files)) return;
         connection.fail(error);
         this.noteFailure(connection);
       })

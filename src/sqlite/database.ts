@@ -4,10 +4,16 @@
 import type { SQLInputValue } from 'node:sqlite';
 import { inspect, types } from 'node:util';
 import { noteFile } from '../base/migration-files.ts';
-import { watch } from '../base/thenables.ts';
+import { onRejection } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { forCells, type RowFormat, rowIn, type Select, type SelectRunner } from './rows.ts';
+import {
+  configuredStatement,
+  type RowFormat,
+  rowIn,
+  type Select,
+  type SelectRunner,
+} from './rows.ts';
 import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
@@ -44,7 +50,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
-      forCells(prepared, reading).iterate(...given.map(bound)),
+      configuredStatement(prepared, reading).iterate(...given.map(bound)),
     );
     return {
       next() {
@@ -132,7 +138,11 @@ export function databaseOf(current: () => Connection | undefined): Database {
   });
 }
 
-function selectOf(sql: string, given: BindValues, { readsBigInts, returnsArrays }: RowFormat): Select {
+function selectOf(
+  sql: string,
+  given: BindValues,
+  { readsBigInts, returnsArrays }: RowFormat,
+): Select {
   return { sql, values: given.map(bound).map(copiedValue), readsBigInts, returnsArrays };
 }
 
@@ -141,7 +151,10 @@ function copiedValue(value: SQLInputValue): SQLInputValue {
   if (typeof value !== 'object' || value === null || value === noBytes) return value;
   if (ArrayBuffer.isView(value))
     return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
-  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, copiedValue(each)]);
+  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [
+    name,
+    copiedValue(each),
+  ]);
   return Object.fromEntries(fields) as never;
 }
 
@@ -160,11 +173,13 @@ function execute(
   reading: RowFormat,
 ): unknown {
   if (method === 'run') {
-    const { changes, lastInsertRowid } = forCells(prepared, bigIntRowFormat).run(...values);
+    const { changes, lastInsertRowid } = configuredStatement(prepared, bigIntRowFormat).run(
+      ...values,
+    );
     if (reading.readsBigInts) return { changes, lastInsertRowid };
     return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
   }
-  const statement = forCells(prepared, reading);
+  const statement = configuredStatement(prepared, reading);
   if (method === 'all')
     return statement.all(...values).map((cells) => rowIn(prepared, reading, cells));
   // A write that has given its first row may still violate a foreign key.
@@ -192,7 +207,7 @@ function keepingSequences(connection: Connection, run: () => unknown): unknown {
  */
 function checkedSynchronous<Result>(result: Result): Result {
   if (!types.isPromise(result)) return result;
-  watch(result, () => {});
+  onRejection(result, () => {});
   const shown = inspect(result, { depth: 0, customInspect: false });
   if (!/^[^{]*\{\s*<(?:pending|rejected)>/.test(shown)) return result;
   throw new TypeError(

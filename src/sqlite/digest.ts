@@ -10,7 +10,7 @@ import { Hash } from '../services/data/hash.ts';
 import { type Connection, rowsOf } from './connection.ts';
 import { keyedTables, type Summary } from './own-tables.ts';
 import { rowid, type Table } from './schema.ts';
-import { lastRowid, ownPrefix, quoted } from './sql.ts';
+import { lastRowid, libraryPrefix, quoted } from './sql.ts';
 
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
@@ -27,16 +27,20 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
   connection.sums = summary.sums.map(([, sum]) => sum);
   const options = { varargs: true, useBigIntArguments: true };
-  connection.raw.function(`${ownPrefix}_changed`, options, (number, key, formerKey, ...values) => {
-    const at = number as number;
-    checkRow(connection, tables[at] as Table, key, values[1]);
-    if (formerKey !== null && formerKey !== connection.scope?.sources.key)
-      connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
-    connection.noteChange(1 + Math.floor(addValues(hash.reset(), values) / pageBytes));
-    connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
-    connection.changeSum = (connection.changeSum + hash.high) | 0;
-    return null;
-  });
+  connection.raw.function(
+    `${libraryPrefix}_changed`,
+    options,
+    (number, key, formerKey, ...values) => {
+      const at = number as number;
+      checkRow(connection, tables[at] as Table, key, values[1]);
+      if (formerKey !== null && formerKey !== connection.scope?.sources.key)
+        connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
+      connection.noteChange(1 + Math.floor(addValues(hash.reset(), values) / pageBytes));
+      connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
+      connection.changeSum = (connection.changeSum + hash.high) | 0;
+      return null;
+    },
+  );
   for (const [at, table] of tables.entries()) {
     const isOwn = keyedTables.includes(table);
     const of = (row: string, columns: readonly string[]): string =>
@@ -51,10 +55,13 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
       update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
       delete: `NULL, ${former}, ${changes.delete}, ${of('OLD', table.identity)}`,
     };
-    for (const [change, values] of Object.entries(argumentsByChange).slice(0, isOwn ? 1 : undefined))
+    for (const [change, values] of Object.entries(argumentsByChange).slice(
+      0,
+      isOwn ? 1 : undefined,
+    ))
       connection.raw.exec(
-        `CREATE TEMP TRIGGER ${ownPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
-          BEGIN SELECT ${ownPrefix}_changed(${at}.0, ${values}); END`,
+        `CREATE TEMP TRIGGER ${libraryPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
+          BEGIN SELECT ${libraryPrefix}_changed(${at}.0, ${values}); END`,
       );
   }
 }

@@ -87,10 +87,12 @@ function inWorker(): StatementRunner {
     const currentWorker = worker;
     currentWorker.ref();
     currentWorker.postMessage({ path, statements, logInode });
-    const [answer] = await (once(currentWorker, 'message') as Promise<unknown[]>).catch((error: unknown) => {
-      worker = undefined;
-      throw error;
-    });
+    const [answer] = await (once(currentWorker, 'message') as Promise<unknown[]>).catch(
+      (error: unknown) => {
+        worker = undefined;
+        throw error;
+      },
+    );
     currentWorker.unref();
     const { rows, error, errcode } = answer as DiskThreadResponse;
     if (rows === undefined) throw Object.assign(error, { errcode });

@@ -166,13 +166,13 @@ export function freeBytesOf({ path }: Files): number {
 }
 
 /** Whether a write, but no sync, has hit a full disk or a quota. */
-export function isOutOfRoom(error: unknown): boolean {
+export function isDiskFullError(error: unknown): boolean {
   const { code, errno, syscall } = Object(error) as NodeJS.ErrnoException;
   return (code === 'ENOSPC' || errno === -constants.errno.EDQUOT) && syscall !== 'fdatasync';
 }
 
 /** Whether there is space for a small file beside the database. */
-export function takesBytes({ path }: Files): boolean {
+export function canWriteSmallFile({ path }: Files): boolean {
   const dryRunPath = `${path}.trial`;
   try {
     try {
@@ -182,7 +182,7 @@ export function takesBytes({ path }: Files): boolean {
     }
     return true;
   } catch (error) {
-    return !isOutOfRoom(error);
+    return !isDiskFullError(error);
   }
 }
 

@@ -43,7 +43,7 @@ export function rolledBack(failed: OpenDatabase): OpenDatabase {
  * Waits until the disk has more free space, at most for a time that doubles with `attempt`. `check`
  * ends the wait by throwing.
  */
-export async function awaitRoom(
+export async function awaitDiskSpace(
   { files, clock }: { readonly files: Files; readonly clock: Clock },
   attempt: number,
   check: () => void,

@@ -38,7 +38,7 @@ const calls = new Map<string, StatementSync>();
  * The name of the twin of a time function or keyword: the same function, registered as
  * deterministic.
  */
-export function twinOf(name: string): string {
+export function deterministicNameOf(name: string): string {
   return `_kommander_${name}`;
 }
 
@@ -59,7 +59,7 @@ export function replaceFunctions(
     const options = { varargs: Object.hasOwn(timeArguments, name), useBigIntArguments: true };
     const call = timeFunction(timeKeywords[name] ?? name, sources);
     database.function(name, { ...options, deterministic: isReader }, call);
-    database.function(twinOf(name), { ...options, deterministic: true }, call);
+    database.function(deterministicNameOf(name), { ...options, deterministic: true }, call);
   }
   database.function(nullFunction, () => null);
   database.function('random', () => randomBytes(8, sources()).readBigInt64BE());

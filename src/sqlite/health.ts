@@ -7,7 +7,7 @@ import { isError } from '../base/thrown.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
 import { type Instance, type StoreTrouble, troubleKinds } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
-import { type Files, isOutOfRoom, takesBytes } from './files.ts';
+import { canWriteSmallFile, type Files, isDiskFullError } from './files.ts';
 import { corruptCode, fullCode } from './result-codes.ts';
 
 /** SQLite's primary result codes. */
@@ -37,11 +37,11 @@ export function fullError(message: string): Error {
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);
   const code = sqliteCodeOf(root);
-  if (code === undefined) return isOutOfRoom(root);
+  if (code === undefined) return isDiskFullError(root);
   if (code === codes.full) return true;
   // SQLite has no code of its own for a quota, nor for a file that cannot be created or mapped.
   const mayBeFull = [codes.io, codes.cannotOpen].includes(code & 0xff) && !syncCodes.includes(code);
-  return mayBeFull && !takesBytes(files);
+  return mayBeFull && !canWriteSmallFile(files);
 }
 
 /**
@@ -62,7 +62,7 @@ export function isLocked(error: unknown): boolean {
 }
 
 /** Whether the same work may succeed later, with space on the disk or without the lock. */
-export function isPassing(error: unknown, files: Files): boolean {
+export function isTransientError(error: unknown, files: Files): boolean {
   return isLocked(error) || isFull(error, files);
 }
 

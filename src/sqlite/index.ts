@@ -7,7 +7,7 @@ import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
-import { misfitOf } from './schema-compatibility.ts';
+import { incompatibilityOf } from './schema-compatibility.ts';
 import { SqliteStore } from './store.ts';
 
 export type {
@@ -52,7 +52,7 @@ export function sqlite(options: SqliteOptions): () => Database {
     canSplit,
     schema,
     tables: schema.tables.map(({ name }) => name),
-    misfitWith: (other, code) => misfitOf(schema, (other as SqliteStorage).schema, code),
+    misfitWith: (other, code) => incompatibilityOf(schema, (other as SqliteStorage).schema, code),
     check(versions) {
       checkSqlCalls(versions.newest);
       checkMigration(versions);

@@ -113,7 +113,8 @@ export class Changes {
     const last = names.at(-1) ?? '';
     this.#altered.add(table);
     if (words[0] === 'rename' && words[1] === 'to') this.#removed.add(table);
-    if (words[0] === 'rename') this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
+    if (words[0] === 'rename')
+      this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
     // A dropped column counts as updated, because it may be added again without its values.
     else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
     else if (words.includes('references')) {
@@ -160,7 +161,8 @@ export class Changes {
   }
 
   #addAlias(one: string, other: string): void {
-    if (!this.#isSame(one, other)) this.#aliases.set(this.#canonicalName(one), this.#canonicalName(other));
+    if (!this.#isSame(one, other))
+      this.#aliases.set(this.#canonicalName(one), this.#canonicalName(other));
   }
 
   #isSame(one: string, other: string): boolean {

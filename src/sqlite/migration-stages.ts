@@ -3,7 +3,7 @@
 // in a child process.
 
 import { notesOf } from '../base/error-notes.ts';
-import { failedAfter, namingFile } from '../base/migration-files.ts';
+import { failedAfter, prefixWithFile } from '../base/migration-files.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
 import type { Sources } from '../services/service/store.ts';
 import type { Database } from './api.ts';
@@ -82,7 +82,7 @@ export function runStages(
     }
   } catch (cause) {
     const sql = notesOf(cause).statement;
-    throw namingFile(sql === undefined ? cause : statementFailed(sql, cause), cause);
+    throw prefixWithFile(sql === undefined ? cause : statementFailed(sql, cause), cause);
   }
 }
 

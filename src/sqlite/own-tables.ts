@@ -5,7 +5,7 @@
 
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { block, decode, encode, list, record, whole } from '../base/codec.ts';
-import { FreeKommanderError } from '../base/errors.ts';
+import { UntypedKommanderError } from '../base/errors.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
 import { checkedHeader, firstHeader, type Header } from '../services/service/header.ts';
@@ -267,7 +267,7 @@ export function decodeSummary(bytes: Uint8Array): Summary {
   const summary = Object(jsonIn(bytes)) as Summary;
   const { logId, index, sums, journalBytes, resultBytes, forgottenIndex } = summary;
   if (Number.isInteger(summary.format) && summary.format > format)
-    throw new FreeKommanderError('a later release has written this database; use that release', {
+    throw new UntypedKommanderError('a later release has written this database; use that release', {
       code: 'APPLY_FAILED',
     });
   checkedHeader(summary.header);

@@ -40,7 +40,7 @@ export function sharedCodeOf(errcode: number): string | undefined {
  * FTS5 reports as corruption both an index that is damaged, and one that the application has not
  * kept in step with its content. This check finds only the former. It reads all virtual tables.
  */
-export function areVirtualTablesSound(database: DatabaseSync): boolean {
+export function areVirtualTablesIntact(database: DatabaseSync): boolean {
   return passes(() => {
     const tables = database
       .prepare("SELECT name FROM pragma_table_list WHERE type IN ('virtual', 'shadow')")
@@ -55,7 +55,7 @@ export function areVirtualTablesSound(database: DatabaseSync): boolean {
  * Reads the whole file. CHECK constraints are ignored: one that depends on the date may no longer
  * hold, and that is no damage.
  */
-export function isFileSound(database: DatabaseSync): boolean {
+export function isFileIntact(database: DatabaseSync): boolean {
   return passes(() => {
     database.exec('PRAGMA ignore_check_constraints = ON');
     try {

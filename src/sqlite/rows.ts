@@ -32,7 +32,7 @@ export interface RowSource {
 }
 
 /** The statement, set to give its cells as wanted. */
-export function forCells(source: RowSource, { readsBigInts }: RowFormat): StatementSync {
+export function configuredStatement(source: RowSource, { readsBigInts }: RowFormat): StatementSync {
   const { statement } = source;
   if (source.readsBigInts === readsBigInts) return statement;
   statement.setReturnArrays(true);

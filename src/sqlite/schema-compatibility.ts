@@ -4,7 +4,7 @@
 import { Connection } from './connection.ts';
 import { firstStage, runStages } from './migration-stages.ts';
 import { dryRunSources, type Schema } from './schema.ts';
-import { ownPrefix } from './sql.ts';
+import { libraryPrefix } from './sql.ts';
 
 interface Column {
   readonly table: string;
@@ -19,7 +19,7 @@ const columnsSql = `SELECT list.name AS "table", part.name,
       AND NOT (pk AND upper(part.type) = 'INTEGER') AS isRequired
   FROM pragma_table_list list, pragma_table_xinfo(list.name) part
   WHERE list.schema = 'main' AND list.type <> 'shadow'
-    AND list.name NOT GLOB 'sqlite_*' AND list.name NOT GLOB '${ownPrefix}*'`;
+    AND list.name NOT GLOB 'sqlite_*' AND list.name NOT GLOB '${libraryPrefix}*'`;
 
 const advice =
   'Put the earlier source back beside the later migrations, add one that restores what it needs, and freeze that';
@@ -29,7 +29,11 @@ const positionalInsert =
   /\b(?:insert(?:\s+or\s+\w+)?|replace)\s+into\s+[\\"`[]*(\w+)[\\"`\]]*(?:\s|\\n)+(?:values|select)\b/gi;
 
 /** Why this code, which was written for `codeSchema`, cannot work on `presentSchema`. */
-export function misfitOf(codeSchema: Schema, presentSchema: Schema, code: string): string | undefined {
+export function incompatibilityOf(
+  codeSchema: Schema,
+  presentSchema: Schema,
+  code: string,
+): string | undefined {
   const [known, found] = [columnsOf(codeSchema), columnsOf(presentSchema)];
   const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
   const [knownTitles, foundTitles] = [known, found].map((all) => new Set(all.map(titleOf)));

@@ -1,12 +1,12 @@
 // Analyses and validates the schema of a service's version: its tables, the rules that let them be
 // split and merged, and the migrations that must lead to it.
 
-import { FreeKommanderError, invalidOption } from '../base/errors.ts';
+import { invalidOption, UntypedKommanderError } from '../base/errors.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
 import { type Sources, type Storage, storageOf } from '../services/service/store.ts';
 import {
-  beginAnew,
-  formerOf,
+  formerVersionOf,
+  startOverAdvice,
   type Version,
   type Versions,
   versionAt,
@@ -25,7 +25,7 @@ import {
   type Stage,
   temporaryCheck,
 } from './migration-stages.ts';
-import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
+import { lastRowid, libraryPrefix, normalized, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */
 export interface Schema {
@@ -175,7 +175,7 @@ export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stag
   if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
   const stages = versionsBetween(versions, from, to).map((version): Stage => {
     const { tables, references } = schemaOf(version);
-    const before = schemaOf(formerOf(versions, version));
+    const before = schemaOf(formerVersionOf(versions, version));
     const changes = new Changes(before.definitions.values());
     const counters = isDryRun ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {
@@ -231,8 +231,8 @@ export function checkStored(connection: Connection, versions: Versions, number: 
   const difference =
     number && differenceFrom(definitionsIn(connection), versionAt(versions, number));
   if (typeof difference !== 'string') return;
-  throw new FreeKommanderError(
-    `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node. ${beginAnew}`,
+  throw new UntypedKommanderError(
+    `the database ${connection.path} ${difference}. Nothing is lost: put the schema of version ${number} back, make the change in a new version, and restart the node. ${startOverAdvice}`,
     { code: 'APPLY_FAILED' },
   );
 }
@@ -257,7 +257,7 @@ function rows<Row>({ raw }: Connection, sql: string, ...values: string[]): Row[]
   return raw.prepare(sql).all(...values) as Row[];
 }
 
-const ofApplication = `name NOT GLOB 'sqlite_*' AND name NOT GLOB '${ownPrefix}*'`;
+const ofApplication = `name NOT GLOB 'sqlite_*' AND name NOT GLOB '${libraryPrefix}*'`;
 const tableList = `FROM pragma_table_list WHERE schema = 'main' AND ${ofApplication}`;
 
 /** The tables behind a virtual table are left out, because they depend on the version of SQLite. */

@@ -22,7 +22,7 @@ export interface SqlStatement {
 }
 
 /** The names of the library's own tables, triggers and functions begin with this. */
-export const ownPrefix = '_kommander';
+export const libraryPrefix = '_kommander';
 
 /** No row may have this rowid, because SQLite would choose the next ones at random. */
 export const lastRowid: bigint = 2n ** 63n - 1n;
@@ -152,8 +152,8 @@ function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undef
   if (effect === 'write' && role === 'query') return 'a query cannot write; use a command';
   for (const [at, { kind, value }] of tokens.entries()) {
     // SQLite treats a string as a name where only a name can stand.
-    if (value.toLowerCase().startsWith(ownPrefix))
-      return `names that begin with ${ownPrefix} belong to the library`;
+    if (value.toLowerCase().startsWith(libraryPrefix))
+      return `names that begin with ${libraryPrefix} belong to the library`;
     if (kind === 'text' || (role === 'query' && schemaPragmas.test(value))) continue;
     const isCatalogue = value.startsWith('sqlite_') && value !== 'sqlite_sequence';
     if (localNames.test(value) || (isCatalogue && role !== 'query'))

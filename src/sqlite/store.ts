@@ -4,7 +4,7 @@
 // `own` holds the library's tables in the database, such as the summary with the applied index.
 // `log` is SQLite's write-ahead log. A switch is the entry that upgrades the service's version.
 
-import { FreeKommanderError } from '../base/errors.ts';
+import { UntypedKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -28,8 +28,8 @@ import { decodeFocus } from '../services/state/outline.ts';
 import { tableStore } from '../services/state/state-store.ts';
 import { dataCodec } from '../services/table/data-codec.ts';
 import type { Database } from './api.ts';
-import { abandon, Connection, type Scope } from './connection.ts';
-import { shrinkable } from './copies.ts';
+import { abandonTransaction, Connection, type Scope } from './connection.ts';
+import { autoVacuumPragma } from './copies.ts';
 import { databaseOf } from './database.ts';
 import { DatabaseFile } from './database-file.ts';
 import { tableHashes } from './digest.ts';
@@ -306,7 +306,7 @@ export class SqliteStore implements ServiceStore {
     try {
       recalled = this.#storedOutcomes(own, known);
     } catch (error) {
-      throw abandon(connection, error);
+      throw abandonTransaction(connection, error);
     }
     if (known.length === entries.length) return recalled;
     return recalled.concat(transaction.apply(entries.slice(known.length), run));
@@ -396,7 +396,7 @@ export class SqliteStore implements ServiceStore {
           ? 'its disk is full; free some space'
           : 'another program has disturbed it';
         const message = `the database ${files.path} gave no snapshot: ${reason}, and try again`;
-        throw new FreeKommanderError(message, {
+        throw new UntypedKommanderError(message, {
           code: isRefused ? 'DISK_FULL' : 'PARTITION_BUSY',
           cause,
         });
@@ -442,7 +442,7 @@ export class SqliteStore implements ServiceStore {
       await disk.install(files, () => this.#file.check());
     } catch (cause) {
       if (!reasonOf(cause).includes('file is not a database')) throw cause;
-      throw new FreeKommanderError(
+      throw new UntypedKommanderError(
         'the snapshot is not a database. If the service has kept its state in memory so far, put that definition back, or give the new one another name in the option machines; while you develop, delete the data directory',
         { code: 'APPLY_FAILED', cause },
       );
@@ -457,7 +457,7 @@ export class SqliteStore implements ServiceStore {
     try {
       await this.#file.insist(async () => {
         await disk.removeScratch(files);
-        await inlineDisk.run(files.scratchPath, ['PRAGMA synchronous = OFF', shrinkable]);
+        await inlineDisk.run(files.scratchPath, ['PRAGMA synchronous = OFF', autoVacuumPragma]);
         // The part is read through a connection of its own.
         const database = (await this.#file.attached()) ?? this.#file.created();
         await database.log
@@ -502,7 +502,7 @@ export class SqliteStore implements ServiceStore {
         if (database !== this.#file.found()) return false;
         database.transaction.commit();
         await open.changeRange(database, change).catch((error: unknown) => {
-          throw abandon(database.connection, error);
+          throw abandonTransaction(database.connection, error);
         });
         void database.upkeep.shrink();
         return true;

@@ -3,7 +3,7 @@
 // deterministic twin (`functions.ts`). Definitions are never rewritten, which keeps the twins out
 // of indexes and generated columns.
 
-import { nullFunction, timeArguments, timeKeywords, twinOf } from './functions.ts';
+import { deterministicNameOf, nullFunction, timeArguments, timeKeywords } from './functions.ts';
 import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
 
 /**
@@ -31,7 +31,7 @@ export function withConstantTimes(statement: SqlStatement, role: Role): string |
         text += 'coalesce(';
         wrappedLast = last;
       }
-      text += twinOf(value) + (last === at ? '()' : '');
+      text += deterministicNameOf(value) + (last === at ? '()' : '');
       copiedEnd = end;
     }
     if (at !== wrappedLast) continue;

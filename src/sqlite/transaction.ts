@@ -5,17 +5,17 @@
 // (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
-import { FreeKommanderError } from '../base/errors.ts';
+import { UntypedKommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Instance } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { CommitPace } from './commit-pace.ts';
-import { abandon, SpoiledTransaction } from './connection.ts';
+import { abandonTransaction, SpoiledTransaction } from './connection.ts';
 import { pageBytes } from './digest.ts';
-import { awaitRoom } from './full-disk.ts';
-import { fullError, type Health, isLocked, isPassing } from './health.ts';
+import { awaitDiskSpace } from './full-disk.ts';
+import { fullError, type Health, isLocked, isTransientError } from './health.ts';
 import * as open from './open-database.ts';
 
 /**
@@ -116,8 +116,9 @@ export class Transaction {
       return outcomes;
     } catch (error) {
       this.#entries = this.#entries.slice(0, answeredCount);
-      if (connection.failure === undefined && sqliteCodeOf(error) === undefined) this.#commitEarlierBatches();
-      throw abandon(connection, error);
+      if (connection.failure === undefined && sqliteCodeOf(error) === undefined)
+        this.#commitEarlierBatches();
+      throw abandonTransaction(connection, error);
     } finally {
       this.#isApplying = false;
     }
@@ -149,7 +150,7 @@ export class Transaction {
     const { connection, files } = this.#database;
     const { failure, isSpoiled, raw } = connection;
     if (failure === undefined && raw.isTransaction && !isSpoiled) return;
-    this.#hasFailed ||= failure !== undefined && !isPassing(failure, files);
+    this.#hasFailed ||= failure !== undefined && !isTransientError(failure, files);
     if (!this.#hasFailed) this.#redo();
   }
 
@@ -187,7 +188,7 @@ export class Transaction {
       if (this.isOpen && this.#behind === undefined && connection.failure === undefined)
         open.commit(this.#database);
     } catch (error) {
-      abandon(connection, error);
+      abandonTransaction(connection, error);
     }
     this.#entries = [];
     this.#pace.end();
@@ -317,8 +318,8 @@ export class Transaction {
       work();
       return true;
     } catch (error) {
-      abandon(connection, error);
-      if (isPassing(connection.failure, files)) {
+      abandonTransaction(connection, error);
+      if (isTransientError(connection.failure, files)) {
         // Another program may take the lock between a rollback and the repetition.
         const kind = isLocked(connection.failure) ? 'locked' : 'full';
         this.#host.health.begin(kind, files, connection.failure);
@@ -362,7 +363,7 @@ export class Transaction {
     const check = (): void => connection.check();
     for (let attempt = 0; connection.failure === undefined; attempt++) {
       // Whoever uses the connection next gets its failure.
-      await awaitRoom({ files, clock }, attempt, check).catch(() => {});
+      await awaitDiskSpace({ files, clock }, attempt, check).catch(() => {});
       if (this.#tryRedo()) break;
       this.#catchUp();
     }
@@ -373,7 +374,7 @@ export class Transaction {
 
   #diskFullError(): Error {
     const { path } = this.#database.files;
-    return new FreeKommanderError(
+    return new UntypedKommanderError(
       `the database ${path} has no space for its latest writes, which are safe in the log; free some space, and try again`,
       { code: 'DISK_FULL', cause: fullError('database or disk is full') },
     );

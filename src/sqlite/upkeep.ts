@@ -4,7 +4,7 @@
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { StoreHome } from '../services/instance.ts';
-import { checkPages, readerOf } from './copies.ts';
+import { checkPages, diskForFullRead } from './copies.ts';
 import { type Health, isDamage, isFull } from './health.ts';
 import type { OpenDatabase } from './open-database.ts';
 import { cacheKibFor, cacheLimits } from './page-cache.ts';
@@ -141,7 +141,7 @@ export class Upkeep {
       }
       do {
         const table = this.#tables.pop();
-        await log.reading(() => checkPages(readerOf(files).scan, files.path, table));
+        await log.reading(() => checkPages(diskForFullRead(files).scan, files.path, table));
       } while (this.#tables.length > 0 && restMs() < tickMs);
     } catch (error) {
       this.#noteError(error);

@@ -6,10 +6,10 @@ import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { MalformedBytesError } from '../base/bytes.ts';
-import { FreeKommanderError } from '../base/errors.ts';
+import { UntypedKommanderError } from '../base/errors.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
-import { checkPages, copyRowsTo, readerOf, shrinkable } from './copies.ts';
+import { autoVacuumPragma, checkPages, copyRowsTo, diskForFullRead } from './copies.ts';
 import {
   type Files,
   freeBytesOf,
@@ -19,7 +19,7 @@ import {
   removeScratch,
   syncNames,
 } from './files.ts';
-import { damageError, isDamage, isFull, isLocked, isPassing } from './health.ts';
+import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
 import { checkedPages, type FrozenFile } from './pages/checked-pages.ts';
 import { isWriteLocked, lockLimits } from './write-lock.ts';
 
@@ -75,7 +75,7 @@ export function walSettings(
     'PRAGMA fullfsync = ON',
     `PRAGMA journal_size_limit = ${keptBytes}`,
     'PRAGMA wal_autocheckpoint = 0',
-    ...(isNew ? [shrinkable] : []),
+    ...(isNew ? [autoVacuumPragma] : []),
   ];
 }
 
@@ -190,7 +190,7 @@ export class WriteAheadLog {
     this.#checkpointing ??= this.exclusively(() => this.#checkpoint())
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
-        if (!isPassing(error, this.#files)) this.#fail(error);
+        if (!isTransientError(error, this.#files)) this.#fail(error);
         else this.#dueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
       })
       .finally(() => {
@@ -297,9 +297,9 @@ export class WriteAheadLog {
       const progress = yield* this.#tryPages({ uri, descriptor, byteCount, read });
       if (progress === 'all') return;
       const isCopied = await this.#tryCopy(uri);
-      if (!isCopied) await this.#track(() => checkPages(readerOf(files).copy, sourcePath));
+      if (!isCopied) await this.#track(() => checkPages(diskForFullRead(files).copy, sourcePath));
       if (progress === 'some')
-        throw new FreeKommanderError(
+        throw new UntypedKommanderError(
           `the database ${path} gave no snapshot: its pages must be copied in another way; try again`,
           { code: 'PARTITION_BUSY' },
         );

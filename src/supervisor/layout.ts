@@ -93,7 +93,11 @@ export function hostOptionsAt<Options extends HostOptions>(
     ...listed.flatMap(([, endpoint]) => endpoint ?? []),
     ...(options.join === true ? [] : (options.join ?? [])),
   ];
-  const joining = { members: undefined, bootstrapExpect: undefined, join: [...new Set(seedAddresses)] };
+  const joining = {
+    members: undefined,
+    bootstrapExpect: undefined,
+    join: [...new Set(seedAddresses)],
+  };
   return { ...nodeOptions, ...joining, listen, advertise };
 }
 

@@ -18,16 +18,16 @@ import {
 } from '../ports/transport.ts';
 import {
   answerOf,
-  notOpen,
+  noAnswerError,
   PendingRequests,
   type Settle,
-  unanswered,
+  transportClosedError,
 } from './direct/pending-requests.ts';
 import { FrameDecoder } from './frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from './frames/frame-encoder.ts';
 import { cannotListen } from './protocol/errors.ts';
 import {
-  copiedNode,
+  copiedNodeError,
   handshakeProblem,
   handshakeWith,
   reportRefusal,
@@ -200,7 +200,7 @@ function memoryTransport(network: Network): Transport {
     send: (peer, lane, frame) => member?.isOpen === true && trySend(member, { peer, lane, frame }),
     async ask(endpoint, request) {
       const asker = member;
-      if (asker === undefined) throw notOpen(endpoint);
+      if (asker === undefined) throw transportClosedError(endpoint);
       return await asker.requests.ask(endpoint, request, (settle) =>
         sendRequest(asker, { endpoint, request: new Uint8Array(request) }, settle),
       );
@@ -263,7 +263,7 @@ function sendRequest(
   const target = asker.network.members.get(endpoint);
   if (target === undefined || stateBetween(asker, target) === 'cut') {
     const reason = target === undefined ? 'nothing listens there' : 'the link is cut';
-    return clock.defer(() => settle(unanswered(endpoint, reason)));
+    return clock.defer(() => settle(noAnswerError(endpoint, reason)));
   }
   const { nodeId } = target.context.identity;
   const reply = (outcome: Uint8Array | KommanderError): void => {
@@ -323,7 +323,7 @@ function isRefused(member: Member, peer: Peer, target: Member): boolean {
   const rival = rivalOf(member, target);
   const error =
     handshakeProblem(target.context.identity, handshake, protocolVersionMax) ??
-    (rival === undefined ? undefined : copiedNode(handshake, rival.context.identity));
+    (rival === undefined ? undefined : copiedNodeError(handshake, rival.context.identity));
   if (error === undefined) return false;
   const { endpoint } = peer;
   reportRefusal(

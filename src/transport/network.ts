@@ -5,7 +5,7 @@
 import type { Clock } from '../ports/clock.ts';
 import { silentObserver } from '../ports/observer.ts';
 import type { NodeId } from '../ports/transport.ts';
-import { insideOf, type NetworkTransport } from './network-transport.ts';
+import { type NetworkTransport, transportInternalsOf } from './network-transport.ts';
 import { openSecurity } from './security/security.ts';
 import { checkedSecurity, type SecurityOptions } from './security/security-options.ts';
 
@@ -35,10 +35,10 @@ export async function prepareCredentials(
   transport: NetworkTransport,
   security: SecurityOptions | undefined,
 ): Promise<(() => void) | undefined> {
-  return await insideOf(transport).prepareCredentials(security);
+  return await transportInternalsOf(transport).prepareCredentials(security);
 }
 
 /** Whether every peer that the node is connected to has connected to the node as well. */
 export function isReachedByPeers(transport: NetworkTransport): boolean {
-  return insideOf(transport).isFound();
+  return transportInternalsOf(transport).isFound();
 }

@@ -14,7 +14,7 @@ import { encodeRuns } from '../ports/run.ts';
 import { EntryKind } from '../raft/types.ts';
 import type { WalPlace } from '../testing/contracts/wal/bench.ts';
 import { walContract } from '../testing/contracts/wal/contract.ts';
-import { factsOf, laidOut, membersOf, numbered } from '../testing/contracts/wal/model.ts';
+import { entryText, laidOut, membersOf, numbered } from '../testing/contracts/wal/model.ts';
 import { encodeBatchMark } from './engine/record.ts';
 import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb/keys.ts';
 import {
@@ -233,7 +233,7 @@ test('a damaged payload is found when it is read, with partition and index', asy
     const wal = rocksdbWal({ path });
     await wal.open();
     const intact = await wal.read({ partitionId: 1, fromIndex: 1, endIndex: 6, bytesMax: 1_000 });
-    assert.deepEqual(intact.map(factsOf), entriesFrom(1, 1, 5).map(factsOf));
+    assert.deepEqual(intact.map(entryText), entriesFrom(1, 1, 5).map(entryText));
     const range = { partitionId: 1, fromIndex: 1, endIndex: 16, bytesMax: 1_000 };
     await assert.rejects(wal.read(range), (error) => {
       assert.ok(isKommanderError(error, 'WAL_CORRUPT'));

@@ -17,7 +17,7 @@ import type { Entry } from '../raft/types.ts';
 import { directoryFiles } from './directory/node-files.ts';
 import { findStoreFormat, storePath } from './directory/store-directory.ts';
 import type { WriterLock } from './directory/store-lock.ts';
-import { contentBytes, isEssential, noRoom } from './engine/reserve.ts';
+import { contentBytes, diskFullError, isEssential } from './engine/reserve.ts';
 import { storeShell } from './engine/store-shell.ts';
 import { partitionToRead } from './engine/stored-partition.ts';
 import type { Files } from './files/files.ts';
@@ -26,7 +26,7 @@ import { entriesIn, readEntries } from './rocksdb/entries.ts';
 import { importRocksDb, type RocksDbLibrary } from './rocksdb/library.ts';
 import { checkRocksDb } from './rocksdb/machine.ts';
 import type { Interruption, OpenStore, StorePlace } from './rocksdb/store.ts';
-import { closeStore, isShortOfRoom, keepRoom, openStore } from './rocksdb/store.ts';
+import { closeStore, isReserveTooSmall, openStore, startGrowingReserve } from './rocksdb/store.ts';
 import { takeTail } from './rocksdb/tails.ts';
 import { putBatch } from './rocksdb/write.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
@@ -115,7 +115,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   /** @throws DISK_FULL */
   function checkFreeSpace(neededBytes: number): void {
     const freeBytes = directory.freeBytes();
-    if (freeBytes < neededBytes) throw noRoom(path, { freeBytes, neededBytes });
+    if (freeBytes < neededBytes) throw diskFullError(path, { freeBytes, neededBytes });
   }
 
   /** Opens the store again. @throws DISK_FULL there is not enough space for that yet */
@@ -130,7 +130,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     }
     const before = store.lastBatch;
     const library = await claim();
-    const { handle, partitions, lastBatch, syncedBatch } = (await openStore(library, location)).store;
+    const { handle, partitions, lastBatch, syncedBatch } = (await openStore(library, location))
+      .store;
     Object.assign(store, { handle, partitions, lastBatch, syncedBatch, openedBatch: lastBatch });
     Object.assign(store, { loggedBytes: 0, keptBytes: 0 });
     interruption.isClosed = false;
@@ -146,7 +147,9 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     blockedMs: ({ handle }) => handle.blockedMs?.(),
     path,
     isOnDisk: options.directory === undefined,
-    snapshots: fileSnapshots(snapshotFiles, (byteLength) => checkFreeSpace(reserveBytes + byteLength)),
+    snapshots: fileSnapshots(snapshotFiles, (byteLength) =>
+      checkFreeSpace(reserveBytes + byteLength),
+    ),
     open,
     checkLock: () => lock?.check(),
     stored: ({ partitions }, partitionId) => partitions.get(partitionId)?.stored,
@@ -159,7 +162,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       try {
         const byteLength = await store.putting;
         store.loggedBytes += byteLength ?? 0;
-        if (isShortOfRoom(store, reserveBytes) && !isEssential(batch)) keepRoom(store, location);
+        if (isReserveTooSmall(store, reserveBytes) && !isEssential(batch))
+          startGrowingReserve(store, location);
         return byteLength;
       } finally {
         store.putting = undefined;

@@ -18,7 +18,7 @@ import {
   contentsOf,
   copyModel,
   emptyModel,
-  factsOf,
+  entryText,
   laidOut,
   lastIndexOf,
   membersOf,
@@ -98,7 +98,7 @@ async function readAll(files: SimulatedFiles, expected: WalModel): Promise<unkno
       const endIndex = lastIndexOf(partition) + 1;
       if (fromIndex === endIndex) continue;
       const range = { partitionId, fromIndex, endIndex, bytesMax: Number.POSITIVE_INFINITY };
-      assert.deepEqual((await wal.read(range)).map(factsOf), partition.entries.map(factsOf));
+      assert.deepEqual((await wal.read(range)).map(entryText), partition.entries.map(entryText));
     }
     return undefined;
   } catch (error) {

@@ -16,7 +16,7 @@ import { readEntries } from './segment/entries.ts';
 import { findStore, metadataValue } from './segment/open.ts';
 import { checkFreeSpace } from './segment/room.ts';
 import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
-import { endInOrder, type OpenStore, writeBatch } from './segment/write.ts';
+import { markCleanShutdown, type OpenStore, writeBatch } from './segment/write.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
 /** Where `segmentWal` keeps its files, and how large they are. */
@@ -77,7 +77,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
       await segments.preparing?.catch(() => {});
       await segments.directoryChanges;
       try {
-        if (isHealthy) await endInOrder(segments);
+        if (isHealthy) await markCleanShutdown(segments);
       } finally {
         // Everything that matters is synced, so an error while closing a file loses nothing.
         await Promise.allSettled(segments.segments.map((segment) => closeFile(segments, segment)));

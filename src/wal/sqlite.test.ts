@@ -22,7 +22,7 @@ import { seedsOf } from '../../test/support/test-size.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { decodeRun, encodeRuns } from '../ports/run.ts';
 import { walContract } from '../testing/contracts/wal/contract.ts';
-import { factsOf, membersOf } from '../testing/contracts/wal/model.ts';
+import { entryText, membersOf } from '../testing/contracts/wal/model.ts';
 import { databaseName } from './sqlite/store.ts';
 import { sqliteWal } from './sqlite.ts';
 
@@ -136,7 +136,7 @@ test('the buffers of entries stay with those who hold them', async () => {
     assert.equal(data.byteLength, 1_000);
     assert.equal(fact.byteLength, 3);
     const read = await wal.read({ partitionId: 1, fromIndex: 1, endIndex: 7, bytesMax: 1_000 });
-    assert.deepEqual(read.map(factsOf), entries.map(factsOf));
+    assert.deepEqual(read.map(entryText), entries.map(entryText));
     await wal.close();
   });
 });

@@ -156,7 +156,10 @@ export class Channel<LocalHandlers, Remote extends Record<keyof Remote, Handler>
       const answerCounter = Atomics.load(own, counters.lastAnswer);
       const received = receiveMessageOnPort(syncPort);
       if (received === undefined) {
-        if (answerCounter < 0 || Atomics.wait(own, counters.lastAnswer, answerCounter, timeoutMs) === 'timed-out')
+        if (
+          answerCounter < 0 ||
+          Atomics.wait(own, counters.lastAnswer, answerCounter, timeoutMs) === 'timed-out'
+        )
           return undefined;
         continue;
       }

@@ -4,7 +4,7 @@
 // is over and its owner may have changed it.
 
 import { format } from 'node:util';
-import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
+import { isKommanderError, UntypedKommanderError } from '../base/errors.ts';
 
 export interface Parcel {
   /** `numberCount` doubles, then the bytes. */
@@ -270,7 +270,7 @@ interface ErrorFacts {
   readonly message: string;
   /** Name, stack, and fields such as the code of a system error. */
   readonly fields: object;
-  readonly typed: Pick<FreeKommanderError, 'code' | 'details' | 'mayHaveCommitted'> | undefined;
+  readonly typed: Pick<UntypedKommanderError, 'code' | 'details' | 'mayHaveCommitted'> | undefined;
 }
 
 /** An error and its causes. */
@@ -293,7 +293,7 @@ function errorOf(cause: unknown, facts: ErrorFacts | string): unknown {
   const { message, fields, typed } = facts;
   const options = cause === undefined ? {} : { cause };
   const error = typed
-    ? new FreeKommanderError(message, { ...typed, ...options })
+    ? new UntypedKommanderError(message, { ...typed, ...options })
     : new Error(message, options);
   return Object.assign(error, fields);
 }

@@ -29,7 +29,14 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
       if (child?.status !== 'completed') continue;
       const { workflow: childWorkflow, id, status, startedAtMs, sinceMs, cursor } = child;
       incompatible.push(
-        ...(await incompatibleRunsOf({ workflow: childWorkflow, id, status, startedAtMs, sinceMs, cursor })),
+        ...(await incompatibleRunsOf({
+          workflow: childWorkflow,
+          id,
+          status,
+          startedAtMs,
+          sinceMs,
+          cursor,
+        })),
       );
     }
     return incompatible;
@@ -37,7 +44,8 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
   for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {
     let page = await link.service.list({ status, limit: 1_000 });
     while (page.length > 0) {
-      for (const run of (await Promise.all(page.map(incompatibleRunsOf))).flat()) found.set(run.cursor, run);
+      for (const run of (await Promise.all(page.map(incompatibleRunsOf))).flat())
+        found.set(run.cursor, run);
       page = await link.service.list({ status, limit: 1_000, before: page.at(-1)?.cursor });
     }
   }

@@ -14,7 +14,7 @@ import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
 import type { Started } from './service/run-commands.ts';
 import { keyOf, nameOf, type RunName } from './service/state.ts';
-import { invalid, stored } from './values.ts';
+import { invalid, storableCopy } from './values.ts';
 import { RunWorker } from './worker/worker.ts';
 
 const startRules: Record<string, Rule> = { id: [v.string(), 'a string'] };
@@ -55,9 +55,12 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
   }
 
   async function start(name: Start, given: unknown): Promise<Started> {
-    const { value: input } = stored('the input', given);
+    const { value: input } = storableCopy('the input', given);
     const worker = [...workers].find((each) => each.hasPlaceFor(name.workflow));
-    return await withRefusalExplained(name, worker?.start(name, input) ?? service.start({ ...name, input }));
+    return await withRefusalExplained(
+      name,
+      worker?.start(name, input) ?? service.start({ ...name, input }),
+    );
   }
 
   async function close(stopOptions?: { readonly timeoutMs?: number }): Promise<void> {
@@ -95,7 +98,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     async signal(workflow, id, signalName, given, options = {}) {
       checkOptions('signal', options, { idempotencyKey: [v.string(), 'a string'] });
       const { idempotencyKey } = options;
-      const { value: data } = stored('the data of the signal', given);
+      const { value: data } = storableCopy('the data of the signal', given);
       const signal = { ...runNameOf(workflow, id), name: signalName, data };
       await withRefusalExplained(
         signal,
@@ -113,9 +116,13 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     },
     async retry(workflow, id, given = {}) {
       checkOptions('retry', given, { force: aFlag });
-      return await withRefusalExplained({ id }, retry(service, runNameOf(workflow, id), given.force));
+      return await withRefusalExplained(
+        { id },
+        retry(service, runNameOf(workflow, id), given.force),
+      );
     },
-    remove: async (workflow, id) => withRefusalExplained({ id }, service.remove(runNameOf(workflow, id))),
+    remove: async (workflow, id) =>
+      withRefusalExplained({ id }, service.remove(runNameOf(workflow, id))),
     inspect: async (workflow, id) => service.inspect(runNameOf(workflow, id)),
     list: (listing) => service.list(listing),
     counts: () => service.counts(),
@@ -164,7 +171,10 @@ const explanations: Readonly<Record<string, string>> = {
   TOO_MANY_SIGNALS: 'has too many signals that it has not waited for',
 };
 
-async function withRefusalExplained<Result>({ id }: { id: string }, call: Promise<Result>): Promise<Result> {
+async function withRefusalExplained<Result>(
+  { id }: { id: string },
+  call: Promise<Result>,
+): Promise<Result> {
   try {
     return await call;
   } catch (error) {

@@ -72,7 +72,7 @@ export function problemOf(thrown: unknown): Problem {
 }
 
 /** A problem that the function gets as a KommanderError. */
-export function ownProblem(code: ErrorCode, message: string, refusal?: string): Problem {
+export function kommanderProblem(code: ErrorCode, message: string, refusal?: string): Problem {
   return { name: 'KommanderError', message, code, refusal };
 }
 

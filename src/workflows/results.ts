@@ -3,11 +3,11 @@
 
 import { isKommanderError, KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
-import { type Link, type News, pauseMs } from './link.ts';
+import { type Link, type LinkEvent, pauseMs } from './link.ts';
 import { errorOf } from './problems.ts';
 import type { Started } from './service/run-commands.ts';
 import { nameOf, type RunOutcome } from './service/state.ts';
-import { stored } from './values.ts';
+import { storableCopy } from './values.ts';
 
 interface Waiter {
   readonly run: string;
@@ -47,7 +47,8 @@ export class Results {
         timer?.cancel();
         signal?.removeEventListener('abort', onAbort);
         if ('thrown' in ending) reject(ending.thrown);
-        else if (ending.status === 'completed') resolve(stored('the result', ending.result).value);
+        else if (ending.status === 'completed')
+          resolve(storableCopy('the result', ending.result).value);
         else reject(failureOf(ending));
       };
       const onAbort = (): void => end({ thrown: aborted(run, signal) });
@@ -80,7 +81,7 @@ export class Results {
     this.#stopListening = undefined;
   }
 
-  #onEvent({ name, data }: News): void {
+  #onEvent({ name, data }: LinkEvent): void {
     if (name === 'begun') for (const waiter of this.#all()) this.#queryProgress(waiter);
     else if (name === 'error' && !isTemporary(data)) this.fail(data);
     else if (name === 'ended')
@@ -104,7 +105,8 @@ export class Results {
     this.#link.service.progress(nameOf(waiter.run)).then(
       (answer) => this.#onAnswer(waiter, answer),
       (thrown: unknown) => {
-        if (isTemporary(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#queryProgress(waiter));
+        if (isTemporary(thrown))
+          this.#link.clock.setTimer(pauseMs, () => this.#queryProgress(waiter));
         else waiter.end({ thrown: thrown as Error });
       },
     );

@@ -23,7 +23,7 @@ export interface StoredValue {
  * @param what begins the message of the error
  * @throws INVALID_ARGUMENT it is not data, or is too large
  */
-export function stored(what: string, given: unknown): StoredValue {
+export function storableCopy(what: string, given: unknown): StoredValue {
   return copied(what, given, copyOfBytes);
 }
 

@@ -9,7 +9,7 @@ import { type Objects, putObject } from '../../src/backup/objects.ts';
 import { type Merging, merge, mergeLimits, newMerging } from '../../src/backup/record-merges.ts';
 import { RecordReader } from '../../src/backup/record-reader.ts';
 import { deleteBefore, missingObject } from '../../src/backup/retention.ts';
-import { fromCut } from '../../src/backup/spans.ts';
+import { spansFromCut } from '../../src/backup/spans.ts';
 import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
 import { seededRandom } from '../../src/base/random.ts';
@@ -272,7 +272,7 @@ test('merging begins with what the first kept cut needs', async (t) => {
   const { objects, head = assert.fail() } = shipper.chain;
   const { neededSequence } = await new RecordReader(objects).get(10);
   await deleteBefore(objects, 10);
-  const spans = fromCut(head.spans, { sequence: 10, timeMs: 0 });
+  const spans = spansFromCut(head.spans, { sequence: 10, timeMs: 0 });
   assert.equal(await merge(mergingOf(objects), { ...head, spans }), undefined);
   assert.ok(neededSequence > 1 && neededSequence < 10);
   assert.equal((await listBundles(objects))[0]?.fromSequence, neededSequence);

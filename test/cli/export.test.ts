@@ -13,7 +13,7 @@ import process from 'node:process';
 import { after, before, type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { exportSilence } from '../../src/cli/commands/sql-export.ts';
-import { brokenEnd } from '../../src/cli/export/table-file.ts';
+import { incompleteMarker } from '../../src/cli/export/table-file.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { exportLimits, exportPartition } from '../../src/sqlite/operators/exports.ts';
@@ -306,7 +306,7 @@ test('an export that breaks off fails, and leaves nothing that looks complete', 
       const { code, stdout, stderr } = await run(['fresh', '--export', ...given], url);
       assert.match(stderr, problem);
       assert.notEqual(code, 0);
-      assert.ok(given[0] === '-' ? stdout.endsWith(brokenEnd) : stdout === '');
+      assert.ok(given[0] === '-' ? stdout.endsWith(incompleteMarker) : stdout === '');
       assert.deepEqual(readdirSync(directory), []);
     }
   }

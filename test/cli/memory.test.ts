@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { judgeHeap, judgeMemory, judgeRoom } from '../../src/cli/doctor/memory.ts';
+import { judgeHeap, judgeMemory, judgeSnapshotFit } from '../../src/cli/doctor/memory.ts';
 import { statusTable } from '../../src/cli/text/status.ts';
 import type { NodeReport } from '../../src/index.ts';
 import { storedStates } from '../../src/offline/stores/state-sizes.ts';
@@ -91,7 +91,8 @@ test('before a start, the heap and the snapshots are held against the memory', (
     quotaBytes: undefined,
   };
   const verdictFor = (storedMib: number, quotaBytes?: number): string =>
-    judgeRoom([{ partitionId: 1, stateBytes: storedMib * mib }], { ...limits, quotaBytes }).verdict;
+    judgeSnapshotFit([{ partitionId: 1, stateBytes: storedMib * mib }], { ...limits, quotaBytes })
+      .verdict;
   assert.deepEqual(
     [verdictFor(270), verdictFor(270, 300 * mib), verdictFor(280), verdictFor(760)],
     ['ok', 'warning', 'warning', 'failed'],

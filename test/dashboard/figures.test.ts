@@ -8,7 +8,7 @@ import { differingNodes } from '../../src/dashboard/differences.ts';
 import { historyMsMax, lastReports, withPoint } from '../../src/dashboard/history.ts';
 import { memoryFigures } from '../../src/dashboard/memory.ts';
 import { verdictOf } from '../../src/dashboard/verdict.ts';
-import { idRuns, sentence, shortId } from '../../src/dashboard/words.ts';
+import { formatIdRanges, sentence, shortId } from '../../src/dashboard/words.ts';
 import { type ClusterOverview, KommanderError } from '../../src/index.ts';
 import { addDuration, bucketBoundsMs } from '../../src/node/shared/telemetry/histogram.ts';
 import { newMeters } from '../../src/node/shared/telemetry/meters.ts';
@@ -180,8 +180,8 @@ test('memory is shown against the nearest limit, and not at all if none is known
 });
 
 test('a list of ids has runs, and an end', () => {
-  assert.equal(idRuns([7, 2, 1, 3, 3]), '1–3, 7');
-  assert.match(idRuns([1, 3, 5, 7, 9, 11, 13, 15, 17]), /15, … \(9 in all\)$/);
+  assert.equal(formatIdRanges([7, 2, 1, 3, 3]), '1–3, 7');
+  assert.match(formatIdRanges([1, 3, 5, 7, 9, 11, 13, 15, 17]), /15, … \(9 in all\)$/);
 });
 
 test('the id of a node gets no capital, and loses only what all nodes share', () => {

@@ -4,9 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { addressOf, hrefOf } from '../../src/dashboard/address.ts';
-import { batchWidth, runBatch } from '../../src/dashboard/batch.ts';
+import { batchConcurrency, runBatch } from '../../src/dashboard/batch.ts';
 import { Refusal } from '../../src/dashboard/requests.ts';
-import { restoreCommand, stretchAt, stretchesOf } from '../../src/dashboard/restorable.ts';
+import { restoreCommand, timeRangeAt, timeRangesOf } from '../../src/dashboard/restorable.ts';
 import { timeScaleOf } from '../../src/dashboard/time-scale.ts';
 
 test('any text comes out of an address as it went in', () => {
@@ -37,10 +37,10 @@ test('a batch goes on past the refusal of an item', async () => {
 
 test('a batch stops at an outage, and tells whether its last items may have changed', async () => {
   for (const [error, unsureCount] of [
-    [new TypeError('failed to fetch'), batchWidth],
+    [new TypeError('failed to fetch'), batchConcurrency],
     [
       new Refusal({ code: 'PROPOSAL_TIMEOUT', message: 'late', mayHaveCommitted: true }),
-      batchWidth,
+      batchConcurrency,
     ],
     [new Refusal({ code: 'NO_LEADER', message: 'no leader' }), 0],
   ] as const) {
@@ -50,7 +50,10 @@ test('a batch stops at an outage, and tells whether its last items may have chan
       groups: [items, items],
       apply,
     });
-    assert.deepEqual([unsure.length, refused.length], [unsureCount, batchWidth - unsureCount]);
+    assert.deepEqual(
+      [unsure.length, refused.length],
+      [unsureCount, batchConcurrency - unsureCount],
+    );
     assert.ok(stopReason);
   }
 });
@@ -89,7 +92,7 @@ const periods = [
 
 test('the newest recovery point stands for later times only if the store has it, and the backup is current', () => {
   const texts = (isDamaged: boolean, ageMs: number, newestCutMs: number): string =>
-    stretchesOf({ periods, isDamaged }, { ageMs, newestCutMs }, 1_000)
+    timeRangesOf({ periods, isDamaged }, { ageMs, newestCutMs }, 1_000)
       .map(({ kind, untilMs }) => `${kind} ${untilMs}`)
       .join(', ');
   const start = 'restorable 200, gap 300, restorable';
@@ -100,9 +103,9 @@ test('the newest recovery point stands for later times only if the store has it,
 });
 
 test('the ends of a gap can be restored, and nothing before the first recovery point', () => {
-  const all = stretchesOf({ periods, isDamaged: false }, { ageMs: 0, newestCutMs: 400 }, 400);
+  const all = timeRangesOf({ periods, isDamaged: false }, { ageMs: 0, newestCutMs: 400 }, 400);
   assert.deepEqual(
-    [99, 200, 201, 300].map((ms) => stretchAt(all, ms)?.kind),
+    [99, 200, 201, 300].map((ms) => timeRangeAt(all, ms)?.kind),
     [undefined, 'restorable', 'gap', 'restorable'],
   );
 });

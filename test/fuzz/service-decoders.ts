@@ -2,7 +2,7 @@
 
 import { createHmac } from 'node:crypto';
 import { packValue } from '../../src/client/protocol/values.ts';
-import { givenIn } from '../../src/http/services/admitted-call.ts';
+import { decodeInput } from '../../src/http/services/admitted-call.ts';
 import { parseGroup } from '../../src/http/services/command-groups.ts';
 import { claimsOf } from '../../src/http/signed-tokens.ts';
 import { jsonOf } from '../../src/net/index.ts';
@@ -21,7 +21,7 @@ export const serviceDecoders: readonly Decoder[] = [
     covers: [],
     form: 'json',
     samples: values.map((value) => textSample(packValue(value).slice(1))),
-    decode: (bytes) => givenIn(`d${textOf(bytes)}`),
+    decode: (bytes) => decodeInput(`d${textOf(bytes)}`),
     throws: ['INVALID_ARGUMENT'],
     bytesPerByte: 4_096,
   }),

@@ -1,13 +1,16 @@
 // The decoders of sessions and tickets.
 
-import { decodeSessionTable, encodeSessionTable } from '../../src/node/replica/sessions/table-format.ts';
-import { enter } from '../../src/node/replica/sessions/table-updates.ts';
+import {
+  decodeSessionTable,
+  encodeSessionTable,
+} from '../../src/node/replica/sessions/table-format.ts';
+import { applySessionEntry } from '../../src/node/replica/sessions/table-updates.ts';
 import { newSessionTable } from '../../src/node/replica/state/sessions.ts';
 import {
   decodeSessionRequest,
+  noCommands,
   type SessionRequest,
   sessionPayload,
-  noCommands,
 } from '../../src/node/shared/formats/session-entries.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
@@ -25,7 +28,7 @@ const requests: readonly SessionRequest[] = [
 const sessionTable = newSessionTable();
 for (const request of requests) {
   const place = { partitionId: 1, index: sessionTable.index + 1, term: 2, timestamp: 901 };
-  enter(sessionTable, request, { place, results: [data, '7'] });
+  applySessionEntry(sessionTable, request, { place, results: [data, '7'] });
 }
 const shared = {
   form: 'bytes',

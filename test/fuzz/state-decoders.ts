@@ -1,11 +1,11 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
-import { evenSpans } from '../../src/base/hash-spans.ts';
+import { uniformSpans } from '../../src/base/hash-spans.ts';
 import { formatCursor, parseCursor } from '../../src/node/api/events/cursor.ts';
 import type { Call } from '../../src/services/call.ts';
 import { failureOf, outcomeCodec } from '../../src/services/commands/outcome.ts';
 import { jsonCodec } from '../../src/services/data/json-codec.ts';
-import { finished } from '../../src/services/data/steps.ts';
+import { runSteps } from '../../src/services/data/steps.ts';
 import { encodeSections, readSections } from '../../src/services/memory/sections.ts';
 import {
   decodeCall,
@@ -27,13 +27,13 @@ import {
   decodeFocus,
   decodeOutline,
   jsonBytes,
-  narrowed,
+  narrowDifference,
   rootFocus,
 } from '../../src/services/state/outline.ts';
 import { outlineOf } from '../../src/services/state/state-outline.ts';
 import { dataCodec, tableIn } from '../../src/services/table/data-codec.ts';
 import { extractsFor } from '../../src/sqlite/operators/needed-rows.ts';
-import { readingIn } from '../../src/sqlite/operators/statements.ts';
+import { checkedReadStatement } from '../../src/sqlite/operators/statements.ts';
 import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
 import { checkedSchema } from '../../src/sqlite/schema.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
@@ -69,10 +69,10 @@ const facts = {
   weight: 0.3,
 } as const;
 const outlineAt = (value: object, focus: Uint8Array): Uint8Array =>
-  jsonBytes(finished(outlineOf(value, decodeFocus(focus))));
+  jsonBytes(runSteps(outlineOf(value, decodeFocus(focus))));
 const lists = [0, 1].map((last) => ({ list: [...new Array<number>(500).fill(0), last] }));
 const [one, other] = lists.map((each) => outlineAt(each, rootFocus)) as [Uint8Array, Uint8Array];
-const listFocus = narrowed(rootFocus, one, other)?.focus ?? rootFocus;
+const listFocus = narrowDifference(rootFocus, one, other)?.focus ?? rootFocus;
 const groupFocus = jsonBytes({ ...decodeFocus(listFocus), end: 501 });
 
 const calls = [[], [{ seats: 1 }], [state, 1]].map((inputs) => ({
@@ -134,7 +134,7 @@ export const typedDecoders: readonly Decoder[] = [
     ].map((sql) => Buffer.from(sql)),
     decode(bytes) {
       const sql = Buffer.from(bytes).toString();
-      readingIn(sql);
+      checkedReadStatement(sql);
       return extractsFor(sampleSchema, sql);
     },
   }),
@@ -146,8 +146,8 @@ export const typedDecoders: readonly Decoder[] = [
     samples: [
       Buffer.from(
         formatCursor({
-          positions: [{ endHash: 9, value: 300 }, ...evenSpans(1)],
-          origins: evenSpans(7),
+          positions: [{ endHash: 9, value: 300 }, ...uniformSpans(1)],
+          origins: uniformSpans(7),
         }),
         'base64url',
       ),
@@ -283,7 +283,7 @@ export const typedDecoders: readonly Decoder[] = [
     name: 'typed-focus',
     covers: ['services/state/outline.ts#decodeFocus'],
     samples: [rootFocus, listFocus, groupFocus],
-    decode: (focus) => narrowed(focus, outlineAt(lists[0] as object, focus), other),
+    decode: (focus) => narrowDifference(focus, outlineAt(lists[0] as object, focus), other),
   }),
   decoderOf({
     ...facts,
@@ -291,7 +291,7 @@ export const typedDecoders: readonly Decoder[] = [
     covers: ['services/state/outline.ts#decodeOutline'],
     samples: [one, outlineAt(lists[0] as object, groupFocus)],
     decode(bytes) {
-      narrowed(rootFocus, bytes, other);
+      narrowDifference(rootFocus, bytes, other);
       return decodeOutline(bytes);
     },
     encode: jsonBytes,

@@ -15,7 +15,7 @@ import { type Frame, type FrameItem, Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';
 import { sampleEntries, sampleItems } from '../../src/testing/contracts/transport/sample-frames.ts';
 import { parseJoin, parseLeave } from '../../src/transport/calls/node-routes.ts';
-import { unanswered } from '../../src/transport/direct/pending-requests.ts';
+import { noAnswerError } from '../../src/transport/direct/pending-requests.ts';
 import {
   decodeFailure,
   encodeFailure,
@@ -334,7 +334,7 @@ export const wireDecoders: readonly Decoder[] = [
     name: 'question-failure',
     covers: ['transport/direct/request-wire.ts#decodeFailure'],
     form: 'json',
-    samples: [encodeFailure(unanswered('[::1]:8001', 'the link is cut'))],
+    samples: [encodeFailure(noAnswerError('[::1]:8001', 'the link is cut'))],
     decode: decodeFailure,
     throws: ['MALFORMED_MESSAGE'],
     bytesPerByte: 128,

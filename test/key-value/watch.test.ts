@@ -10,7 +10,7 @@ import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { pageBytes } from '../../src/server/keys/store/watch-queries.ts';
 import { handoversMax } from '../../src/server/keys/watch/history.ts';
 import { formatRevision } from '../../src/server/keys/watch/revision.ts';
-import { patienceMs } from '../../src/server/keys/watch/source.ts';
+import { unavailableMsMax } from '../../src/server/keys/watch/source.ts';
 import { shortRevisionSpansMax } from '../../src/server/keys/watch/watcher.ts';
 import { keepAliveMs } from '../../src/server/keys/watch/watches.ts';
 import { keys } from '../support/counter-cluster.ts';
@@ -199,7 +199,7 @@ test('a watch ends when its node is cut off, or its credentials are withdrawn (s
   }
   const refused = (await cluster.watch('a', { authorize })).flow();
   cluster.isolate(['c'], 'cut');
-  await cluster.run(patienceMs + 1_000);
+  await cluster.run(unavailableMsMax + 1_000);
   assert.deepEqual(changesIn([...cutOff.events, ...refused.events]), [
     'NO_LEADER',
     'NOT_AUTHENTICATED',

@@ -9,7 +9,7 @@ import { must } from '../../src/base/assert.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
-import { buildStore, differences, placeStore } from '../../src/offline/stores/build.ts';
+import { buildStore, placeStore, storeDifferences } from '../../src/offline/stores/build.ts';
 import { convertStore } from '../../src/offline/stores/convert.ts';
 import { engineNamed, openClosedStore } from '../../src/offline/stores/engines.ts';
 import type { SnapshotFacts } from '../../src/ports/snapshot-store.ts';
@@ -18,7 +18,7 @@ import { emptyConfState } from '../../src/raft/types.ts';
 import {
   contentsOf,
   emptyModel,
-  factsOf,
+  entryText,
   randomBatch,
   type WalModel,
   writeToModel,
@@ -62,7 +62,7 @@ async function checkEntries(wal: Wal, model: WalModel): Promise<void> {
     const fromIndex = compactedIndex + 1;
     const endIndex = fromIndex + entries.length;
     const read = await wal.read({ partitionId, fromIndex, endIndex, bytesMax: 1e9 });
-    assert.deepEqual(read.map(factsOf), entries.map(factsOf));
+    assert.deepEqual(read.map(entryText), entries.map(entryText));
   }
 }
 
@@ -157,11 +157,11 @@ test('every difference between two stores is found (slow)', async (t) => {
       return surveyed(join(path, name));
     };
   const expected = await fill({})('one');
-  assert.deepEqual(differences(expected, await fill({})('same')), []);
+  assert.deepEqual(storeDifferences(expected, await fill({})('same')), []);
   const changes = [{ term: 1 }, { votedFor: 2 }, { count: 6 }, { fact: 2 }];
   for (const [at, change] of changes.entries()) {
     const found = await fill(change)(`other-${at}`);
-    assert.equal(differences(expected, found).length, 1, JSON.stringify(change));
+    assert.equal(storeDifferences(expected, found).length, 1, JSON.stringify(change));
   }
 });
 
@@ -195,7 +195,7 @@ test('a store is one only when all is written and compared: until then it is ref
       );
     }
   }
-  const check = (found: StoreSurvey): string[] => differences(expected, found);
+  const check = (found: StoreSurvey): string[] => storeDifferences(expected, found);
   await buildStore({ engine, draft, source, items: watched(), check });
   assert.ok(refusals.length >= 10);
   assert.match(refusals[0] ?? '', /unfinished log store: remove it/);
@@ -204,7 +204,7 @@ test('a store is one only when all is written and compared: until then it is ref
   const again = buildStore({ engine, draft, source, items: reader.items(), check });
   await assert.rejects(again, (error) => isKommanderError(error, 'INVALID_ARGUMENT'));
   await placeStore(draft, target);
-  assert.deepEqual(differences(expected, await surveyed(target)), []);
+  assert.deepEqual(storeDifferences(expected, await surveyed(target)), []);
 
   async function* failing(): AsyncGenerator<StoreItem> {
     yield* reader.items();

@@ -18,7 +18,7 @@ import { openClosedStore } from '../../src/offline/stores/engines.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { factsOf } from '../../src/testing/contracts/wal/model.ts';
+import { entryText } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
   type StoreSurvey,
@@ -486,12 +486,12 @@ async function fetched(t: TestContext, body: Uint8Array, cluster = 'x'): Promise
   };
   const entries: Entry[] = [];
   for await (const piece of fetchEntries(peer, 1, { from: 5, last: 8 })) entries.push(...piece);
-  return entries.map(factsOf);
+  return entries.map(entryText);
 }
 
 test('entries of a peer are believed only when they are whole, in order, and of its cluster', async (t) => {
   const entries = [...entriesFrom(5, 2, 2), ...entriesFrom(7, 3, 2)];
-  assert.deepEqual(await fetched(t, runBytes(entries)), entries.map(factsOf));
+  assert.deepEqual(await fetched(t, runBytes(entries)), entries.map(entryText));
   const damaged = runBytes(entries);
   damaged[60] = (damaged[60] as number) ^ 1;
   const bad: [Uint8Array, string?][] = [
@@ -534,12 +534,12 @@ async function repaired(t: TestContext, given: readonly Entry[]): Promise<string
   const found: Entry[] = [];
   for await (const item of repairedItems(items(), [{ need, peer, committed: undefined }]))
     if (item.kind === 'run') found.push(...item.entries);
-  return found.map(factsOf);
+  return found.map(entryText);
 }
 
 test('what is fetched must join what is there: the entry before it, and terms that never fall', async (t) => {
   const right = entriesFrom(2, 5, 3);
-  assert.deepEqual(await repaired(t, right), entriesFrom(1, 5, 6).map(factsOf));
+  assert.deepEqual(await repaired(t, right), entriesFrom(1, 5, 6).map(entryText));
   const [, ...rest] = right;
   const wrong = [
     [...entriesFrom(2, 4, 1), ...rest],

@@ -8,12 +8,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { differences } from '../../src/offline/stores/build.ts';
+import { storeDifferences } from '../../src/offline/stores/build.ts';
 import { convertStore } from '../../src/offline/stores/convert.ts';
 import {
   contentsOf,
   emptyModel,
-  factsOf,
+  entryText,
   membersOf,
   randomBatch,
   type WalModel,
@@ -85,7 +85,7 @@ for (const seed of [1, 2, 3, 4]) {
       const fromIndex = compactedIndex + 1;
       const endIndex = fromIndex + entries.length;
       const read = await copy.read({ partitionId, fromIndex, endIndex, bytesMax: 1e9 });
-      assert.deepEqual(read.map(factsOf), entries.map(factsOf));
+      assert.deepEqual(read.map(entryText), entries.map(entryText));
     }
   });
 }
@@ -107,12 +107,12 @@ test('a flipped bit anywhere in a segment is reported, or changes nothing of wha
     await writeFile(file, bytes);
     const found = await survey(path);
     if (found.damageCount > 0) damagedCount += 1;
-    else assert.deepEqual(differences(clean, found), [], `byte ${at} of ${file}`);
+    else assert.deepEqual(storeDifferences(clean, found), [], `byte ${at} of ${file}`);
     bytes[at] = bytes[at] ^ bit;
     await writeFile(file, bytes);
   }
   assert.ok(damagedCount > 20, `${damagedCount} of the bits were in use`);
-  assert.deepEqual(differences(clean, await survey(path)), []);
+  assert.deepEqual(storeDifferences(clean, await survey(path)), []);
 });
 
 /** Batches of one run of partition 1, each with 5 entries, and one hard state in the middle. */

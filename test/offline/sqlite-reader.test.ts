@@ -10,7 +10,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { differences } from '../../src/offline/stores/build.ts';
+import { storeDifferences } from '../../src/offline/stores/build.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
 import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
@@ -380,11 +380,11 @@ test('a flipped bit anywhere in a database is reported, or changes nothing of wh
     await flipFile(file, at, bit);
     const found = await survey(path);
     if (found.damageCount > 0) damagedCount += 1;
-    else assert.deepEqual(differences(clean, found), [], `bit ${bit} of byte ${at}`);
+    else assert.deepEqual(storeDifferences(clean, found), [], `bit ${bit} of byte ${at}`);
     await flipFile(file, at, bit);
   }
   assert.ok(damagedCount > 50, `${damagedCount} of the bits were in use`);
-  assert.deepEqual(differences(clean, await survey(path)), []);
+  assert.deepEqual(storeDifferences(clean, await survey(path)), []);
 });
 
 test('one partition of a SQLite store is read without the others (slow)', async (t) => {

@@ -15,7 +15,7 @@ import type { Drained } from '../../src/recipes/queues/control.ts';
 import { limits } from '../../src/recipes/state.ts';
 import type { Page } from '../../src/recipes/watching/lists.ts';
 import { type Overview, shownMax } from '../../src/recipes/watching/overview.ts';
-import { troubleMarks } from '../../src/recipes/watching/troubles.ts';
+import { troubleThresholds } from '../../src/recipes/watching/troubles.ts';
 import { recipeTest, switchedMachine } from '../support/recipe-stage.ts';
 
 const startMs = Date.UTC(2030, 0);
@@ -189,17 +189,20 @@ test('ten thousand queues have few series and findings, are listed in pages, and
 test('waiting jobs, full queues, and overdue or failed schedules are findings', () => {
   const { state, write, push, causesAt, moveTo } = machine();
   push();
-  assert.deepEqual(causesAt(startMs + troubleMarks.waitMs - 1), []);
-  assert.deepEqual(causesAt(startMs + troubleMarks.waitMs), ['jobs-waiting']);
+  assert.deepEqual(causesAt(startMs + troubleThresholds.waitMs - 1), []);
+  assert.deepEqual(causesAt(startMs + troubleThresholds.waitMs), ['jobs-waiting']);
   write('queue.pause', { isPaused: true });
   state.queuedSize = limits.queuedSizeMax * 0.81;
-  assert.deepEqual(causesAt(startMs + troubleMarks.waitMs), ['queue-paused', 'queues-nearly-full']);
+  assert.deepEqual(causesAt(startMs + troubleThresholds.waitMs), [
+    'queue-paused',
+    'queues-nearly-full',
+  ]);
   write('queue.drain');
   write('queue.pause', { isPaused: false });
   state.queuedSize = 0;
   write('schedule.define', { cron: '* * * * *', timeZone: 'UTC', isStart: true });
-  assert.deepEqual(causesAt(startMs + troubleMarks.lateMs - 1), []);
-  assert.deepEqual(causesAt(startMs + troubleMarks.lateMs), ['schedule-overdue']);
+  assert.deepEqual(causesAt(startMs + troubleThresholds.lateMs - 1), []);
+  assert.deepEqual(causesAt(startMs + troubleThresholds.lateMs), ['schedule-overdue']);
   const dueMs = startMs + 1_000;
   moveTo(dueMs);
   write('schedule.tick');
@@ -212,8 +215,8 @@ test('waiting jobs, full queues, and overdue or failed schedules are findings', 
     dueMs,
     nextMs: dueMs + 1,
   });
-  assert.deepEqual(causesAt(dueMs + troubleMarks.lateBehindRunMs), []);
-  assert.deepEqual(causesAt(dueMs + 1 + troubleMarks.lateBehindRunMs), ['schedule-overdue']);
+  assert.deepEqual(causesAt(dueMs + troubleThresholds.lateBehindRunMs), []);
+  assert.deepEqual(causesAt(dueMs + 1 + troubleThresholds.lateBehindRunMs), ['schedule-overdue']);
   write('schedule.finish', { ...run, error: 'no' });
   assert.deepEqual(causesAt(dueMs), ['schedule-failed']);
 });

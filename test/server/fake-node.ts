@@ -1,7 +1,7 @@
 // A node without consensus for tests of the HTTP layer: it gives every write the next index and
 // applies it at once. A test can make the next calls fail, or hold them until it lets them go.
 
-import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
+import { type ErrorCode, type ErrorDetails, UntypedKommanderError } from '../../src/base/errors.ts';
 import { evenRanges } from '../../src/cluster/hash-ranges.ts';
 import { openHttpApi } from '../../src/http/api.ts';
 import type { Attached } from '../../src/http/group.ts';
@@ -57,8 +57,8 @@ export interface FakeCall {
   readonly signal: AbortSignal | undefined;
 }
 
-export function fakeError(code: ErrorCode, details: ErrorDetails = {}): FreeKommanderError {
-  return new FreeKommanderError(`${code} by the test`, { code, details });
+export function fakeError(code: ErrorCode, details: ErrorDetails = {}): UntypedKommanderError {
+  return new UntypedKommanderError(`${code} by the test`, { code, details });
 }
 
 /** Payload of every entry in the fake's log. */

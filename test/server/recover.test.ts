@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { planText } from '../../src/cli/recover/plan-text.ts';
 import type { Plan } from '../../src/offline/recovery/plan.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { finishedEnd } from '../../src/wal/snapshots/snapshot-files.ts';
+import { finishedSuffix } from '../../src/wal/snapshots/snapshot-files.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import {
@@ -64,7 +64,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
   for (const id of 'abc')
     await eventually(`${id} has its snapshot`, async () =>
       (await readdir(at(`${id}/snapshots`)).catch(() => [])).some((name) =>
-        name.endsWith(finishedEnd),
+        name.endsWith(finishedSuffix),
       ),
     );
   await put('late');

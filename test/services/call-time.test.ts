@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
-import { onceOptions } from '../../src/http/idempotency.ts';
+import { idempotentWriteOptions } from '../../src/http/idempotency.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { drawnForRepetition } from '../../src/node/api/routing/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/routing/machine-keys.ts';
@@ -118,7 +118,8 @@ for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unkn
 test('a request counts the wait of its client only if the application has given the key', () => {
   const clock = { ...systemClock, monotonicMs: () => 9_000 };
   const beganMs = (idempotencyKey: string) =>
-    onceOptions({ idempotencyKey, ageMs: 4_000 }, { node: { clock }, sessionMs: 20_000 })._beganMs;
+    idempotentWriteOptions({ idempotencyKey, ageMs: 4_000 }, { node: { clock }, sessionMs: 20_000 })
+      ._beganMs;
   assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [5_000, 9_000]);
 });
 

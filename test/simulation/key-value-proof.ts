@@ -16,8 +16,8 @@ import {
 } from '../../src/testing/simulation/clients/key-value-workload.ts';
 import {
   oneOf,
+  randomStreamOf,
   type SimulationOptions,
-  streamOf,
 } from '../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 
@@ -32,7 +32,7 @@ export function keyValueProof(
   if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
-  const random = streamOf(seed, 'proof');
+  const random = randomStreamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
   const isFleet = profile === 'fleet';
   const isIdle = profile === 'idle';
@@ -51,7 +51,7 @@ export function keyValueProof(
     largePercent: isHeavy || isApart ? 95 : oneOf(random, [2, 2, 30]),
   });
   // A separate stream leaves all other draws of a seed unchanged.
-  const drawn = oneOf(streamOf(seed, 'machines'), [
+  const drawn = oneOf(randomStreamOf(seed, 'machines'), [
     'inMemory',
     'inMemory',
     'onDisk',
@@ -81,7 +81,7 @@ export function keyValueProof(
 const manyPartitionsOneIn = 16;
 
 function everythingProof(seed: number): KeyValueSimulation {
-  const random = streamOf(seed, 'everything');
+  const random = randomStreamOf(seed, 'everything');
   const proof = rangesProof(seed, 'everything');
   const hasMany = seed % manyPartitionsOneIn === 0;
   return {
@@ -103,7 +103,7 @@ function everythingProof(seed: number): KeyValueSimulation {
 }
 
 function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {
-  const random = streamOf(seed, 'proof');
+  const random = randomStreamOf(seed, 'proof');
   const keyRouting = oneOf(random, keyRoutings);
   return {
     seed,

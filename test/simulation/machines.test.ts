@@ -13,7 +13,7 @@ import type { MachineKind } from '../../src/testing/simulation/plan/options.ts';
 import { diskFiles } from '../../src/testing/simulation/platform/disk-files.ts';
 import { machineOnDisk } from '../../src/testing/simulation/platform/machine-on-disk.ts';
 import {
-  crashStates,
+  crashMachineStore,
   newMachineStore,
   presentState,
   syncStates,
@@ -43,9 +43,9 @@ test('a power loss leaves the state of one entry, at least the one that was sync
       writeState(store, { index, bytes: Uint8Array.of(index) });
       if (index === 3) syncStates(store);
     }
-    crashStates(store, seededRandom(seed), 'kill');
+    crashMachineStore(store, seededRandom(seed), 'kill');
     assert.equal(presentState(store).index, 6);
-    crashStates(store, seededRandom(seed), 'power');
+    crashMachineStore(store, seededRandom(seed), 'power');
     const { index, bytes } = presentState(store);
     assert.deepEqual(bytes, Uint8Array.of(index));
     assert.deepEqual([store.synced.index, store.unsynced], [index, []]);
@@ -85,7 +85,7 @@ test('a process that is gone writes nothing, and the next one begins with what i
   isDead = true;
   await first.apply([put(3)]);
   isDead = false;
-  crashStates(store, seededRandom(1), 'kill');
+  crashMachineStore(store, seededRandom(1), 'kill');
   const { inner, machine } = begin();
   assert.equal(await machine.appliedIndex(), 2);
   assert.equal(inner.get('k'), '2');

@@ -15,7 +15,7 @@ import {
 } from 'kysely';
 import { jsonArrayFrom } from 'kysely/helpers/sqlite';
 import type { Clock } from '../../src/ports/clock.ts';
-import { tryInTime } from '../../src/services/commands/time-limit.ts';
+import { tryWithTimeout } from '../../src/services/commands/time-limit.ts';
 import type { Database } from '../../src/sqlite/api.ts';
 import { Connection } from '../../src/sqlite/connection.ts';
 import { databaseOf } from '../../src/sqlite/database.ts';
@@ -244,7 +244,7 @@ test('a statement that is broken off leaves no table locked', (t) => {
     SELECT zeroblob(600000) FROM n WHERE i NOT IN (SELECT id + 0 FROM passing)`;
   for (const read of [() => db.all(endless), () => [...db.prepare(endless).iterate()]])
     assert.equal(
-      guarded(() => tryInTime(100, read)),
+      guarded(() => tryWithTimeout(100, read)),
       false,
     );
   connection.raw.exec('DROP TABLE passing');

@@ -9,7 +9,7 @@ import { serviceVersion } from '../../src/workflows/service/state.ts';
 import { type ClaimedRun, versionsOf } from '../../src/workflows/service/views.ts';
 import type { Hold } from '../../src/workflows/worker/hold.ts';
 import { Planner } from '../../src/workflows/worker/planner.ts';
-import type { Noted } from '../../src/workflows/worker/records.ts';
+import type { HistoryEntry } from '../../src/workflows/worker/records.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { Steps } from '../../src/workflows/worker/steps.ts';
 import { Unsaved } from '../../src/workflows/worker/unsaved.ts';
@@ -45,7 +45,7 @@ export class PlannedRun {
   }
 
   /** Gives the function further entries, and begins nothing. */
-  async hear(...entries: Noted[]): Promise<this> {
+  async hear(...entries: HistoryEntry[]): Promise<this> {
     for (const entry of entries) this.replay.note(entry);
     await this.replay.advance();
     return this;
@@ -55,7 +55,7 @@ export class PlannedRun {
    * Gives it further entries, and works until it must wait.
    * @returns the status that it asks for, and its new changes: `failed: s failed, failure s`
    */
-  async work(...entries: Noted[]): Promise<string> {
+  async work(...entries: HistoryEntry[]): Promise<string> {
     const { planner, steps, unsaved } = this;
     unsaved.clear();
     await this.hear(...entries);

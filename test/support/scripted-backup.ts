@@ -3,12 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { type Chain, loadChain, tryAppend } from '../../src/backup/chain.ts';
-import { newCuts, takeNext } from '../../src/backup/cuts.ts';
+import { newCuts, takeNextCut } from '../../src/backup/cuts.ts';
 import type { KeptCut, Memory, Summary } from '../../src/backup/memory.ts';
 import type { Objects } from '../../src/backup/objects.ts';
 import type { Origin } from '../../src/backup/origin.ts';
 import { draftRecord } from '../../src/backup/records.ts';
-import { keepUp } from '../../src/backup/upkeep.ts';
+import { runMaintenance } from '../../src/backup/upkeep.ts';
 import { must } from '../../src/base/assert.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { openSource } from '../../src/offline/backup/open-backup.ts';
@@ -71,12 +71,12 @@ export async function scriptedShipper(
     chain,
     async write(afterMs = 1_000) {
       timesMs.push(clock.wallMs());
-      await takeNext(origin, cuts, stopping.signal);
+      await takeNextCut(origin, cuts, stopping.signal);
       const draft = await draftRecord(chain, cuts);
       assert.ok(await tryAppend(chain, draft, must(chain.map, 'a cut has a map')));
       await clock.run(afterMs);
     },
-    keepUp: () => void keepUp(chain, (name) => void told.push(name)),
+    keepUp: () => void runMaintenance(chain, (name) => void told.push(name)),
     [Symbol.dispose]: () => stopping.abort(),
   };
 }

@@ -3,7 +3,7 @@
 
 import type { TestContext } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../../src/base/errors.ts';
+import { type ErrorCode, type ErrorDetails, UntypedKommanderError } from '../../src/base/errors.ts';
 import { errorBody, httpStatusOf } from '../../src/base/http-errors.ts';
 import { type Client, type ClientOptions, createClient } from '../../src/client/with-recipes.ts';
 
@@ -49,7 +49,7 @@ export function virtualTime(t: TestContext): <Result>(call: Promise<Result>) => 
 }
 
 export function failing(code: ErrorCode, details: ErrorDetails = {}): Step {
-  const body = errorBody(new FreeKommanderError(code, { code, details }));
+  const body = errorBody(new UntypedKommanderError(code, { code, details }));
   return () => new Response(body, { status: httpStatusOf[code] });
 }
 

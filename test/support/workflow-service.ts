@@ -3,7 +3,7 @@
 // workflow, and all ids are "1".
 
 import assert from 'node:assert/strict';
-import { ownProblem } from '../../src/workflows/problems.ts';
+import { kommanderProblem } from '../../src/workflows/problems.ts';
 import type { Save } from '../../src/workflows/service/inputs.ts';
 import { checkShard } from '../../src/workflows/service/invariants.ts';
 import { workflowMachine } from '../../src/workflows/service/machine.ts';
@@ -21,7 +21,7 @@ import {
 } from '../../src/workflows/service/state.ts';
 import { detailsOf, type RunDetails } from '../../src/workflows/service/views.ts';
 import type { Saved, Taken } from '../../src/workflows/service/worker-commands.ts';
-import { stored } from '../../src/workflows/values.ts';
+import { storableCopy } from '../../src/workflows/values.ts';
 
 interface Sent {
   readonly service: string;
@@ -201,10 +201,10 @@ function checkSize(run: Run): void {
     ...[sizeOf(run.key, run.inputSize), continuation?.inputSize ?? 0, progress?.size ?? 0],
     ...[...history, ...arrived, ...signals].map(({ size }) => size),
     ...Array.from(signalKeys, ({ length }) => length),
-    run.status === 'completed' ? stored('the result', run.result).size : 0,
+    run.status === 'completed' ? storableCopy('the result', run.result).size : 0,
   ];
   const restBytes = parts.reduce((rest, size) => rest - size, run.size);
-  const endCount = restBytes / stored('the result', undefined).size;
+  const endCount = restBytes / storableCopy('the result', undefined).size;
   assert.ok([0, 1, 2, 3, 4, 5].includes(endCount), `${run.key} counts ${restBytes} bytes too many`);
 }
 
@@ -218,7 +218,7 @@ export function neighbours(count: number): string[] {
 
 export const undoable = { hasUndo: true } as const;
 const thrown = { error: { name: 'Error', message: 'no' } } as const;
-export const timedOut = { error: ownProblem('WAIT_TIMEOUT', 'too slow') } as const;
+export const timedOut = { error: kommanderProblem('WAIT_TIMEOUT', 'too slow') } as const;
 
 function changeOf(kind: Change['kind'], state: Change['state'], usual: Partial<Change> = {}) {
   return (name: string, more: Partial<Change> = {}): Change => ({

@@ -12,7 +12,7 @@ import { EntryKind } from '../../src/raft/types.ts';
 import {
   contentsOf,
   emptyModel,
-  factsOf,
+  entryText,
   laidOut,
   lastIndexOf,
   numbered,
@@ -174,7 +174,7 @@ for (const { wal, open } of greedyStores) {
         const endIndex = lastIndexOf(partition) + 1;
         const range = { partitionId, fromIndex: partition.compactedIndex + 1, endIndex };
         const read = await store.read({ ...range, bytesMax: Number.POSITIVE_INFINITY });
-        assert.deepEqual(read.map(factsOf), partition.entries.map(factsOf));
+        assert.deepEqual(read.map(entryText), partition.entries.map(entryText));
       }
       disk.makeRoom();
       for (let more = 0; more < 10; more++) assert.equal(await tryWrite(), undefined);

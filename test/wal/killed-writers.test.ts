@@ -18,7 +18,7 @@ import type { Wal } from '../../src/ports/wal.ts';
 import {
   contentsOf,
   emptyModel,
-  factsOf,
+  entryText,
   lastIndexOf,
   type WalModel,
   writeToModel,
@@ -102,7 +102,7 @@ async function checkStore(
       const range = { partitionId, fromIndex: partition.compactedIndex + 1 };
       const endIndex = lastIndexOf(partition) + 1;
       const read = await wal.read({ ...range, endIndex, bytesMax: Number.POSITIVE_INFINITY });
-      assert.deepEqual(read.map(factsOf), partition.entries.map(factsOf));
+      assert.deepEqual(read.map(entryText), partition.entries.map(entryText));
     }
     return stored;
   } finally {

@@ -13,9 +13,9 @@ import { cancel, retry, start } from '../../src/workflows/service/run-commands.t
 import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
 import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
-import { due } from '../../src/workflows/service/waits.ts';
+import { onTimerDue } from '../../src/workflows/service/waits.ts';
 import { check, renew, review, save, take } from '../../src/workflows/service/worker-commands.ts';
-import { handIn, handInsMax } from '../../src/workflows/worker/late-results.ts';
+import { submitAttemptsMax, submitLateResult } from '../../src/workflows/worker/late-results.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
 
@@ -64,7 +64,7 @@ test('a new worker or a retry gives a stuck run all its tries again', (t) => {
       timers.resetCalls();
       save(turn, { run: run.key, token: turn.shard.lastToken, changes: [], status: 'stuck' });
       if (timers.callCount() === 0) return count;
-      due(turn, { run: run.key, name: '' });
+      onTimerDue(turn, { run: run.key, name: '' });
     }
   };
   assert.equal(countTries(), limits.stuckCountMax);
@@ -72,7 +72,7 @@ test('a new worker or a retry gives a stuck run all its tries again', (t) => {
   assert.equal(countTries(), limits.stuckCountMax);
   retry(turn, run);
   assert.equal(countTries(), limits.stuckCountMax);
-  due(turn, { run: run.key, name: '' });
+  onTimerDue(turn, { run: run.key, name: '' });
   assert.equal(
     countTries(() => review(turn)),
     limits.stuckCountMax,
@@ -83,7 +83,7 @@ test('a run that loses ten workers in a row is stuck until it is retried', () =>
   const turn = newTurn();
   const run = started(turn, 'a');
   for (let at = 0; at < limits.lossesMax; at++) {
-    due(turn, { run: run.key, name: '' });
+    onTimerDue(turn, { run: run.key, name: '' });
     const { claims } = take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
     assert.equal(claims[0]?.wasLost, at > 0);
     for (const _ of [1, 2, 3]) check(turn);
@@ -183,7 +183,7 @@ test('a worker that names no listening waits gets signals and timeouts as they h
   write(turn, run, { changes, status: 'waiting' });
   sendAt(10, 'a');
   Object.assign(turn.context, { timeMs: 20 });
-  for (const name of ['in time', 'too late']) due(turn, { run: run.key, name });
+  for (const name of ['in time', 'too late']) onTimerDue(turn, { run: run.key, name });
   sendAt(30, 'b');
   sendAt(40, 'c');
   take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
@@ -210,7 +210,7 @@ test('a timeout does not overtake a signal while its run pauses after lost worke
   }
   signal(turn, run, { workflow: 'w', id: 'a', name: 's' });
   Object.assign(turn.context, { timeMs: 20 });
-  for (const name of ['s', '']) due(turn, { run: run.key, name });
+  for (const name of ['s', '']) onTimerDue(turn, { run: run.key, name });
   write(turn, run, { changes: [], status: 'waiting', listening });
   assert.equal(run.history.at(-1)?.state, 'done');
 });
@@ -242,8 +242,8 @@ test('a late result is handed in a bounded number of times', async () => {
   };
   const link = { service: { late }, pause: async () => {} };
   const change = { name: 'a', kind: 'step', state: 'done', size: 0 } as const;
-  await assert.rejects(handIn(link as never, { version: 2 } as never, change), {
+  await assert.rejects(submitLateResult(link as never, { version: 2 } as never, change), {
     code: 'STATE_FULL',
   });
-  assert.equal(count, handInsMax);
+  assert.equal(count, submitAttemptsMax);
 });

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { holdLimits } from '../../src/workflows/worker/listeners.ts';
+import { holdBackLimits } from '../../src/workflows/worker/listeners.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { pathLengthMax } from '../../src/workflows/worker/traces.ts';
 import { reached, sharedStage, withoutHooks } from './support.ts';
@@ -178,7 +178,7 @@ test('a function that has lost listens again if the run polls what it sets, or h
     for (let at = 0; polls; at++) await flow.sleep(`sleep ${at}`, '1s');
     await paid.promise;
   };
-  const polls = Array.from({ length: holdLimits.sleepsMax - 1 }, (_, at) => `sleep ${at}`);
+  const polls = Array.from({ length: holdBackLimits.sleepsMax - 1 }, (_, at) => `sleep ${at}`);
   const sleeps = ['sleep first', ...polls];
   assert.deepEqual(await listeningAfter(body(true), sleeps.slice(0, -1)), { waits: [] });
   assert.deepEqual(await listeningAfter(body(true), sleeps), { waits: ['payment 0'] });

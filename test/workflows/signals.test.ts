@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { holdLimits } from '../../src/workflows/worker/listeners.ts';
+import { holdBackLimits } from '../../src/workflows/worker/listeners.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { reached, sharedStage, until } from './support.ts';
 
@@ -267,7 +267,7 @@ test('an unread signal holds back the flag of a busy loop only for a while', asy
   const id = await stage.flows.start(busy);
   for (const name of ['misspelt', 'stop']) await stage.flows.signal(busy, id, name);
   stage.work(busy);
-  assert.equal(await stage.flows.result(busy, id), holdLimits.roundsMax + 1);
+  assert.equal(await stage.flows.result(busy, id), holdBackLimits.roundsMax + 1);
 });
 
 test('a signal with the same name and idempotency key counts once, even after the end', async () => {

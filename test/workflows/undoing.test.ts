@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type StepContext } from '../../src/workflows/index.ts';
-import { patience } from '../../src/workflows/service/health.ts';
+import { findingThresholds } from '../../src/workflows/service/health.ts';
 import { stopLimits } from '../../src/workflows/worker/planner.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { Undos } from '../../src/workflows/worker/undos.ts';
@@ -161,7 +161,7 @@ test('a step that hangs is shown and reported, and does not keep a refund back (
     [waitsFor, steps[1]?.status, await findingsOf('hanging')],
     ['book', 'running', []],
   );
-  await stage.cluster.advance(patience.stepMs + 20_000);
+  await stage.cluster.advance(findingThresholds.stepMs + 20_000);
   assert.deepEqual(await findingsOf('hanging'), ['with a step that does not end']);
   await stage.flows.cancel(hanging, id);
   await stage.cluster.advance(stopLimits.abortedMs);

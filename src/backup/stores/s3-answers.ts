@@ -39,7 +39,7 @@ export function codeOf({ body }: S3Answer): string | undefined {
 }
 
 /** Whether the same request may succeed a moment later. */
-export function isPassing(answer: S3Answer): boolean {
+export function isTransientFailure(answer: S3Answer): boolean {
   // 409 is a conflict with a concurrent write. The codes mean that the body was damaged on its way,
   // or that KMS is busy.
   return (
@@ -64,7 +64,7 @@ export function refusalText(answer: S3Answer, address: S3Address, nowMs: number)
   const said = reasons.length === 0 ? what : `${what}: ${shownJson(reasons.join(' '), 8_192)}`;
   const advice = adviceFor(answer, address, nowMs);
   if (advice !== undefined) return `${said}; ${advice}`;
-  if (reasons.length > 0 || isPassing(answer)) return said;
+  if (reasons.length > 0 || isTransientFailure(answer)) return said;
   return `${what}; check that the endpoint is that of an S3 API`;
 }
 

@@ -12,7 +12,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { backoffMs, pause } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
-import { isPassing, refusalText, type S3Answer } from './s3-answers.ts';
+import { isTransientFailure, refusalText, type S3Answer } from './s3-answers.ts';
 import { type Dialect, signed } from './s3-signature.ts';
 
 /** Attempts of one request. */
@@ -48,7 +48,7 @@ export interface S3Request<Result> {
 }
 
 /** @throws BACKUP_STORE_FAILED, which says what to do, and shows no secret */
-export async function ask<Result>(link: S3Link, request: S3Request<Result>): Promise<Result> {
+export async function requestS3<Result>(link: S3Link, request: S3Request<Result>): Promise<Result> {
   const { address, clock } = link;
   const { signal } = request;
   for (let count = 1; ; count++) {
@@ -61,7 +61,7 @@ export async function ask<Result>(link: S3Link, request: S3Request<Result>): Pro
       const result = request.read(answer);
       if (result !== undefined) return result;
       problem = refusalText(answer, address, clock.wallMs());
-      if (!isPassing(answer)) status = answer.status;
+      if (!isTransientFailure(answer)) status = answer.status;
     } catch (error) {
       signal.throwIfAborted();
       problem = error instanceof MalformedBytesError ? error.message : connectionText(error);
@@ -69,7 +69,7 @@ export async function ask<Result>(link: S3Link, request: S3Request<Result>): Pro
     if (status !== undefined || count === attemptsMax) {
       for (const secret of [credentials.secretAccessKey, credentials.sessionToken])
         if (secret) problem = problem.replaceAll(secret, '…');
-      throw failed(address, problem.slice(0, reasonLengthMax), status);
+      throw s3Failure(address, problem.slice(0, reasonLengthMax), status);
     }
     // On the command line, there may be nothing else to keep the process alive during the pause.
     const alive = clock.keepAlive?.();
@@ -79,7 +79,7 @@ export async function ask<Result>(link: S3Link, request: S3Request<Result>): Pro
 }
 
 /** @param status of a refusal that will not pass by itself */
-export function failed(address: S3Address, reason: string, status?: number): KommanderError {
+export function s3Failure(address: S3Address, reason: string, status?: number): KommanderError {
   const { bucketUrl, bucket, path } = address;
   return new KommanderError(
     `the store of the backup, s3://${bucket}/${path} at ${new URL(bucketUrl).host}, has failed: ${reason}`,

@@ -16,7 +16,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { piecesOf } from './pieces.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
 import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
-import { ask, attemptsMax, failed, type S3Link, type S3Request } from './s3-requests.ts';
+import { attemptsMax, requestS3, type S3Link, type S3Request, s3Failure } from './s3-requests.ts';
 import { type Role, roleOf } from './s3-roles.ts';
 import type { Dialect } from './s3-signature.ts';
 import type { Probing } from './store-probes.ts';
@@ -73,7 +73,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
       const probe = { target: targetOf(probeName), body: Uint8Array.of(0x0a), headers, signal };
       dialect ??= await probedDialect(link, probe);
       if (dialect === 'google' && sse !== undefined)
-        throw failed(
+        throw s3Failure(
           address,
           "it has Google's API, which encrypts every object and takes no sse (--backup-sse); omit that",
           200,
@@ -82,7 +82,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     },
     async get(name, { signal }) {
       // The object is read whole, so that a connection that breaks is simply retried.
-      const body = await ask(link, {
+      const body = await requestS3(link, {
         method: 'GET',
         target: targetOf(name),
         signal,
@@ -95,7 +95,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     },
     // Not HEAD, which succeeds for an archived object.
     probe: (name, { signal }) =>
-      ask(link, {
+      requestS3(link, {
         method: 'GET',
         target: targetOf(name),
         headers: { range: 'bytes=0-0' },
@@ -108,7 +108,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
       }),
     list: (prefix, call) => list(link, prefix, call),
     async delete(name, { signal }) {
-      await ask(link, {
+      await requestS3(link, {
         method: 'DELETE',
         target: targetOf(name),
         signal,
@@ -127,7 +127,7 @@ type Write = Pick<
 function put(link: S3Link, write: Write): Promise<boolean> {
   const read = ({ status }: S3Answer): boolean | undefined =>
     status === 200 || status === 412 ? status === 200 : undefined;
-  return ask(link, { method: 'PUT', ...write, read });
+  return requestS3(link, { method: 'PUT', ...write, read });
 }
 
 /**
@@ -151,7 +151,7 @@ async function probedDialect(link: S3Link, probe: Omit<Write, 'dialect'>): Promi
   } catch (error) {
     if (!isOfOtherStore(error)) throw error;
   }
-  throw failed(
+  throw s3Failure(
     link.address,
     'it ignores If-None-Match, so two writers could overwrite each other; let any proxy pass that header on, upgrade the store, or use another one or a directory',
     200,
@@ -169,7 +169,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
     // One name more tells whether there are more. Further pages are for skipping other objects.
     const keysMax = count === 0 ? Math.min(limit + 1, 1_000) : 1_000;
     const target = `?list-type=2&max-keys=${keysMax}&prefix=${encoded(path + prefix)}${position}`;
-    const { keys, token } = await ask(link, {
+    const { keys, token } = await requestS3(link, {
       method: 'GET',
       target,
       signal,
@@ -180,7 +180,10 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
       if (!/^[a-z0-9-]+(?:\/[a-z0-9-]+)*$/.test(name) && key.startsWith(path)) continue;
       // A wrong order would make an old recovery point look like the newest.
       if (!key.startsWith(path + prefix) || name <= (names.at(-1) ?? after ?? ''))
-        throw failed(link.address, 'it does not list the wanted names in order; use another store');
+        throw s3Failure(
+          link.address,
+          'it does not list the wanted names in order; use another store',
+        );
       names.push(name);
     }
     if (token === undefined || names.length > limit)
@@ -188,7 +191,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
     if (names.length === 1_000) return { names, hasMore: true };
     position = `&continuation-token=${encoded(token)}`;
   }
-  throw failed(
+  throw s3Failure(
     link.address,
     `${pagesMax} pages of a listing had too few objects of the backup; give it a path of its own`,
   );
@@ -208,10 +211,10 @@ function credentialsOf(
       try {
         given = await credentials();
       } catch (cause) {
-        throw failed(address, `${source} has failed: ${messageOf(cause)}`);
+        throw s3Failure(address, `${source} has failed: ${messageOf(cause)}`);
       }
       if (isCredentials(given)) return given;
-      throw failed(
+      throw s3Failure(
         address,
         `${source} must return { accessKeyId, secretAccessKey, sessionToken? }, as strings without spaces`,
       );

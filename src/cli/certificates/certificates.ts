@@ -15,7 +15,7 @@ import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { isSystemError } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import { writtenPem } from '../../base/written-text.ts';
+import { decodePemFile } from '../../base/written-text.ts';
 import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -140,7 +140,8 @@ async function addCertificate(
   if (present !== undefined) {
     const { certificate } = present;
     const isSigned = certificate.verify(authority.certificate.publicKey);
-    if (isSigned && certificate.validToDate.getTime() > nowMs) return describeCertificate(name, present);
+    if (isSigned && certificate.validToDate.getTime() > nowMs)
+      return describeCertificate(name, present);
     const why = isSigned ? 'has expired' : `was not signed by ${directory}/ca.pem`;
     throw invalid(
       'out',
@@ -204,8 +205,8 @@ async function readPair(directory: string, name: string): Promise<CertificateWit
   let certificate: X509Certificate;
   let privateKey: KeyObject;
   try {
-    certificate = new X509Certificate(writtenPem(await readFile(files.pem)));
-    privateKey = createPrivateKey(writtenPem(await readFile(files.key)));
+    certificate = new X509Certificate(decodePemFile(await readFile(files.pem)));
+    privateKey = createPrivateKey(decodePemFile(await readFile(files.key)));
   } catch (error) {
     if (isSystemError(error)) throw error;
     throw invalid('out', `${files.pem} or ${files.key} is damaged: remove both`, error);
@@ -250,7 +251,10 @@ async function namesIn(directory: string): Promise<readonly string[]> {
   return files.filter((file) => file.endsWith('.pem')).map((file) => file.slice(0, -4));
 }
 
-function describeCertificate(name: string, { certificate, isKept }: CertificateWithKey): DirectoryCertificate {
+function describeCertificate(
+  name: string,
+  { certificate, isKept }: CertificateWithKey,
+): DirectoryCertificate {
   return { name, isKept, notAfter: certificate.validToDate };
 }
 

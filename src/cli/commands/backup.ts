@@ -27,7 +27,13 @@ import { askedUrl, request } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
-import { checkText, cutText, type ListingJson, lagText, listingText } from '../text/backup.ts';
+import {
+  checkText,
+  type ListingJson,
+  lagText,
+  listingText,
+  recoveryPointText,
+} from '../text/backup.ts';
 import { kindText, restoredText, singleText } from '../text/restore.ts';
 
 interface BackupFlags {
@@ -294,7 +300,7 @@ async function runRestore(
     { node: nodeId, ...restored, data, wal: name, members, ...(readOnly && { readOnly }) },
     () =>
       parsedTimeNote +
-      cutText(restored, memberItems(members).length) +
+      recoveryPointText(restored, memberItems(members).length) +
       lagText(restored, atMs) +
       kindText(readOnly) +
       (isSingle ? singleText(restored, options, readOnly) : restoredText(restored, options, name)),

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import type { CallJson } from '../../http/operators/services/calls.ts';
 import { badOption, timeoutMsIn } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
@@ -79,6 +79,8 @@ export function jsonText(input: string): string {
 
 function showResult(command: Command, result: unknown): void {
   show(command, { result }, () =>
-    result === undefined ? '' : `${harmless(JSON.stringify(result, undefined, 2))}\n`,
+    result === undefined
+      ? ''
+      : `${escapeControlCharacters(JSON.stringify(result, undefined, 2))}\n`,
   );
 }

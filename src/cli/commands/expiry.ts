@@ -118,7 +118,9 @@ async function keep(context: KeepContext, words: readonly string[]): Promise<voi
   const ending = new AbortController();
   const first = await register(context, ending.signal);
   const keepAlive = systemClock.keepAlive?.();
-  const registrationLoop = keepRegistered(context, first, ending.signal).finally(() => keepAlive?.cancel());
+  const registrationLoop = keepRegistered(context, first, ending.signal).finally(() =>
+    keepAlive?.cancel(),
+  );
   try {
     if (words.length === 0) {
       const signalled = untilSignal();
@@ -127,7 +129,11 @@ async function keep(context: KeepContext, words: readonly string[]): Promise<voi
     }
     // Unlike a lock, a lost lease is no reason to stop the program.
     const endlessLease = { signal: ending.signal, restMs: () => leaseTtls.max };
-    const { exitCode, failure } = await runUnderLease(endlessLease, { words, variables: {}, graceMs });
+    const { exitCode, failure } = await runUnderLease(endlessLease, {
+      words,
+      variables: {},
+      graceMs,
+    });
     if (failure !== undefined) note(command, `kommander: ${failure}`);
     process.exitCode = exitCode;
   } finally {
@@ -164,7 +170,10 @@ async function keepRegistered(
   }
   const options = { timeoutMs: leaveMsMax };
   // Watchers then see a delete, and can tell a graceful shutdown from a crash.
-  if (registration) await client.delete(key, { ...options, ifIndex: registration.index }).catch(errorPrinter(context));
+  if (registration)
+    await client
+      .delete(key, { ...options, ifIndex: registration.index })
+      .catch(errorPrinter(context));
   await registration?.lease.revoke(options).catch(errorPrinter(context));
 }
 

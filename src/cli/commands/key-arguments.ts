@@ -10,7 +10,7 @@ import type { KommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import type { GetOptions, KeyBounds } from '../../client/with-recipes.ts';
-import { suggesting } from '../command.ts';
+import { withSuggestions } from '../command.ts';
 
 export interface KeyFlags {
   readonly encoded?: true;
@@ -35,7 +35,7 @@ export function addBoundOptions(command: Command): Command {
 export function addConsistencyOptions(command: Command): Command {
   const level = new Option('--consistency <LEVEL>', consistencies.join(', '));
   return command
-    .addOption(suggesting(level, consistencies).default(consistencies[0]))
+    .addOption(withSuggestions(level, consistencies).default(consistencies[0]))
     .option('--max-staleness-ms <MS>', 'with bounded: how old a value may be');
 }
 

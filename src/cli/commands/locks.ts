@@ -7,7 +7,7 @@ import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
-import { endWithReader, show } from '../terminal/output.ts';
+import { exitOnClosedPipe, show } from '../terminal/output.ts';
 import { linesText, tableText } from '../terminal/table.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
 
@@ -48,7 +48,8 @@ export function addLockCommand(program: Command): void {
           return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
         }
         await runHolding(command, {
-          obtain: (client, leaseMs, waitOptions) => client.lock(name, { leaseMs }).acquire(waitOptions),
+          obtain: (client, leaseMs, waitOptions) =>
+            client.lock(name, { leaseMs }).acquire(waitOptions),
           tryObtain: async (client, leaseMs) =>
             (await client.lock(name, { leaseMs }).tryAcquire()) ?? 'the lock is held',
           program: () => ({ words, variables: {} }),
@@ -92,7 +93,7 @@ export function addElectionCommands(program: Command): void {
     .action(async (name: string, flags: { watch?: true }, command: Command) => {
       const namedElection = (await clientOf(targetOf(command))).election(name);
       if (!flags.watch) return showLeader(command, await namedElection.leader());
-      endWithReader();
+      exitOnClosedPipe();
       for await (const leader of namedElection.observe()) showLeader(command, leader);
     });
 }

@@ -3,7 +3,7 @@
 // no connection has to last.
 
 import type { Command } from 'commander';
-import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import { isKommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { twoVotersIn } from '../../base/wording.ts';
 import type { MembersJson, StepsJson } from '../../http/operators/json/members.ts';
 import type { MemberRole, WantedRole } from '../../index.ts';
@@ -59,7 +59,9 @@ export async function setRoles(
   const memberList = await settledMembers(change, named);
   const others = removesOthers ? memberList.map(({ node }) => [node, 'removed'] as const) : [];
   const members = { ...Object.fromEntries(others), ...named };
-  await planAndApply(change, memberList, { requests: [{ members, partitions: change.partitions }] });
+  await planAndApply(change, memberList, {
+    requests: [{ members, partitions: change.partitions }],
+  });
 }
 
 /** Gives a node the role `to` wherever it has the role `from`. */
@@ -75,7 +77,8 @@ export async function switchRole(
   );
   if (partitions.length === 0)
     showUnchanged(change, `there is no partition where ${node} is a ${from}`);
-  else await planAndApply(change, memberList, { requests: [{ members: { [node]: to }, partitions }] });
+  else
+    await planAndApply(change, memberList, { requests: [{ members: { [node]: to }, partitions }] });
 }
 
 /** Takes a node out of the cluster, or only out of the partitions of the change. */
@@ -83,7 +86,8 @@ export async function removeNode(change: Change, node: string): Promise<void> {
   const { partitions } = change;
   const memberList = await settledMembers(change, { [node]: 'removed' });
   const members: Roles = { [node]: partitions === undefined ? 'removed' : 'none' };
-  if (memberList.every((each) => each.node !== node)) showUnchanged(change, noMemberText(memberList, node));
+  if (memberList.every((each) => each.node !== node))
+    showUnchanged(change, noMemberText(memberList, node));
   else await planAndApply(change, memberList, { requests: [{ members, partitions }] });
 }
 
@@ -103,7 +107,9 @@ export async function replaceNode(
   if (isPermanent && groups.size === 1) {
     const [role = 'none'] = groups.keys();
     const members: Roles = { [old]: 'removed', [next]: role };
-    return await planAndApply(change, memberList, { requests: [{ members, partitions: undefined }] });
+    return await planAndApply(change, memberList, {
+      requests: [{ members, partitions: undefined }],
+    });
   }
   // A change of the old node's role would wait until that node has joined, which may never happen.
   const leaves: Roles = isPermanent && replaced.phase === 'joining' ? {} : { [old]: 'none' };
@@ -146,7 +152,8 @@ async function settledMembers(change: Change, named: Roles): Promise<MemberList>
       change.command,
       `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}`,
     );
-    if (!change.isPlan) await requestUntilDone(change, { members: { [node]: 'none' }, partitions: [] });
+    if (!change.isPlan)
+      await requestUntilDone(change, { members: { [node]: 'none' }, partitions: [] });
   }
   await awaitNewNodes(
     change,
@@ -221,7 +228,8 @@ async function planAndApply(
   if (text === '') return showUnchanged(change);
   const { command } = change;
   warnOfTwoVoters(change, steps);
-  if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept: retainedNodes }, () => text);
+  if (change.isPlan)
+    return show(command, { outcome: 'planned', steps, removed, kept: retainedNodes }, () => text);
   if (!isJson(command)) print(text);
   for (const request of requests)
     await withPolling(requestUntilDone(change, request), async (signal) => {
@@ -258,7 +266,10 @@ async function requestUntilDone(change: Change, request: MembersRequest): Promis
   let timeoutError: unknown;
   let lastReason = '';
   do {
-    const timeoutMs = Math.min(lastReason === '' ? firstRequestMs : requestMs, remainingMsOf(change));
+    const timeoutMs = Math.min(
+      lastReason === '' ? firstRequestMs : requestMs,
+      remainingMsOf(change),
+    );
     try {
       await callRoute(change.target, '/v1/members', { body: { ...request, timeoutMs } });
       return;
@@ -292,7 +303,7 @@ function remainingMsOf({ deadlineMs }: Change): number {
 function withRetryAdvice(error: unknown): unknown {
   const codes: readonly string[] = ['OUTCOME_UNKNOWN', 'TRANSPORT_FAILED', 'SERVER_CLOSING'];
   if (!isKommanderError(error) || !codes.includes(error.code)) return error;
-  return new FreeKommanderError(
+  return new UntypedKommanderError(
     'the node stopped answering during the change; what was done stays: run the same command again, with --url of a running node',
     { code: 'OUTCOME_UNKNOWN', cause: error },
   );

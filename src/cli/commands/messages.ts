@@ -39,9 +39,13 @@ export function addMessageCommands(program: Command): void {
   ] as const) {
     const subcommand = addSubcommand(name, summary, ' 3-1mpdw29-7').argument('<ID>');
     subcommand.action(async (service: string, id: string) => {
-      const json = await callRoute<{ found: boolean }>(targetOf(subcommand), `/v1/messages/${name}`, {
-        body: { service, id },
-      });
+      const json = await callRoute<{ found: boolean }>(
+        targetOf(subcommand),
+        `/v1/messages/${name}`,
+        {
+          body: { service, id },
+        },
+      );
       show(subcommand, json, () => (json.found ? '' : 'there is no such failed message\n'));
       if (!json.found) process.exitCode = 1;
     });

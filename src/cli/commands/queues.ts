@@ -2,7 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
-import { changedNumberIn } from '../../base/json-numbers.ts';
+import { precisionLossIn } from '../../base/json-numbers.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { durationText, timeText } from '../../base/wording.ts';
 import type { JobState, JobStatus, Queue, QueueStatus } from '../../client/with-recipes.ts';
@@ -12,10 +12,10 @@ import { isStalled, waitMsOf } from '../../recipes/watching/troubles.ts';
 import { keyValueLimits } from '../../server/keys/store/command.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { countIn, timeIn } from '../arguments.ts';
-import { addClusterCommand, addCommand, choosing } from '../command.ts';
+import { addClusterCommand, addCommand, withChoices } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
-import { endWithReader, jsonLine, note, print, show } from '../terminal/output.ts';
+import { exitOnClosedPipe, jsonLine, note, print, show } from '../terminal/output.ts';
 import { alignedLines, cutToFit, linesText, tableText } from '../terminal/table.ts';
 import { checkExact, standardInput } from './key-arguments.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
@@ -118,7 +118,7 @@ function addViews(queue: Command): void {
     examples: { 'Those that come later': 'kommander queue jobs mail --state delayed' },
   })
     .argument('<NAME>')
-    .addOption(choosing(new Option('--state <STATE>', 'only the jobs in this state'), jobStates))
+    .addOption(withChoices(new Option('--state <STATE>', 'only the jobs in this state'), jobStates))
     .option('--limit <N>', `print N jobs of each state, up to ${jobPageLimits.limitMax}`, '20')
     .option('--offset <N>', 'skip the first N jobs of each state', '0')
     .action(printJobs);
@@ -269,7 +269,7 @@ async function push(
   const value = jsonOf(bytes);
   if (value === undefined)
     throw usageError(`the job is not JSON; put a string in quotes: '"text"'`, { option: 'JSON' });
-  const problem = changedNumberIn(Buffer.from(bytes).toString());
+  const problem = precisionLossIn(Buffer.from(bytes).toString());
   if (problem !== undefined) throw usageError(problem, { option: 'JSON' });
   const id = await (await queueOf(command, name)).push(value, settings);
   show(command, { id }, () => `${id}\n`);
@@ -278,7 +278,7 @@ async function push(
 async function printFailed(name: string, _: object, command: Command): Promise<void> {
   const queue = await queueOf(command, name);
   // The output may go to a program such as `head`, which closes the pipe early.
-  endWithReader();
+  exitOnClosedPipe();
   for (let offset = 0; ; ) {
     const jobs = await queue.failed({ offset, limit: 1_000 });
     if (jobs.length === 0) return;

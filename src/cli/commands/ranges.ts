@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import { writtenText } from '../../base/written-text.ts';
+import { decodeTextFile } from '../../base/written-text.ts';
 import { unboundedDelete } from '../../client/protocol/paths.ts';
 import type { Imported, Transaction } from '../../client/with-recipes.ts';
 import { transactionBytesMax } from '../../server/keys/routes/limits.ts';
@@ -15,7 +15,7 @@ import { addClusterCommand } from '../command.ts';
 import { openInput } from '../input-file.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
-import { endWithReader, jsonLine, print, setStatusLine, show } from '../terminal/output.ts';
+import { exitOnClosedPipe, jsonLine, print, setStatusLine, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import {
   addBoundOptions,
@@ -99,7 +99,7 @@ function transactionIn(input: string | Uint8Array): Transaction {
   try {
     if (input.length > transactionBytesMax)
       throw new Error(`it has more than ${transactionBytesMax} bytes`);
-    return JSON.parse(typeof input === 'string' ? input : writtenText(input)) as Transaction;
+    return JSON.parse(typeof input === 'string' ? input : decodeTextFile(input)) as Transaction;
   } catch (cause) {
     throw usageError(`the transaction cannot be read as JSON: ${messageOf(cause)}`, {
       option: 'JSON',
@@ -126,7 +126,7 @@ async function exportKeys(
 ): Promise<void> {
   const options = { ...boundsOf(prefix, flags), ...freshnessOf(flags) };
   const client = await clientOf(targetOf(command));
-  endWithReader();
+  exitOnClosedPipe();
   await withProgress(command, 'exporting', async (progress) => {
     let count = 0;
     let text = '';

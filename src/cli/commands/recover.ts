@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import { walNames } from '../../server/options/serve-table.ts';
-import { addClusterCommand, addCommand, choosing } from '../command.ts';
+import { addClusterCommand, addCommand, withChoices } from '../command.ts';
 import type { ApplyFlags } from '../recover/apply.ts';
 import type { PlanFlags } from '../recover/plan.ts';
 
@@ -60,7 +60,7 @@ export function addRecoverCommands(program: Command): void {
     .requiredOption('--out <DIR>', 'where the directories are made, each named after its node')
     .option('--confirm <ID>', 'accept the losses of the plan with this id, without a question')
     .addOption(
-      choosing(
+      withChoices(
         new Option(
           '--wal <ENGINE>',
           'engine of the new logs (default: that of the first survivor)',

@@ -4,7 +4,7 @@
 import { invalidArgument } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import { writtenText } from '../../base/written-text.ts';
+import { decodeTextFile } from '../../base/written-text.ts';
 import { readWrittenBytes } from '../../net/index.ts';
 import {
   type CrashReport,
@@ -51,7 +51,7 @@ function firstNumber(text: string | undefined): number {
 function readReport(file: string): CrashReport {
   let text: string;
   try {
-    text = writtenText(readWrittenBytes(file, reportBytesMax));
+    text = decodeTextFile(readWrittenBytes(file, reportBytesMax));
   } catch (error) {
     throw invalidArgument('FILE', `the file cannot be read: ${messageOf(error)}; check the path`);
   }

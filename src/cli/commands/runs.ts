@@ -3,7 +3,7 @@
 
 import { inspect } from 'node:util';
 import { type Command, Option } from 'commander';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { timeText } from '../../base/wording.ts';
 import type {
   RemainingEffect,
@@ -14,7 +14,7 @@ import type {
   Workflows,
 } from '../../workflows/index.ts';
 import { countIn } from '../arguments.ts';
-import { addClusterCommand, addCommand, choosing } from '../command.ts';
+import { addClusterCommand, addCommand, withChoices } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
@@ -86,7 +86,7 @@ export function addRunCommands(program: Command): void {
   })
     .argument('[WORKFLOW]')
     .addOption(
-      choosing(new Option('--status <STATUS>', 'only the runs with this status'), statuses),
+      withChoices(new Option('--status <STATUS>', 'only the runs with this status'), statuses),
     )
     .option(
       '--unsettled',
@@ -99,7 +99,13 @@ export function addRunCommands(program: Command): void {
       // A node of release 0.4.0 refuses the option even if it is undefined.
       const unsettledFilter = flags.unsettled && { unsettled: true };
       const limit = countIn('--limit', flags.limit, 1);
-      const found = await (await open(command)).list({ workflow, status, limit, before, ...unsettledFilter });
+      const found = await (await open(command)).list({
+        workflow,
+        status,
+        limit,
+        before,
+        ...unsettledFilter,
+      });
       const rows = found.map((run) => [
         run.workflow,
         run.id,
@@ -142,11 +148,13 @@ export function addRunCommands(program: Command): void {
     const subcommand = addRunSubcommand(name, summary);
     const force = forceHelp[name];
     if (force !== undefined) subcommand.option('--force', force);
-    subcommand.action(async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
-      const changed = await (await open(subcommand))[name](workflow, id, { force });
-      show(subcommand, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
-      if (!changed) process.exitCode = 1;
-    });
+    subcommand.action(
+      async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
+        const changed = await (await open(subcommand))[name](workflow, id, { force });
+        show(subcommand, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
+        if (!changed) process.exitCode = 1;
+      },
+    );
   }
 }
 
@@ -189,7 +197,7 @@ function runText(run: RunDetails): string {
     cutToFit(noteOf(step), noteLengthMax),
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
-  const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
+  const error = run.error === undefined ? '' : `${escapeControlCharacters(run.error)}\n`;
   // A node of release 0.4.0 does not report the remaining effects.
   const remaining = (run as Partial<RunDetails>).remaining ?? [];
   const remains = remaining.map(({ name, reason, target }) => [

@@ -13,17 +13,17 @@ import {
 } from 'node:fs';
 import process from 'node:process';
 import type { Command } from 'commander';
-import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { databaseWriter } from '../export/database-file.ts';
 import { type ExportWriter, exportLines } from '../export/lines.ts';
-import { brokenEnd, type TableFormat, tableTexts } from '../export/table-file.ts';
+import { incompleteMarker, type TableFormat, tableFormatter } from '../export/table-file.ts';
 import { askedUrl, newRouteError, request } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
-import { endWithReader, note, print, show } from '../terminal/output.ts';
+import { exitOnClosedPipe, note, print, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
 
@@ -60,7 +60,9 @@ export async function exportRows(command: Command, options: Export): Promise<voi
     transfer(command, options, { writer, stop });
   try {
     const { rows, partitions } =
-      path === '-' ? await exportTo(outputWriter(format ?? 'csv', stop)) : await toFile(options, exportTo);
+      path === '-'
+        ? await exportTo(outputWriter(format ?? 'csv', stop))
+        : await toFile(options, exportTo);
     if (partitions.length > 1)
       note(command, `each of the ${partitions.length} partitions was read at a moment of its own`);
     const text = `Exported ${rows.toLocaleString('en')} ${rows === 1 ? 'row' : 'rows'} to ${path}.`;
@@ -145,15 +147,15 @@ async function toFile(
 }
 
 function fileWriter(format: TableFormat, file: number): ExportWriter {
-  const textOf = tableTexts(format);
+  const textOf = tableFormatter(format);
   return { write: (lines) => writeFileSync(file, textOf(lines)), finish() {}, close() {} };
 }
 
 /** Waits for a slow reader, and marks an output that is not complete. */
 function outputWriter(format: TableFormat, stop: AbortController): ExportWriter {
-  const textOf = tableTexts(format);
+  const textOf = tableFormatter(format);
   let isComplete = false;
-  endWithReader();
+  exitOnClosedPipe();
   process.stdout.once('error', (error) => stop.abort(error));
   return {
     async write(lines) {
@@ -164,7 +166,7 @@ function outputWriter(format: TableFormat, stop: AbortController): ExportWriter 
       isComplete = true;
     },
     close() {
-      if (!isComplete) print(brokenEnd);
+      if (!isComplete) print(incompleteMarker);
     },
   };
 }
@@ -174,7 +176,7 @@ function withFileState(error: unknown, path: string): unknown {
   const state = path === '-' ? 'The output is not complete' : 'No file was written';
   if (isKommanderError(error)) {
     const { code, details } = error;
-    return new FreeKommanderError(`${error.message}. ${state}`, { code, details });
+    return new UntypedKommanderError(`${error.message}. ${state}`, { code, details });
   }
   const { code, syscall } = Object(error) as NodeJS.ErrnoException;
   const sqliteCode = sqliteCodeOf(error);
@@ -185,6 +187,6 @@ function withFileState(error: unknown, path: string): unknown {
     : '';
   const message = `${path === '-' ? 'the output' : path} cannot be written: ${messageOf(error)}${advice}. ${state}`;
   return code === 'ENOSPC' || sqliteCode === sqliteFull
-    ? new FreeKommanderError(message, { code: 'DISK_FULL' })
+    ? new UntypedKommanderError(message, { code: 'DISK_FULL' })
     : usageError(message, { option: 'export' });
 }

@@ -2,7 +2,7 @@
 // command has inserted.
 
 import type { Command } from 'commander';
-import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportsJson } from '../../http/operators/services/imports.ts';
 import { writeBatches } from '../import/batches.ts';
@@ -134,7 +134,11 @@ function withImportState(error: KommanderError, { rowCount, doneCount }: Counts)
     rowCount === undefined
       ? 'Nothing was written'
       : `${doneCount.toLocaleString('en')} of ${rowsText(rowCount)} are imported. ${first} the same command again: it goes on, and doubles no row`;
-  return new FreeKommanderError(`${error.message}. ${state}`, { code, details, mayHaveCommitted });
+  return new UntypedKommanderError(`${error.message}. ${state}`, {
+    code,
+    details,
+    mayHaveCommitted,
+  });
 }
 
 function rowsText(count: number): string {

@@ -2,7 +2,7 @@
 // statement would change. It has the plan confirmed, and then writes one partition after the other.
 
 import type { Command } from 'commander';
-import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { PlanJson, PlanPart } from '../../http/operators/services/sql.ts';
 import { postOnce } from '../remote/once.ts';
@@ -56,7 +56,9 @@ export async function writeRows(
       const isOutdated = error.code === 'COMMAND_REFUSED' || error.code === 'PARTITION_MOVED';
       const mayPlan = isOutdated && (isByRow || changed.length === 0) && planCount++ < plansMax;
       const next = mayPlan ? await plan().catch(() => undefined) : undefined;
-      const replannedParts = next?.parts.filter((each) => !changed.some((done) => overlap(each, done)));
+      const replannedParts = next?.parts.filter(
+        (each) => !changed.some((done) => overlap(each, done)),
+      );
       if (replannedParts === undefined || rowCountOf(replannedParts) !== rowCountOf(remainingParts))
         throw partialWriteError(error, changed, remainingParts);
       remainingParts = replannedParts;
@@ -94,7 +96,7 @@ function partialWriteError(
   const unchanged = remainingParts.slice(unknown.length);
   const cause = `partition ${remainingParts[0]?.partition}: ${error.message}`;
   if (changed.length + unknown.length === 0)
-    return new FreeKommanderError(`nothing was changed; ${cause}`, {
+    return new UntypedKommanderError(`nothing was changed; ${cause}`, {
       code,
       details,
       mayHaveCommitted,

@@ -5,10 +5,10 @@ import { type Command, Option } from 'commander';
 import { usageError } from '../../base/usage-error.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { countIn, partitionIn, timeoutMsIn } from '../arguments.ts';
-import { addClusterCommand, choosing } from '../command.ts';
+import { addClusterCommand, withChoices } from '../command.ts';
 import { bodyOf, callRoute, graceMs, request } from '../remote/requests.ts';
 import { type Target, targetOf } from '../remote/target.ts';
-import { endWithReader, isJson, print, show } from '../terminal/output.ts';
+import { exitOnClosedPipe, isJson, print, show } from '../terminal/output.ts';
 import { linesText } from '../terminal/table.ts';
 import { type RowFormat, rowFormats, rowsText } from '../text/rows.ts';
 import type { Export } from './sql-export.ts';
@@ -54,7 +54,7 @@ export function addSqlCommand(program: Command): void {
     .argument('<SERVICE>', 'its name in the option machines')
     .argument('[STATEMENT]')
     .addOption(
-      choosing(
+      withChoices(
         new Option(
           '--format <FORMAT>',
           'of the rows (default: table, or that of the file); text is for importing from COPY or MySQL',
@@ -172,7 +172,7 @@ async function fetchRows(
 }
 
 function printRows(format: RowFormat, lines: Buffer): void {
-  endWithReader();
+  exitOnClosedPipe();
   let at = 0;
   const next = (): unknown => {
     const start = at;

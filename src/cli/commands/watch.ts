@@ -9,7 +9,7 @@ import { valueField } from '../../server/keys/watch/events.ts';
 import { addClusterCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { type Target, targetOf } from '../remote/target.ts';
-import { endWithReader, jsonLine } from '../terminal/output.ts';
+import { exitOnClosedPipe, jsonLine } from '../terminal/output.ts';
 import { keyOf } from './key-arguments.ts';
 
 interface WatchFlags {
@@ -42,7 +42,7 @@ export function addWatchCommand(program: Command): void {
 async function printChanges(target: Target, prefix: string, flags: WatchFlags): Promise<void> {
   let rest = countOf(flags);
   const client = await clientOf(target);
-  endWithReader();
+  exitOnClosedPipe();
   for await (const event of client.watch({ prefix, from: flags.from, list: flags.list })) {
     if (!process.stdout.write(lineOf(event))) await once(process.stdout, 'drain');
     if ('key' in event) rest -= 1;

@@ -12,7 +12,7 @@ import {
   judge,
   type KeyLedger,
   LogOrder,
-  leaveOpen,
+  markIndeterminate,
 } from './ledger.ts';
 
 /** `a7` = acknowledged at index 7, `?` = indeterminate, `x` = failed. */
@@ -23,7 +23,7 @@ function ledgerOf(...outcomes: string[]): KeyLedger {
     if (outcome.startsWith('a')) {
       acknowledgeWrite(ledger, { sequence, index: Number(outcome.slice(1)) });
     } else if (outcome === '?') {
-      leaveOpen(ledger, sequence);
+      markIndeterminate(ledger, sequence);
     }
   }
   return ledger;

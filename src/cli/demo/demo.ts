@@ -166,11 +166,12 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   const load = startLoad({ client, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
-  const disruptions = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((disruption) =>
-    disruption.catch((error: unknown) => {
-      run.failure ??= messageOf(error);
-      ending.abort();
-    }),
+  const disruptions = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map(
+    (disruption) =>
+      disruption.catch((error: unknown) => {
+        run.failure ??= messageOf(error);
+        ending.abort();
+      }),
   );
   await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: ending.signal });
   ending.abort();

@@ -48,7 +48,7 @@ export function acknowledgeWrite(ledger: KeyLedger, write: FoundWrite): void {
 }
 
 /** It is unknown whether the write takes effect. */
-export function leaveOpen(ledger: KeyLedger, sequence: number): void {
+export function markIndeterminate(ledger: KeyLedger, sequence: number): void {
   assert(sequence === ledger.lastSequence, 'a key has one write at a time');
   ledger.indeterminate.push(sequence);
   if (ledger.indeterminate.length > indeterminateKeptMax) ledger.indeterminate.shift();

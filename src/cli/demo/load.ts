@@ -19,7 +19,7 @@ import {
   judge,
   type KeyLedger,
   LogOrder,
-  leaveOpen,
+  markIndeterminate,
 } from './ledger.ts';
 
 /** Milliseconds that a writer waits after a failure. */
@@ -154,7 +154,7 @@ export function startLoad(options: {
       load.failures.push(`a write of ${ledger.key} was not acknowledged: ${outcome.reason}`);
     if (outcome.kind === 'indeterminate') {
       counts.indeterminate += 1;
-      leaveOpen(ledger, sequence);
+      markIndeterminate(ledger, sequence);
     } else {
       counts.failed += 1;
     }

@@ -11,12 +11,12 @@ import {
   type OptionsOf,
 } from '../../server/options/table.ts';
 import {
+  booleanFlag,
   choice,
   directory,
   duration,
   integer,
   mebibytes,
-  switched,
 } from '../../server/options/values.ts';
 
 /** In the order of the help. */
@@ -31,17 +31,21 @@ export const demoOptionTable = {
     help: 'kill -9 a node that leads a partition at this interval, and restart it',
   },
   grow: {
-    value: switched,
+    value: booleanFlag,
     help: 'grow from one node to five, shrink to three others, and end',
     byDefault: false,
   },
   split: {
-    value: switched,
+    value: booleanFlag,
     help: 'split one partition on three nodes into --partitions on five, merge some, and end',
     byDefault: false,
   },
   fillMib: { value: mebibytes(1, 1_024), help: 'MiB of data to write before the load' },
-  json: { value: switched, help: 'print only the summary, as one line of JSON', byDefault: false },
+  json: {
+    value: booleanFlag,
+    help: 'print only the summary, as one line of JSON',
+    byDefault: false,
+  },
   wal: {
     value: choice('ENGINE', walNames),
     help: 'engine of the log',

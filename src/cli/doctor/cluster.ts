@@ -29,7 +29,8 @@ export function judgeCluster(
   }
   const answer = newest ?? answers[0];
   if (answer === undefined) return unchecked('cluster', 'no other node described it');
-  const peerOptions = answer.kind === 'member' ? optionsOfFormedCluster(answer) : optionsOfFormingCluster(answer);
+  const peerOptions =
+    answer.kind === 'member' ? optionsOfFormedCluster(answer) : optionsOfFormingCluster(answer);
   for (const [flag, localValue] of Object.entries(localOptionsOf(options, isNew))) {
     if (localValue === undefined || (peerOptions[flag] ?? localValue) === localValue) continue;
     const found = `${flag} is ${localValue} here, but ${answer.nodeId} began with ${peerOptions[flag]}`;
@@ -90,7 +91,11 @@ function optionsOfFormedCluster({ genesis: { record } }: MemberAnswer): ClusterW
   };
 }
 
-function optionsOfFormingCluster({ expectedCount, partitionCount, keyRouting }: NewcomerAnswer): ClusterWideOptions {
+function optionsOfFormingCluster({
+  expectedCount,
+  partitionCount,
+  keyRouting,
+}: NewcomerAnswer): ClusterWideOptions {
   if (expectedCount === 0) return {};
   return {
     '--bootstrap-expect': expectedCount,

@@ -83,7 +83,9 @@ async function skippedChecks(path: string, state: DirectoryState): Promise<Check
   }
   if (state === 'closed') {
     const step = `Run \`kommander wal inspect ${shellWord(path)}\`.`;
-    skipped.push(unchecked('directory', 'whose records it holds, and whether they are whole', step));
+    skipped.push(
+      unchecked('directory', 'whose records it holds, and whether they are whole', step),
+    );
   }
   return skipped;
 }

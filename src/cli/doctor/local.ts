@@ -26,7 +26,7 @@ import {
 import { judgeCluster, judgeSize } from './cluster.ts';
 import { checkDirectory } from './directory.ts';
 import { checkMemory } from './memory.ts';
-import { givenPeers, judgeReplies, withoutFormer } from './peers.ts';
+import { configuredPeers, judgeReplies, withoutFormerMembers } from './peers.ts';
 import { checkLoopback, checkPorts } from './ports.ts';
 import { examineRunning } from './running-node.ts';
 import { judgeFiles } from './verdicts.ts';
@@ -42,8 +42,8 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
     (options.wal === 'memory'
       ? mayAsk && (await isNodeListening(options))
       : directory.state === 'open');
-  const peers = givenPeers(options);
-  const replies = mayAsk ? withoutFormer(await askAt(options, peers)) : [];
+  const peers = configuredPeers(options);
+  const replies = mayAsk ? withoutFormerMembers(await askAt(options, peers)) : [];
   const answers = replies.flatMap(({ answer }) => (isKommanderError(answer) ? [] : answer));
   const checks = [
     settings,
@@ -61,7 +61,8 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
       : [unchecked('peers', 'the settings have to be right first')]),
     judgeCluster(options, answers, directory.state === 'new' && !isRunning),
   ];
-  if (isRunning) return { nodeId, isRunning, checks: mergeChecks(checks, await fetchNodeReport(options)) };
+  if (isRunning)
+    return { nodeId, isRunning, checks: mergeChecks(checks, await fetchNodeReport(options)) };
   checks.push(
     ...judgeSize(options, answers, directory.state === 'new'),
     ...(await checkMemory(options, directory.state)),
@@ -125,7 +126,10 @@ async function fetchNodeReport(options: ServeOptions): Promise<readonly Check[]>
     unchecked(name, 'needs the report of the node'),
   );
   if (options.http.endsWith(':0'))
-    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), ...uncheckedItems];
+    return [
+      unchecked('node', 'it runs, with its HTTP API at an unknown port', step),
+      ...uncheckedItems,
+    ];
   try {
     const { nodeId, checks } = await examineRunning(localTarget(options));
     if (nodeId === options.nodeId) return checks;
@@ -139,7 +143,10 @@ async function fetchNodeReport(options: ServeOptions): Promise<readonly Check[]>
   } catch (error) {
     const found = `it runs, but gave no report: ${problemOf(error)}`;
     if (isKommanderError(error, 'OUTCOME_UNKNOWN'))
-      return [failed('node', found, 'See its log, and whether its process is paused.'), ...uncheckedItems];
+      return [
+        failed('node', found, 'See its log, and whether its process is paused.'),
+        ...uncheckedItems,
+      ];
     const isEarlier = isKommanderError(error, 'ROUTE_NOT_FOUND');
     return [unchecked('node', found, isEarlier ? undefined : step), ...uncheckedItems];
   }
@@ -161,7 +168,10 @@ function localTarget(options: ServeOptions): Target {
     { ...tls, ...(tokenFile && { tokenFile }) },
     { [tokenVariable]: options.httpToken },
   );
-  return targetAt(`${httpSecurity ? 'https' : 'http'}://${connectableEndpoint(options.http)}`, credentials);
+  return targetAt(
+    `${httpSecurity ? 'https' : 'http'}://${connectableEndpoint(options.http)}`,
+    credentials,
+  );
 }
 
 /** Where this host reaches what listens at `endpoint`. */

@@ -54,7 +54,7 @@ export async function checkMemory(options: ServeOptions, state: DirectoryState):
     );
   try {
     const states = state === 'closed' && data !== undefined ? await storedStates(data) : [];
-    return [...checks, judgeRoom(states, limits)];
+    return [...checks, judgeSnapshotFit(states, limits)];
   } catch (error) {
     return [...checks, unchecked('memory', `the sizes of the snapshots: ${problemOf(error)}`)];
   }
@@ -79,7 +79,7 @@ export function judgeHeap({ heapBytes, memoryBytes }: MemoryLimits): Check {
 /**
  * Whether the stored snapshots fit. What the log has added since is not known without reading it.
  */
-export function judgeRoom(states: readonly StateSize[], limits: MemoryLimits): Check {
+export function judgeSnapshotFit(states: readonly StateSize[], limits: MemoryLimits): Check {
   const { availableBytes, quotaBytes = Infinity } = limits;
   const storedBytes = states.reduce((sum, { stateBytes }) => sum + stateBytes, 0);
   const bytesOf = (need: Record<'baseBytes' | 'perStoredByte', number>): number =>

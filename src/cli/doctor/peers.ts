@@ -16,7 +16,7 @@ import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './
  * A list of first members may still name nodes that have left or moved. What happens at their old
  * addresses does not count.
  */
-export function withoutFormer(replies: readonly Reply[]): readonly Reply[] {
+export function withoutFormerMembers(replies: readonly Reply[]): readonly Reply[] {
   const [roster] = replies
     .flatMap(({ nodeId, answer }) =>
       !isKommanderError(answer) && answer.kind === 'member' && answer.nodeId === nodeId
@@ -108,7 +108,12 @@ function judgeError(
  * The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell
  * are never contacted.
  */
-export function givenPeers({ nodeId: localId, advertise, members, join }: ServeOptions): Address[] {
+export function configuredPeers({
+  nodeId: localId,
+  advertise,
+  members,
+  join,
+}: ServeOptions): Address[] {
   if (typeof join === 'object')
     return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));
   if (members === undefined || isIdList(members)) return [];

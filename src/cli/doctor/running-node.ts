@@ -35,7 +35,9 @@ export async function examineRunning(target: Target): Promise<Examination> {
     '/v1/cluster',
   );
   const url = askedUrl(target);
-  const nodeFindings = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
+  const nodeFindings = findings.filter(
+    (each) => each.nodeId === nodeId && !measuredCauses.test(each.cause),
+  );
   const checks = [
     ...nodeFindings.map((finding) => judgeFinding(finding, 'node')),
     judgeFiles(await filesMaxOf(targetAt(url, target.credentials)), 'the node'),

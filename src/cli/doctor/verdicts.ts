@@ -83,7 +83,10 @@ export function judgeClocks(clocks: readonly PeerClock[]): Check {
       `${durationText(Math.abs(aheadMs))} ${aheadMs > 0 ? 'behind' : 'ahead of'} ${peer}`,
   );
   const localSuspects = clocks.length === 1 ? 'both nodes' : 'this node';
-  const suspects = skewedClocks.length === clocks.length ? localSuspects : listed(skewedClocks.map(({ peer }) => peer));
+  const suspects =
+    skewedClocks.length === clocks.length
+      ? localSuspects
+      : listed(skewedClocks.map(({ peer }) => peer));
   return warning(
     'clock',
     listed(found),

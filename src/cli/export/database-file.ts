@@ -29,7 +29,10 @@ export function databaseWriter(path: string): ExportWriter {
   let section: (ExportSection & { insert: StatementSync }) | undefined;
 
   /** OR ABORT overrides a constraint whose ON CONFLICT clause would drop a row. */
-  function prepareInsert({ table, columns }: ExportSection, placeholders: readonly string[]): StatementSync {
+  function prepareInsert(
+    { table, columns }: ExportSection,
+    placeholders: readonly string[],
+  ): StatementSync {
     const statement = database.prepare(
       `INSERT OR ABORT INTO ${quoted(table)} (${columns.map(quoted).join()}) VALUES (${placeholders.join()})`,
     );
@@ -43,7 +46,8 @@ export function databaseWriter(path: string): ExportWriter {
     database.exec(
       'PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON',
     );
-    for (const definition of firstLine.definitions.filter(isTable)) database.prepare(definition).run();
+    for (const definition of firstLine.definitions.filter(isTable))
+      database.prepare(definition).run();
     database.exec('BEGIN');
   }
 

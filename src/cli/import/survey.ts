@@ -30,7 +30,7 @@ export interface Survey {
 }
 
 /** What `surveyOf` needs besides the file. */
-export interface Surveying {
+export interface SurveyOptions {
   readonly described: ImportsJson;
   readonly idempotencyKey: string | undefined;
   /** The columns by which `--skip-existing` recognises a row. Every row must have them. */
@@ -54,7 +54,7 @@ interface EarlierImport {
 }
 
 /** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
-export async function surveyOf(source: RowSource, options: Surveying): Promise<Survey> {
+export async function surveyOf(source: RowSource, options: SurveyOptions): Promise<Survey> {
   const { described, idempotencyKey = '', skipBy, onRow } = options;
   const target = shortHash([described.table.name, idempotencyKey]);
   const tallies = described.ranges.map(({ marks }) =>
@@ -63,7 +63,9 @@ export async function surveyOf(source: RowSource, options: Surveying): Promise<S
       .map((mark): Tally => ({ mark, count: 0, digest: 0, lastNumber: 0 })),
   );
   const byId = Map.groupBy(tallies.flat(), ({ mark }) => mark.id);
-  const earlier = [...byId.values()].map((sameImport): EarlierImport => ({ tallies: sameImport, doneCount: 0 }));
+  const earlier = [...byId.values()].map(
+    (sameImport): EarlierImport => ({ tallies: sameImport, doneCount: 0 }),
+  );
   let rowCount = 0;
   let digest = 0;
   let firstDigest = 0;
@@ -71,7 +73,10 @@ export async function surveyOf(source: RowSource, options: Surveying): Promise<S
   for await (const row of source.rows(described)) {
     const missingColumn = skipBy.find((name) => !row.columns.includes(name));
     if (missingColumn !== undefined)
-      throw invalidLine(row.line, `it lacks ${missingColumn}, by which --skip-existing knows a row`);
+      throw invalidLine(
+        row.line,
+        `it lacks ${missingColumn}, by which --skip-existing knows a row`,
+      );
     if (rowCount === 0) firstDigest = row.digest;
     for (const name of row.columns) columns.add(name);
     rowCount = row.number;

@@ -42,7 +42,8 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const { id, members, newClusterId } = plan;
   const directories = memberIds(plan).map((nodeId) => ({ nodeId, path: join(flags.out, nodeId) }));
   const unfinished: TargetDirectory[] = [];
-  for (const directory of directories) if (!(await isFinished(plan, directory))) unfinished.push(directory);
+  for (const directory of directories)
+    if (!(await isFinished(plan, directory))) unfinished.push(directory);
   checkConfirmed(plan, flags.confirm ?? (await askForConfirmation(command, plan)));
   const paths = plan.survivors.map(({ path }) => path);
   await withProgress(command, 'recovering', (progress) =>
@@ -54,7 +55,9 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
         );
       const engine = flags.wal === undefined ? planned.engine : engineNamed(flags.wal);
       for (const directory of unfinished)
-        await buildMember({ ...planned, engine }, directory, (survey) => storeProblems(plan, survey));
+        await buildMember({ ...planned, engine }, directory, (survey) =>
+          storeProblems(plan, survey),
+        );
     }),
   );
   const partitions = partitionsOption(plan);

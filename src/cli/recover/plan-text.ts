@@ -84,7 +84,8 @@ function* verdictsOf({ partitions }: Plan): Generator<string> {
 function sharesOf(partitions: readonly PartitionPlan[]): string {
   return Array.from(
     Map.groupBy(partitions, ({ machine }) => machine),
-    ([machine, machinePartitions]) => `${shareOf(machinePartitions)} of the keys${machine ? ` of ${machine}` : ''}`,
+    ([machine, machinePartitions]) =>
+      `${shareOf(machinePartitions)} of the keys${machine ? ` of ${machine}` : ''}`,
   ).join(', ');
 }
 

@@ -101,7 +101,9 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
     ),
   );
   if (checks.some(({ problems }) => problems.length > 0)) return checks;
-  const uncheckedMembers = memberIds(plan).filter((id) => !checks.some(({ nodeId }) => nodeId === id));
+  const uncheckedMembers = memberIds(plan).filter(
+    (id) => !checks.some(({ nodeId }) => nodeId === id),
+  );
   const problems =
     uncheckedMembers.length > 0
       ? [`not checked: ${uncheckedMembers.join(', ')}; name all new members in --url`]

@@ -15,7 +15,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import { writtenPem } from '../../base/written-text.ts';
+import { decodePemFile } from '../../base/written-text.ts';
 import { parseTokens } from '../../http/token-lines.ts';
 import { readTokenFile } from '../../http/tokens.ts';
 import { readWrittenBytes } from '../../net/index.ts';
@@ -99,7 +99,7 @@ function fileOf(flags: CredentialFlags, name: 'ca' | 'certificate' | 'key'): str
   const file = flags[name];
   if (file === undefined) return undefined;
   try {
-    return writtenPem(readWrittenBytes(file));
+    return decodePemFile(readWrittenBytes(file));
   } catch (cause) {
     throw usageError(
       `--${name}: ${file} cannot be read: ${messageOf(cause)}`,

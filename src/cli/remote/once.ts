@@ -2,7 +2,7 @@
 // idempotency key, at each address in turn.
 
 import { randomUUID } from 'node:crypto';
-import { type ErrorCode, FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import { type ErrorCode, isKommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { callRoute } from './requests.ts';
@@ -71,7 +71,7 @@ export async function postOnce<Json>(
         : transientCodes.includes(error.code) || (waitsForSwitch && isSwitching);
       if (!shouldRetry || spentMs() + pauseMs >= timeoutMs) {
         if (!isUncertain) throw error;
-        throw new FreeKommanderError(
+        throw new UntypedKommanderError(
           `it is not known whether the call with the idempotency key ${idempotencyKey} took effect`,
           { code: 'OUTCOME_UNKNOWN', cause: error },
         );

@@ -5,13 +5,13 @@
 import { must } from '../../base/assert.ts';
 import {
   type ErrorCode,
-  FreeKommanderError,
   isKommanderError,
   KommanderError,
+  UntypedKommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
-import { errorIn, fieldsIn, strangeAnswer } from '../../client/protocol/answers.ts';
+import { errorIn, fieldsIn, unexpectedAnswerError } from '../../client/protocol/answers.ts';
 import type { PartitionsJson } from '../../http/operators/json/partitions.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { ErrorOfLines } from '../terminal/failure.ts';
@@ -32,11 +32,7 @@ export const graceMs = 10_000;
 export const answerBytesMax = 67_108_864;
 
 /** If one node refuses a change of the cluster with one of these codes, every node would. */
-const finalCodes: readonly ErrorCode[] = [
-  'MEMBERSHIP_REFUSED',
-  'PARTITION_BUSY',
-  'UPGRADE_NEEDED',
-];
+const finalCodes: readonly ErrorCode[] = ['MEMBERSHIP_REFUSED', 'PARTITION_BUSY', 'UPGRADE_NEEDED'];
 
 interface RequestInput {
   readonly method?: string;
@@ -73,9 +69,14 @@ export async function request(
       errors.push(outcomeOf(error, init));
     }
   }
-  const mostSpecificError = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
+  const mostSpecificError = errors.find(
+    ({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1,
+  );
   const reasons = errors.map(({ message }) => `\n  ${oneLine(message)}`).join('');
-  throw mostSpecificError ?? new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
+  throw (
+    mostSpecificError ??
+    new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' })
+  );
 }
 
 /**
@@ -172,7 +173,7 @@ async function requestAt(
     profile === undefined
       ? credentialAdvice(details.reason, credentials)
       : `it refuses the caller (${String(details.reason)}): check "tokenFile", "certificate" and "key" of profile "${profile}"`;
-  throw new FreeKommanderError(`${url} did nothing: ${advice}`, { code, details });
+  throw new UntypedKommanderError(`${url} did nothing: ${advice}`, { code, details });
 }
 
 /** The address that the last request went to. */
@@ -206,7 +207,7 @@ export async function jsonOf<Json>(
   try {
     return JSON.parse(text) as Json;
   } catch (error) {
-    throw error instanceof SyntaxError ? strangeAnswer(askedUrl(target), 200) : error;
+    throw error instanceof SyntaxError ? unexpectedAnswerError(askedUrl(target), 200) : error;
   }
 }
 
@@ -232,7 +233,7 @@ export function newRouteError(target: Target, error: unknown): unknown {
   const isUnknown =
     isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
   if (!isUnknown) return error;
-  return new FreeKommanderError(
+  return new UntypedKommanderError(
     `the node at ${askedUrl(target)} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
     { code: error.code },
   );

@@ -25,7 +25,7 @@ export interface ProcessExit {
 }
 
 /** `endMs` is the end of the lease by `sharedTimeMs`. */
-export type Order =
+export type SupervisorOrder =
   | ({ readonly kind: 'start'; readonly endMs: number } & Program)
   | { readonly kind: 'extend'; readonly endMs: number }
   | { readonly kind: 'signal'; readonly signal: NodeJS.Signals }

@@ -8,10 +8,10 @@ import { errorCodeOf } from '../../base/thrown.ts';
 import type { Timer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import {
-  type Order,
   type ProcessExit,
   type Program,
   type Report,
+  type SupervisorOrder,
   sharedTimeMs,
   signalGroup,
 } from './process-group.ts';
@@ -29,7 +29,7 @@ systemClock.keepAlive?.();
 // A service manager signals every process of a service. The program must not outlive this one.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, () => {});
 process.on('disconnect', stop);
-process.on('message', (order: Order) => {
+process.on('message', (order: SupervisorOrder) => {
   if (order.kind === 'start') start(order, order.endMs);
   else if (order.kind === 'extend') extend(order.endMs);
   else if (order.kind === 'signal') signalGroup(child?.pid, order.signal);

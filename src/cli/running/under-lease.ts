@@ -6,10 +6,10 @@ import { constants } from 'node:os';
 import path from 'node:path';
 import { systemClock } from '../../time/system-clock.ts';
 import {
-  type Order,
   type ProcessExit,
   type Program,
   type Report,
+  type SupervisorOrder,
   sharedTimeMs,
   signalGroup,
 } from './process-group.ts';
@@ -33,7 +33,7 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
   // In a session of its own, the supervisor gets none of the signals for this process's group.
   const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
   // The supervisor may have ended already, which its `close` event reports.
-  const sendOrder = (order: Order): void => void supervisor.send(order, () => {});
+  const sendOrder = (order: SupervisorOrder): void => void supervisor.send(order, () => {});
   const endMs = (): number => sharedTimeMs() + lease.restMs();
   const extend = (): void => {
     sendOrder({ kind: 'extend', endMs: endMs() });

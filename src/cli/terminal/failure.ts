@@ -1,7 +1,7 @@
 // How a command ends with an error: what it prints, as text or JSON, and its exit code.
 
 import { type Command, CommanderError } from 'commander';
-import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
+import { KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { stackOf } from '../../base/thrown.ts';
 import { lastingExitCodes } from '../../supervisor/index.ts';
@@ -54,7 +54,7 @@ export function withQuotingHint(message: string): string {
 
 function commanderFailure({ code, message }: CommanderError): KommanderError {
   const problem = code === 'commander.help' ? 'a command is missing' : withQuotingHint(message);
-  return new FreeKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
+  return new UntypedKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
     code: 'INVALID_OPTION',
   });
 }
@@ -63,7 +63,7 @@ function jsonOf(error: KommanderError): string {
   const { code, details, mayHaveCommitted } = error;
   const cause = causeOf(error);
   const message = cause === undefined ? error.message : `${error.message} (cause: ${cause})`;
-  return errorBody(new FreeKommanderError(message, { code, details, mayHaveCommitted }));
+  return errorBody(new UntypedKommanderError(message, { code, details, mayHaveCommitted }));
 }
 
 function textOf(error: KommanderError): string {

@@ -3,9 +3,9 @@
 // of its work.
 
 import type { Command } from 'commander';
-import { FreeKommanderError } from '../../base/errors.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { linesText } from './table.ts';
 
 /**
@@ -27,7 +27,7 @@ export function guardOutput(program: Command): void {
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'INTERNAL_ERROR';
     printError(
       isAllJson(program)
-        ? errorBody(new FreeKommanderError(message, { code }))
+        ? errorBody(new UntypedKommanderError(message, { code }))
         : `kommander: ${message}\n`,
     );
     process.once('exit', () => {
@@ -37,7 +37,7 @@ export function guardOutput(program: Command): void {
 }
 
 /** Ends the process when the reader of its output has exited: for commands that only print. */
-export function endWithReader(): void {
+export function exitOnClosedPipe(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') process.exit();
   });
@@ -64,7 +64,7 @@ export function note(command: Command, ...lines: readonly string[]): void {
 }
 
 export function jsonLine(json: unknown): string {
-  return `${harmless(JSON.stringify(json))}\n`;
+  return `${escapeControlCharacters(JSON.stringify(json))}\n`;
 }
 
 export function print(output: string | Uint8Array): void {

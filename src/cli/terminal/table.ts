@@ -1,11 +1,11 @@
 // Lines and tables on a terminal. Names, keys and messages of users stand in them, and must not be
 // able to imitate a row or a column.
 
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 
 /** Escapes every control character, including newlines and tabs. */
 export function oneLine(text: string): string {
-  return harmless(text).replaceAll('\n', '\\n').replaceAll('\t', '\\t');
+  return escapeControlCharacters(text).replaceAll('\n', '\\n').replaceAll('\t', '\\t');
 }
 
 /** Exactly one line of output for each of `lines`. */

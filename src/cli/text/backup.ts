@@ -58,7 +58,10 @@ function buildLines(subject: string, needs: RestoreResult['builds'] = []): strin
 }
 
 /** @param memberCount of the new cluster */
-export function cutText({ time, versions, builds }: RestoreResult, memberCount: number): string {
+export function recoveryPointText(
+  { time, versions, builds }: RestoreResult,
+  memberCount: number,
+): string {
   const at = time.toISOString();
   return linesText([
     `chose the recovery point of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,

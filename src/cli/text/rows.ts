@@ -2,7 +2,7 @@
 // it is: the other formats must not let a text control a terminal or a spreadsheet. An import can
 // undo what the CSV format does to a string.
 
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { jsonLine } from '../terminal/output.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
@@ -37,7 +37,7 @@ export function rowsText(
 }
 
 function tableCell(cell: SqlCell): string {
-  const text = cell === null ? 'NULL' : literal(cell);
+  const text = cell === null ? 'NULL' : sqlLiteral(cell);
   return text.length > cellLengthMax ? `${text.slice(0, cellLengthMax).toWellFormed()}…` : text;
 }
 
@@ -45,13 +45,13 @@ function tableCell(cell: SqlCell): string {
  * Quotes tell an empty text from NULL. A leading apostrophe keeps a string from being a formula.
  */
 function csvField(cell: SqlCell): string {
-  if (typeof cell !== 'string') return cell === null ? '' : literal(cell);
+  if (typeof cell !== 'string') return cell === null ? '' : sqlLiteral(cell);
   // A string that already looks like an escape is escaped too, so that an import can tell them
   // apart.
   const unambiguous = cell.replace(escapes, (found) =>
     unescaped(found) ? `\\u005c${found.slice(1)}` : found,
   );
-  const text = unambiguous.split('\r\n').map(harmless).join('\r\n');
+  const text = unambiguous.split('\r\n').map(escapeControlCharacters).join('\r\n');
   return `"${formula.test(text) ? "'" : ''}${text.replaceAll('"', '""')}"`;
 }
 
@@ -64,11 +64,13 @@ export function unguardedText(text: string): string {
 /** The character of an escape; undefined if an export would not have escaped that one. */
 function unescaped(escaped: string): string | undefined {
   const character = String.fromCharCode(Number.parseInt(escaped.slice(2), 16));
-  return character === '\\' || harmless(character) === escaped ? character : undefined;
+  return character === '\\' || escapeControlCharacters(character) === escaped
+    ? character
+    : undefined;
 }
 
 /** A number with all its digits, a real with its point, and bytes as in SQL. */
-export function literal(cell: NonNullable<SqlCell>): string {
+export function sqlLiteral(cell: NonNullable<SqlCell>): string {
   if (typeof cell !== 'object') return String(cell);
   if ('blob' in cell) return `x'${Buffer.from(cell.blob, 'base64').toString('hex')}'`;
   return 'integer' in cell ? cell.integer : cell.real.replace(/^-?\d+$/, '$&.0');

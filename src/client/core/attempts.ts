@@ -2,9 +2,15 @@
 // idempotency key where the cluster cannot take one. When to make which attempt is decided in
 // call-attempts.ts.
 
-import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
-import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from '../protocol/answers.ts';
+import {
+  errorIn,
+  type Fields,
+  noAnswer,
+  timeoutReason,
+  unexpectedAnswerError,
+} from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
 import type { Admission, Limits } from './admission.ts';
 import type { Batcher, joinBatch } from './batching.ts';
@@ -126,7 +132,12 @@ export function makeAttempt<Result>(
   const { caller, credentials, signal } = call;
   const { server } = attempt;
   const request = requestOf(call, attempt);
-  if (!request.operation || !caller.joinBatch || !takesBatches(server) || shouldSkipBatch(call, server))
+  if (
+    !request.operation ||
+    !caller.joinBatch ||
+    !takesBatches(server) ||
+    shouldSkipBatch(call, server)
+  )
     return void attemptUnbatched(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(retryAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
@@ -136,7 +147,7 @@ export function makeAttempt<Result>(
     else if ('tooLarge' in joined) {
       attempt.hasRun = true;
       void attemptUnbatched(call, attempt, undefined).then(onOutcome);
-    } else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
+    } else onOutcome(request.takeOutcome?.(joined) ?? unexpectedAnswerError(server.url, 200));
   });
 }
 
@@ -221,7 +232,7 @@ async function exchange<Result>(
   const hangUp = (): void => {
     isGivenUp = true;
     probing?.abort();
-    sending.abort(timePassed(limitMs));
+    sending.abort(timeoutReason(limitMs));
   };
   const giveUp = (): void => {
     hasCallTimedOut = limitMs < caller.attemptMs && signal?.aborted !== true;
@@ -248,7 +259,8 @@ async function exchange<Result>(
       server.nodeId = reply.headers.get('kommander-node') ?? '';
       caller.servers.keyLeaders?.noteHeaders(reply.headers);
     }
-    if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
+    if (reply.ok)
+      return (await request.take?.(reply, server)) ?? unexpectedAnswerError(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
     return isOfEarlierRelease(error) || request.isUnknown?.(error)
       ? upgradeNeededError(url, error)
@@ -265,7 +277,7 @@ async function exchange<Result>(
 
 function queryTimeoutError({ name }: SlowQueryState): KommanderError {
   const message = `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`;
-  return new FreeKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
+  return new UntypedKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
 }
 
 function upgradeNeededError(url: string, cause?: KommanderError): KommanderError {

@@ -11,8 +11,8 @@ import {
   type Fields,
   fieldsIn,
   noAnswer,
-  strangeAnswer,
-  timePassed,
+  timeoutReason,
+  unexpectedAnswerError,
 } from '../protocol/answers.ts';
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
@@ -200,11 +200,11 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     probing?.abort();
     sending.abort(reason);
   };
-  const cancel = alarm(attemptMs, undefined, () => batch.abort?.(timePassed(attemptMs)));
+  const cancel = alarm(attemptMs, undefined, () => batch.abort?.(timeoutReason(attemptMs)));
   try {
     const reply = await sending.reply;
     if (reply.ok)
-      return members.some(isWaiting) ? strangeAnswer(server.url, reply.status) : undefined;
+      return members.some(isWaiting) ? unexpectedAnswerError(server.url, reply.status) : undefined;
     const error = errorIn(server.url, reply.status, await reply.text());
     const isAuthError = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
     if (isAuthError || !batchRefusalStatuses.has(reply.status)) return error;
@@ -256,13 +256,13 @@ function takeLine({ servers }: Batcher, { server, members }: Batch, line: string
     const member = members[outcome.at];
     if (member === undefined) continue;
     if ('error' in outcome)
-      settle(member, errorOf({ ...outcome.error }) ?? strangeAnswer(server.url, 200));
+      settle(member, errorOf({ ...outcome.error }) ?? unexpectedAnswerError(server.url, 200));
     else settle(member, outcome as object as Fields);
   }
 }
 
 function giveUp({ server: { url }, members, abort }: Batch, member: Member, limitMs: number): void {
-  const cause = timePassed(limitMs);
+  const cause = timeoutReason(limitMs);
   const message = `the call has ended before its request to ${url} began; nothing was sent`;
   settle(
     member,

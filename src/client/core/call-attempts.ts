@@ -369,7 +369,8 @@ function takeOutcome<Result>(
     outcome.code === 'ROUTE_NOT_FOUND' && (isServiceCall || outcome.details.reason !== undefined);
   if (isRouteMissing && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
     return;
-  const mayAskOthers = isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
+  const mayAskOthers =
+    isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
   call.isRefused =
     (!isServerFault && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||

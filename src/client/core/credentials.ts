@@ -5,7 +5,7 @@ import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { ClientOptions } from '../api.ts';
-import { aborted, fieldsIn, timePassed } from '../protocol/answers.ts';
+import { aborted, fieldsIn, timeoutReason } from '../protocol/answers.ts';
 import type { Limits } from './admission.ts';
 import { isToken } from './arguments.ts';
 import { alarm, stopwatch } from './runtime.ts';
@@ -38,7 +38,7 @@ export async function withToken<SomeCaller extends Bearer, Result>(
 ): Promise<Result> {
   const elapsedMs = stopwatch();
   const { promise, resolve, reject } = Promise.withResolvers<string>();
-  const cancel = alarm(timeoutMs, signal, () => reject(timePassed(timeoutMs)));
+  const cancel = alarm(timeoutMs, signal, () => reject(timeoutReason(timeoutMs)));
   Promise.resolve(pending).then(resolve, reject);
   const token = await promise.finally(cancel).catch((cause: unknown) => {
     if (signal?.aborted) throw aborted(signal, false);

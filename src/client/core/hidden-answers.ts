@@ -4,7 +4,7 @@
 // looks like a lost network, and would be retried until the call times out. The probes that tell
 // them apart have no effect, and are made only where the mistake is likely.
 
-import { FreeKommanderError, type KommanderError } from '../../base/errors.ts';
+import { type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
 import { errorOf, fieldsIn, noAnswer } from '../protocol/answers.ts';
 import { originPath } from '../protocol/services.ts';
@@ -54,5 +54,5 @@ export async function explainedFailure(
     if ((await passes(isLong ? length : 1)) === isLong || signal.aborted) return error;
   const text = `${url} answers short requests, but none of ${length} bytes: send less, or raise the limit of the proxy in front of the node`;
   // Only the probes were seen to fail in this way, so the request itself may have taken effect.
-  return new FreeKommanderError(text, { code: 'BODY_TOO_LARGE', mayHaveCommitted: true });
+  return new UntypedKommanderError(text, { code: 'BODY_TOO_LARGE', mayHaveCommitted: true });
 }

@@ -51,7 +51,8 @@ export class LongRequest {
     this.#ownClaim = { ...this.#ownClaim, origin };
     if (this.#channel !== undefined) return this.#channel.postMessage(this.#ownClaim);
     this.#channel = new BroadcastChannel(channelName);
-    this.#channel.onmessage = (event) => this.#receiveClaim((event as { data: ConnectionClaim }).data);
+    this.#channel.onmessage = (event) =>
+      this.#receiveClaim((event as { data: ConnectionClaim }).data);
     this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
     this.#claim(false);
   }

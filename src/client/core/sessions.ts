@@ -93,7 +93,7 @@ export function requestOf(
     body,
     // An earlier release would ignore the headers, but it refuses this parameter.
     path: (ageMs) => keyPath(key, { ...terms(), 'idempotency-age-ms': ageMs }),
-    headers: () => onceHeaders(idempotencyKey, sequence),
+    headers: () => idempotencyHeaders(idempotencyKey, sequence),
     plainPath: sequence === undefined ? undefined : () => keyPath(key, terms()),
     take: writtenIn,
     operation: fitsBatch(write) ? operation : undefined,
@@ -101,7 +101,10 @@ export function requestOf(
   };
 }
 
-export function onceHeaders(key: string, sequence: number | undefined): Record<string, string> {
+export function idempotencyHeaders(
+  key: string,
+  sequence: number | undefined,
+): Record<string, string> {
   return {
     'idempotency-key': JSON.stringify(key),
     ...(sequence === undefined ? {} : { 'idempotency-sequence': `${sequence}` }),

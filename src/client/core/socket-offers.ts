@@ -4,7 +4,7 @@
 // outage, because the node has just answered.
 
 import { doubled } from '../../base/backoff.ts';
-import { type Carried, socketPath } from '../protocol/socket.ts';
+import { type SocketMode, socketPath } from '../protocol/socket.ts';
 import { stopwatch } from './runtime.ts';
 import type { Server } from './servers.ts';
 import { ClientSocket } from './socket.ts';
@@ -44,7 +44,7 @@ export function takeOffer(
     const forMs = refusal ? doubled(refusal.forMs, 1, refusedMsMax) : refusedMsMin;
     sockets.refusal = { ageMs: stopwatch(), forMs };
   };
-  const onHello = (carried: Carried): void => {
+  const onHello = (carried: SocketMode): void => {
     if (!isShared || carried === 'calls') return;
     sockets.isForStreams = true;
     sockets.shared?.retire();

@@ -2,12 +2,12 @@
 // when to have one is decided in socket-offers.ts.
 
 import {
-  type Carried,
   type ClientLine,
   type NodeLine,
+  notStartedCloseCode,
+  type SocketMode,
   socketLimits,
   splitMessage,
-  unbegunCode,
 } from '../protocol/socket.ts';
 import { joinedPieces, type Message, type Reply, type SentRequest, WholeReply } from './replies.ts';
 import { backgroundAlarm, wallMs } from './runtime.ts';
@@ -27,7 +27,7 @@ export interface SocketOwner {
   /** A part of an answer has come. */
   onHeard(): void;
   /** A node has greeted, and said what its sockets carry. */
-  onHello(carried: Carried): void;
+  onHello(carried: SocketMode): void;
   /** The socket has broken before it was of any use. */
   onRefused(): void;
 }
@@ -75,7 +75,7 @@ export class ClientSocket {
     };
     // Node.js 22 reports a refused upgrade only as an error.
     this.#socket.onerror = () => this.#fail();
-    this.#socket.onclose = ({ code }) => this.#fail(code === unbegunCode);
+    this.#socket.onclose = ({ code }) => this.#fail(code === notStartedCloseCode);
     backgroundAlarm(openingWaitMs, resolve);
     this.#cancelOpening = backgroundAlarm(openingMsMax, () => this.#fail());
   }
@@ -141,7 +141,12 @@ export class ClientSocket {
   }
 
   /** @throws why the exchange has failed */
-  #handleMessage(id: number, exchange: SocketRequest, line: NodeLine, body: string | Uint8Array): void {
+  #handleMessage(
+    id: number,
+    exchange: SocketRequest,
+    line: NodeLine,
+    body: string | Uint8Array,
+  ): void {
     const [kind] = line;
     if (kind === 'unbegun') {
       this.#resend(id, exchange);

@@ -15,7 +15,7 @@ import { checkOptions, transactionRules } from '../core/arguments.ts';
 import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/call-attempts.ts';
 import type { Reply } from '../core/request-transport.ts';
-import { base64Of, inSession, onceHeaders, type Writer } from '../core/sessions.ts';
+import { base64Of, idempotencyHeaders, inSession, type Writer } from '../core/sessions.ts';
 import { bytesIn, type Fields, fieldsIn, withText } from '../protocol/answers.ts';
 import { type Query, queryOf, unboundedDelete } from '../protocol/paths.ts';
 import { deleteRangeRules } from './options.ts';
@@ -38,7 +38,11 @@ export async function transact(
   const request = { method: 'POST', body, key, take: transactedIn } as const;
   return await whenAdmitted(writer, options, (limits) => {
     const call = (id: string, sequence?: number): Promise<Transacted> =>
-      callServers(writer, { ...request, ...idempotentRequestFields('/v1/transaction', {}, id, sequence) }, limits);
+      callServers(
+        writer,
+        { ...request, ...idempotentRequestFields('/v1/transaction', {}, id, sequence) },
+        limits,
+      );
     const { idempotencyKey } = options;
     return idempotencyKey === undefined ? inSession(writer, call) : call(idempotencyKey);
   });
@@ -60,7 +64,11 @@ export async function deleteRange(
     const part = await inSession(writer, (id, sequence) =>
       callServers(
         writer,
-        { method: 'DELETE', take: deletedIn, ...idempotentRequestFields('/v1/kv', query, id, sequence) },
+        {
+          method: 'DELETE',
+          take: deletedIn,
+          ...idempotentRequestFields('/v1/kv', query, id, sequence),
+        },
         options,
       ),
     );
@@ -79,7 +87,7 @@ function idempotentRequestFields(
 ): Pick<Request<never>, 'path' | 'headers' | 'isWrite' | 'isUnknown'> {
   return {
     path: (ageMs) => path + queryOf({ ...query, 'idempotency-age-ms': ageMs }),
-    headers: () => onceHeaders(idempotencyKey, sequence),
+    headers: () => idempotencyHeaders(idempotencyKey, sequence),
     isWrite: true,
     isUnknown: ({ code }) => code === 'ROUTE_NOT_FOUND' || code === 'METHOD_NOT_ALLOWED',
   };

@@ -3,10 +3,10 @@
 
 import { tryWriteAscii, utf8Bytes } from '../../base/bytes.ts';
 import {
-  FreeKommanderError,
   isErrorCode,
   isErrorDetails,
   KommanderError,
+  UntypedKommanderError,
 } from '../../base/errors.ts';
 import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { Value } from '../api.ts';
@@ -16,9 +16,9 @@ export type Fields = Readonly<Record<string, unknown>>;
 /** The error in an answer that is not 2xx. */
 export function errorIn(url: string, status: number, body: string): KommanderError {
   const error = errorOf(fieldsIn(body));
-  if (error !== undefined || status !== 413) return error ?? strangeAnswer(url, status);
+  if (error !== undefined || status !== 413) return error ?? unexpectedAnswerError(url, status);
   const message = `a proxy in front of ${url} has refused the request as too large: send less, or raise its limit; nothing was done`;
-  return new FreeKommanderError(message, { code: 'BODY_TOO_LARGE', details: { status } });
+  return new UntypedKommanderError(message, { code: 'BODY_TOO_LARGE', details: { status } });
 }
 
 /** Undefined if the fields are not those of a node's error. */
@@ -29,14 +29,14 @@ export function errorOf({
   mayHaveCommitted,
 }: Fields): KommanderError | undefined {
   if (!isErrorCode(code) || typeof message !== 'string') return undefined;
-  return new FreeKommanderError(message, {
+  return new UntypedKommanderError(message, {
     code,
     details: isErrorDetails(details) ? details : {},
     ...(typeof mayHaveCommitted === 'boolean' ? { mayHaveCommitted } : {}),
   });
 }
 
-export function strangeAnswer(url: string, status: number): KommanderError {
+export function unexpectedAnswerError(url: string, status: number): KommanderError {
   return new KommanderError(
     `${url} answered with status ${status}, but not as a node does: check the address, and any proxy in front of the node`,
     { code: 'OUTCOME_UNKNOWN', details: { status } },
@@ -80,7 +80,7 @@ export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): Kommand
 }
 
 /** Why a request is given up. */
-export function timePassed(limitMs: number): Error {
+export function timeoutReason(limitMs: number): Error {
   return new Error(`${limitMs} ms have passed`);
 }
 

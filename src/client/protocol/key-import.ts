@@ -3,7 +3,7 @@
 // line that has already expired deletes its key, as it would have if it had been written a moment
 // earlier. To cancel only earlier lines, an import would have to remember all its keys.
 
-import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { Imported } from '../api.ts';
 import type { KeyLine } from './key-lines.ts';
 import { keyTtls } from './lifetimes.ts';
@@ -80,5 +80,5 @@ function ignoreAbsence(error: unknown): void {
 
 function stoppedAt(line: number, { code, details }: KommanderError, text: string): KommanderError {
   const options = { code, details: { ...details, line }, mayHaveCommitted: true };
-  return new FreeKommanderError(text, options);
+  return new UntypedKommanderError(text, options);
 }

@@ -6,7 +6,7 @@
 import { joined, MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { harmless, shownJson } from '../../base/shown-json.ts';
+import { escapeControlCharacters, shownJson } from '../../base/shown-json.ts';
 import type { Expiry, ImportSource } from '../api.ts';
 import { bytesIn, type Fields } from './answers.ts';
 import type { ValueFields } from './batch.ts';
@@ -39,7 +39,9 @@ const headBytesMax = 1_024;
 /** The line of a key; none for a key of a lease, which has no meaning without its owner. */
 export function exportLine(listed: { readonly key: string } & ValueFields & Expiry): string {
   const { key, value, valueBase64, expiresAt, leased } = listed;
-  return leased ? '' : `${harmless(JSON.stringify({ key, value, valueBase64, expiresAt }))}\n`;
+  return leased
+    ? ''
+    : `${escapeControlCharacters(JSON.stringify({ key, value, valueBase64, expiresAt }))}\n`;
 }
 
 /**
@@ -148,7 +150,7 @@ function objectIn(place: InputPosition, text: string): Fields {
     parsed = JSON.parse(text);
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
-    reason = ` (${harmless(error.message.replace(/ \(line .*/, '')).toWellFormed()})`;
+    reason = ` (${escapeControlCharacters(error.message.replace(/ \(line .*/, '')).toWellFormed()})`;
   }
   if (isObject(parsed) && !Array.isArray(parsed)) return parsed;
   if (text.startsWith('['))

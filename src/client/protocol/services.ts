@@ -23,7 +23,9 @@ interface IdempotencyFields {
  * A command or a query. A client has only the service's types and cannot tell which, so it treats
  * a name as a query until an answer says otherwise.
  */
-export interface ServiceOperation extends IdempotencyFields, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
+export interface ServiceOperation
+  extends IdempotencyFields,
+    Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
   readonly op: 'service';
   readonly service: string;
   readonly name: string;

@@ -14,7 +14,7 @@ export const passHeader = 'kommander-pass';
  * A node that closes with this code has started none of the unanswered requests, so they can be
  * resent.
  */
-export const unbegunCode = 4_000;
+export const notStartedCloseCode = 4_000;
 
 export const socketLimits = {
   /** Bytes of a message to the node. A larger request goes over HTTP, where it delays no other. */
@@ -29,7 +29,7 @@ export const socketLimits = {
  * `calls`: one socket at `socketPath` carries all requests. `streams`: something in front of the
  * node must see each request, so a socket carries only the stream at whose address it was opened.
  */
-export type Carried = 'calls' | 'streams';
+export type SocketMode = 'calls' | 'streams';
 
 export type ClientLine =
   | readonly [
@@ -43,7 +43,7 @@ export type ClientLine =
   | readonly [kind: 'cancel', id: number];
 
 export type NodeLine =
-  | readonly [kind: 'hello', carried: Carried]
+  | readonly [kind: 'hello', carried: SocketMode]
   | readonly [kind: 'alive']
   | readonly [
       kind: 'answer' | 'head',

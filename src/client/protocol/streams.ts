@@ -60,6 +60,6 @@ export interface Notice {
 }
 
 /** Whether waiting, or asking another node, may overcome the error. */
-export function mayPass(error: KommanderError): boolean {
+export function isTransientStreamError(error: KommanderError): boolean {
   return (error.retryable || httpStatusOf[error.code] >= 503) && !isBlockedSwitch(error);
 }

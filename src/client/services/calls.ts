@@ -2,7 +2,7 @@
 // (`command-groups.ts`), and decodes its result. The client has only the service's types, so it
 // learns from the node's answers which names are commands and which are queries.
 
-import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { CallOptions } from '../api.ts';
 import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/call-attempts.ts';
@@ -100,7 +100,7 @@ function send(
     const { result, isQuery, keyPath } = fields as Partial<ServiceOutcome>;
     if (typeof isQuery !== 'boolean') return undefined;
     names.set(name, { isQuery, keyPath: Array.isArray(keyPath) ? keyPath : undefined });
-    return endingOf(result);
+    return decodeFinalResult(result);
   });
   return callServers(writer, request, limits);
 }
@@ -172,7 +172,7 @@ export class ServiceRequest<Result> implements Request<Result> {
  * Decodes the `result` of an answer: a string is the serialized value, and an object is the error.
  * Undefined if it is malformed.
  */
-export function endingOf(verdict: unknown): FinalResult | undefined {
+export function decodeFinalResult(verdict: unknown): FinalResult | undefined {
   try {
     if (typeof verdict === 'string') return { value: unpackValue(verdict) };
     const fields = Object(verdict) as Fields;
@@ -180,7 +180,9 @@ export function endingOf(verdict: unknown): FinalResult | undefined {
     if (error === undefined || typeof fields.cause !== 'string') return error && { error };
     const { message, code, details, mayHaveCommitted } = error;
     const cause = unpackValue(fields.cause);
-    return { error: new FreeKommanderError(message, { code, details, mayHaveCommitted, cause }) };
+    return {
+      error: new UntypedKommanderError(message, { code, details, mayHaveCommitted, cause }),
+    };
   } catch {
     // The text is not a value.
     return undefined;

@@ -16,7 +16,7 @@ import {
 import type { Fields } from '../protocol/answers.ts';
 import {
   callAlone,
-  endingOf,
+  decodeFinalResult,
   type FinalResult,
   type Remote,
   type ServiceCall,
@@ -56,14 +56,20 @@ async function callTogether(
   const calls = group.calls.map(({ name, input }) => [name, input] as const);
   const read = ({ result }: Fields): Outcomes<FinalResult> | undefined => {
     if (!Array.isArray(result) || result.length !== calls.length) return undefined;
-    const finalResults = result.map((each: unknown) => (each === null ? null : endingOf(each)));
+    const finalResults = result.map((each: unknown) =>
+      each === null ? null : decodeFinalResult(each),
+    );
     return finalResults.includes(undefined) ? undefined : (finalResults as Outcomes<FinalResult>);
   };
   try {
     return await inSession(writer, (idempotencyKey, sequence) => {
       const target = { service, fromHash, endHash, rangeVersion };
       const operation = { op: 'commands', ...target, idempotencyKey, sequence, calls } as const;
-      return callServers(writer, new ServiceRequest(remote, operation, fromHash, read), group.limits);
+      return callServers(
+        writer,
+        new ServiceRequest(remote, operation, fromHash, read),
+        group.limits,
+      );
     });
   } catch (error) {
     // All calls fail, and none is sent again: the command that an operator had to skip would stop

@@ -20,9 +20,14 @@ import { LongRequest } from '../core/long-requests.ts';
 import { send } from '../core/request-transport.ts';
 import { afterTurn, alarm, jittered, pause, stopwatch, tab } from '../core/runtime.ts';
 import { noteFailure, type Server } from '../core/servers.ts';
-import { errorIn, fieldsIn, timePassed } from '../protocol/answers.ts';
-import { mayPass, type StreamRequest, type StreamSource, streamPath } from '../protocol/streams.ts';
-import { endingOf } from './calls.ts';
+import { errorIn, fieldsIn, timeoutReason } from '../protocol/answers.ts';
+import {
+  isTransientStreamError,
+  type StreamRequest,
+  type StreamSource,
+  streamPath,
+} from '../protocol/streams.ts';
+import { decodeFinalResult } from './calls.ts';
 
 /** A live query or a subscription, as the stream sees it. */
 export interface Reader {
@@ -173,7 +178,8 @@ export class ClientStream {
     const reason = isKommanderError(error) ? error : undefined;
     // An error of a stream that was open (it has a `server`) is not final. If its token has
     // expired, for example, the option `token` may give a new one for the next connection.
-    const isFinal = reason === undefined || (!mayPass(reason) && server === undefined);
+    const isFinal =
+      reason === undefined || (!isTransientStreamError(reason) && server === undefined);
     // These errors are the fault of some readers, and the others go on at once.
     let blamed: readonly Reader[] | undefined;
     if (reason?.code === 'ROUTE_NOT_FOUND')
@@ -270,7 +276,7 @@ export class ClientStream {
         const all = { ...headers, ...credentialsOf(token) };
         const sending = send(caller.fetch, server as Server, { ...message, headers: all });
         cancel();
-        cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timePassed(changeMsMax)));
+        cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timeoutReason(changeMsMax)));
         const { isChanged } = fieldsIn(await (await sending.reply).text());
         if (isChanged !== false) return isChanged === true;
       }
@@ -330,12 +336,14 @@ function takeNotice(
   if (reader === undefined) return;
   connection.unserved.delete(reader);
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
-  const error = endingOf(Object(fields))?.error ?? malformedStream('an error that cannot be read');
+  const error =
+    decodeFinalResult(Object(fields))?.error ?? malformedStream('an error that cannot be read');
   // A reader whose service or query this node lacks moves to a further stream. The first reader
   // never does, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
   const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';
-  if (needsPatience ? !reader.isPatient : !mayPass(error)) return reader.onEnd(error);
+  if (needsPatience ? !reader.isPatient : !isTransientStreamError(error))
+    return reader.onEnd(error);
   reader.onGap(error);
   noteFailure(server as Server, false);
   const delayMs = needsPatience ? jittered(slowMoveMs) : moveMs;

@@ -11,13 +11,21 @@ import { findingsOf, worstOf } from '../links.ts';
 import { type Column, listTable } from '../list-table.ts';
 import { hrefWith, replaceAddress } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, facts, heading, tabs, waiting, when } from '../page-parts.ts';
+import {
+  emptyState,
+  factList,
+  heading,
+  loading,
+  relativeTime,
+  statusBadge,
+  tabs,
+} from '../page-parts.ts';
 import { nodeName, notice } from '../parts.ts';
-import { ask } from '../requests.ts';
-import { restoreCommand, stretchAt, stretchesOf, type TimeRange } from '../restorable.ts';
-import { clusterMs, state } from '../state.ts';
+import { fetchJson } from '../requests.ts';
+import { restoreCommand, type TimeRange, timeRangeAt, timeRangesOf } from '../restorable.ts';
+import { clusterNowMs, state } from '../state.ts';
 import { findingsView } from '../why.ts';
-import { age, counted, dateAndTime, size, timeOfDay } from '../words.ts';
+import { dateAndTime, formatAge, formatBytes, pluralize, timeOfDay } from '../words.ts';
 
 /** The times, and the status as it was when they were read. */
 interface BackupPageData {
@@ -44,36 +52,36 @@ export function backupPage(query: Query): Page<BackupPageData> {
     title: 'Backup',
     pauseMs: 5_000,
     async read(signal, { backup: status }) {
-      const nowMs = clusterMs();
-      return { times: await ask('backup/times', { signal }), status, nowMs };
+      const nowMs = clusterNowMs();
+      return { times: await fetchJson('backup/times', { signal }), status, nowMs };
     },
     view(answer, cluster) {
       const { backup } = cluster;
       const tools = actionButton('Back up', backUp(cluster));
       if (backup === undefined)
-        return html`${heading({ title: 'Backup', tools })}${blank('There is no continuous backup', html`With the option <code>backup</code>, or <code>--backup-to</code>, the cluster can be restored to an earlier time.`)}`;
+        return html`${heading({ title: 'Backup', tools })}${emptyState('There is no continuous backup', html`With the option <code>backup</code>, or <code>--backup-to</code>, the cluster can be restored to an earlier time.`)}`;
       const findings = findingsOf(cluster, 'backup');
       return html`${heading({ title: 'Backup', badge: conditionOf(backup, worstOf(findings)), tools })}
         ${findingsView(findings)}${statusView(backup)}
-        ${answer ? timesView(answer, backup, query) : waiting()}`;
+        ${answer ? timesView(answer, backup, query) : loading()}`;
     },
   };
 }
 
 function conditionOf(backup: BackupStatus, tone: 'critical' | 'warning' | undefined): unknown {
-  if (tone) return condition(tone, backup.isRefused ? 'stopped' : 'in trouble');
-  if (state.reading.error) return condition('warning', 'not readable');
+  if (tone) return statusBadge(tone, backup.isRefused ? 'stopped' : 'in trouble');
+  if (state.reading.error) return statusBadge('warning', 'not readable');
   return backup.newestCutMs
-    ? condition('good', 'current')
-    : condition('info', 'no recovery point yet');
+    ? statusBadge('good', 'current')
+    : statusBadge('info', 'no recovery point yet');
 }
 
 function statusView({ to, shipper, ageMs, newestCutMs, heldBytes }: BackupStatus): TemplateResult {
-  return facts({
-    'Behind by at most': age(ageMs),
-    'Newest recovery point': newestCutMs ? when(newestCutMs) : '–',
+  return factList({
+    'Behind by at most': formatAge(ageMs),
+    'Newest recovery point': newestCutMs ? relativeTime(newestCutMs) : '–',
     'Written by': shipper ? nodeName(shipper) : '–',
-    'Log held for it': size(heldBytes),
+    'Log held for it': formatBytes(heldBytes),
     Destination: html`<samp>${to}</samp>`,
   });
 }
@@ -83,11 +91,13 @@ function timesView(
   backup: BackupStatus,
   query: Query,
 ): unknown {
-  const all = stretchesOf(times, status ?? backup, nowMs);
-  const stretches = all.filter((it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= missingMsMin);
+  const all = timeRangesOf(times, status ?? backup, nowMs);
+  const stretches = all.filter(
+    (it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= missingMsMin,
+  );
   const [first, last] = [stretches[0], stretches.at(-1)];
   if (first === undefined || last === undefined)
-    return blank(
+    return emptyState(
       'No time can be restored',
       'The store has no complete recovery point of this cluster.',
     );
@@ -105,12 +115,12 @@ function timesView(
   return html`${times.isDamaged ? notice('critical', 'The newest records are damaged, and their recovery points are lost. Run `kommander backup check`.') : nothing}
     <section>
       <header class="wrapping">
-        <h2>Times that can be restored <small>${age(untilMs - first.fromMs)}, ${gapCount > 0 ? counted(gapCount, 'gap') : 'no gap'}</small></h2>
+        <h2>Times that can be restored <small>${formatAge(untilMs - first.fromMs)}, ${gapCount > 0 ? pluralize(gapCount, 'gap') : 'no gap'}</small></h2>
         ${tabs('Range', choices)}
       </header>
       <div class="card restorable">
         ${barView(shown, { fromMs, untilMs, atMs })}
-        ${choiceView(atMs, adviceView(stretchAt(all, atMs), atMs, backup.to))}
+        ${choiceView(atMs, adviceView(timeRangeAt(all, atMs), atMs, backup.to))}
       </div>
       <small>The times are in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}. They are what the newest record lists; <code>kommander backup check</code> reads and verifies them.</small>
     </section>
@@ -178,11 +188,11 @@ function listView(stretches: readonly TimeRange[]): TemplateResult {
     {
       title: 'Period',
       look: 'state',
-      cell: ({ kind }) => condition(kind === 'restorable' ? 'good' : 'warning', names[kind]),
+      cell: ({ kind }) => statusBadge(kind === 'restorable' ? 'good' : 'warning', names[kind]),
     },
     { title: 'From', cell: ({ fromMs }) => dateAndTime(fromMs) },
     { title: 'Until', cell: ({ untilMs }) => dateAndTime(untilMs) },
-    { title: 'Length', look: 'number', cell: ({ fromMs, untilMs }) => age(untilMs - fromMs) },
+    { title: 'Length', look: 'number', cell: ({ fromMs, untilMs }) => formatAge(untilMs - fromMs) },
   ];
   const items = stretches.slice(-listedMax).reverse();
   const keyOf = ({ kind, fromMs }: TimeRange): string => `${kind} ${fromMs}`;

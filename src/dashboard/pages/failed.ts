@@ -9,9 +9,9 @@ import { itemList } from '../item-list.ts';
 import type { Column } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { heading, pager, valueBlock, waiting, when } from '../page-parts.ts';
-import { answerSignal, askValues } from '../requests.ts';
-import { clusterMs } from '../state.ts';
+import { heading, loading, pager, relativeTime, valueBlock } from '../page-parts.ts';
+import { fetchJsonWithNulls, timeoutSignal } from '../requests.ts';
+import { clusterNowMs } from '../state.ts';
 
 interface Failed {
   readonly id: string;
@@ -111,7 +111,7 @@ function failedPage<Item extends Failed>(
   const kind = kindOf(source);
   const columns: Column<Item>[] = [
     ...source.columns,
-    { title: 'Failed', look: 'number', cell: ({ failedAtMs }) => when(failedAtMs) },
+    { title: 'Failed', look: 'number', cell: ({ failedAtMs }) => relativeTime(failedAtMs) },
   ];
   return {
     title,
@@ -128,7 +128,7 @@ function failedPage<Item extends Failed>(
         ['Services', hrefOf(['services'])],
         ...(serviceInfo ? [[service, hrefOf(['services', service])] as const] : []),
       ] as const;
-      if (listed === undefined) return html`${heading({ title, above })}${waiting()}`;
+      if (listed === undefined) return html`${heading({ title, above })}${loading()}`;
       const { from, items, hasMore } = listed;
       const count = serviceInfo?.consumers.find(({ name }) => name === consumer)?.failedCount;
       const all = { text: `failed ${noun}s`, count, groups: () => groupsOf(source) };
@@ -150,7 +150,8 @@ function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
     suits: () => true,
     async apply({ id }, signal) {
       const body = { ...place, id };
-      return (await askValues<{ found: boolean }>(`${noun}s/${route}`, { body, signal })).found;
+      return (await fetchJsonWithNulls<{ found: boolean }>(`${noun}s/${route}`, { body, signal }))
+        .found;
     },
   });
   return {
@@ -176,7 +177,10 @@ async function oldestOf<Item>(
   signal: AbortSignal,
 ): Promise<readonly Item[]> {
   const body = { ...place, limit };
-  const lists = await askValues<Record<string, Item[]>>(`${noun}s/failed`, { body, signal });
+  const lists = await fetchJsonWithNulls<Record<string, Item[]>>(`${noun}s/failed`, {
+    body,
+    signal,
+  });
   return lists[`${noun}s`] ?? [];
 }
 
@@ -186,15 +190,15 @@ async function oldestOf<Item>(
  */
 async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): AsyncGenerator<Item[]> {
   const seen = new Set<string>();
-  const startMs = clusterMs();
-  let items = await oldestOf(source, limits.listedMax, answerSignal());
+  const startMs = clusterNowMs();
+  let items = await oldestOf(source, limits.listedMax, timeoutSignal());
   // The clock of a partition's leader may be ahead, so a listed failure may be dated after
   // `startMs`.
   const untilMs = Math.max(startMs, ...items.map(({ failedAtMs }) => failedAtMs));
   while (items.length > 0) {
     for (const { id } of items) seen.add(id);
     yield [...items];
-    const listed = await oldestOf(source, limits.listedMax, answerSignal());
+    const listed = await oldestOf(source, limits.listedMax, timeoutSignal());
     items = listed.filter(({ id, failedAtMs }) => !seen.has(id) && failedAtMs <= untilMs);
   }
 }

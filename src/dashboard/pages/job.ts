@@ -5,9 +5,17 @@ import type { FoundItem } from '../../recipes/jobs/job-search.ts';
 import { hrefOf } from '../address.ts';
 import { itemButtons } from '../item-list.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, facts, heading, textBlock, waiting, when } from '../page-parts.ts';
+import {
+  emptyState,
+  factList,
+  heading,
+  loading,
+  relativeTime,
+  statusBadge,
+  textBlock,
+} from '../page-parts.ts';
 import { callRecipe, jobKind } from '../recipe-actions.ts';
-import { dateAndTime, whole } from '../words.ts';
+import { dateAndTime, formatInteger } from '../words.ts';
 
 export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
   const above = [
@@ -30,9 +38,9 @@ export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
     },
     view(jobs) {
       if (!jobs?.length)
-        return html`${heading({ title: `Job ${id}`, above })}${jobs ? blank('There is no such job', none) : waiting()}`;
+        return html`${heading({ title: `Job ${id}`, above })}${jobs ? emptyState('There is no such job', none) : loading()}`;
       return jobs.map((job) => {
-        const badge = condition(job.state === 'failed' ? 'warning' : 'info', job.state);
+        const badge = statusBadge(job.state === 'failed' ? 'warning' : 'info', job.state);
         const tools = itemButtons(jobKind(name), job);
         return html`${heading({ title: `Job ${job.item.id}`, above, badge, tools })}${jobView(job)}`;
       });
@@ -42,12 +50,12 @@ export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
 
 function jobView({ item, dueMs, owner, error, failedAtMs }: FoundItem): TemplateResult {
   const time = (ms: number | undefined): unknown =>
-    ms && html`${when(ms)} <small>${dateAndTime(ms)}</small>`;
-  return html`${facts({
+    ms && html`${relativeTime(ms)} <small>${dateAndTime(ms)}</small>`;
+  return html`${factList({
     Failed: time(failedAtMs),
     Due: time(dueMs),
     Worker: owner,
-    Attempts: whole(item.attempt),
+    Attempts: formatInteger(item.attempt),
     'Lost with a worker': item.lostCount,
     'Unique id': item.uniqueId,
   })}

@@ -6,9 +6,9 @@ import type { Overview } from '../../recipes/watching/overview.ts';
 import type { Query } from '../address.ts';
 import type { Page } from '../page.ts';
 import { partitionsView } from '../partitions.ts';
-import { ask, Refusal } from '../requests.ts';
+import { fetchJson, Refusal } from '../requests.ts';
 import { whyDialog } from '../why.ts';
-import { counted } from '../words.ts';
+import { pluralize } from '../words.ts';
 
 interface PartitionListData {
   readonly explanation: Explanation | undefined;
@@ -21,7 +21,7 @@ export function partitionsPage({ partition, key, machine }: Query): Page<Partiti
     title: partition ? `Partition ${partition}` : 'Partitions',
     read: async (signal, cluster) => ({
       explanation: about
-        ? await ask(`explain?${new URLSearchParams(about)}`, { signal })
+        ? await fetchJson(`explain?${new URLSearchParams(about)}`, { signal })
         : undefined,
       failedJobs: about ? undefined : await failedJobsOf(cluster, signal),
     }),
@@ -37,11 +37,13 @@ async function failedJobsOf(
 ): Promise<string | undefined> {
   if (findings.every(({ cause }) => cause !== 'jobs-failed')) return undefined;
   try {
-    const { first, count } = (await ask<Overview>('recipes', { signal })).queues;
+    const { first, count } = (await fetchJson<Overview>('recipes', { signal })).queues;
     const jobCount = first.reduce((sum, { failed }) => sum + failed, 0);
     // The queues in trouble come first, so only a list that is full of them may lack some.
     const isPartial = count > first.length && first.every((it) => it.failed > 0 || it.isStalled);
-    return jobCount > 0 ? `${isPartial ? 'at least ' : ''}${counted(jobCount, 'job')}` : undefined;
+    return jobCount > 0
+      ? `${isPartial ? 'at least ' : ''}${pluralize(jobCount, 'job')}`
+      : undefined;
   } catch (error) {
     if (error instanceof Refusal) return undefined;
     throw error;

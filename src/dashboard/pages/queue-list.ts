@@ -8,11 +8,11 @@ import { hrefOf, type Query } from '../address.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
 import { hrefWith, replaceAddress } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, heading, waiting, when } from '../page-parts.ts';
+import { emptyState, heading, loading, relativeTime, statusBadge } from '../page-parts.ts';
 import { removeSchedule } from '../recipe-actions.ts';
-import { ask, Refusal } from '../requests.ts';
-import { clusterMs, state } from '../state.ts';
-import { age, capitalized, whole } from '../words.ts';
+import { fetchJson, Refusal } from '../requests.ts';
+import { clusterNowMs, state } from '../state.ts';
+import { capitalized, formatAge, formatInteger } from '../words.ts';
 
 type Entry<Name extends 'queues' | 'schedules' | 'locks'> = Overview[Name]['first'][number];
 
@@ -27,7 +27,7 @@ export function queuesPage({ prefix = '' }: Query): Page<Overview | 'absent'> {
   return {
     title: 'Queues',
     read: (signal) =>
-      ask<Overview>(`recipes?${new URLSearchParams({ prefix })}`, { signal }).catch(
+      fetchJson<Overview>(`recipes?${new URLSearchParams({ prefix })}`, { signal }).catch(
         (error: unknown) => {
           if (error instanceof Refusal && error.code === 'ROUTE_NOT_FOUND') return 'absent';
           throw error;
@@ -35,8 +35,8 @@ export function queuesPage({ prefix = '' }: Query): Page<Overview | 'absent'> {
       ),
     view: (answer) =>
       answer === 'absent'
-        ? html`${heading({ title: 'Queues' })}${blank('This node has no queues', 'For queues, schedules and locks, add recipeMachine to its option machines.')}`
-        : html`${heading({ title: 'Queues', tools })}${answer ? listsView(answer, prefix) : waiting()}`,
+        ? html`${heading({ title: 'Queues' })}${emptyState('This node has no queues', 'For queues, schedules and locks, add recipeMachine to its option machines.')}`
+        : html`${heading({ title: 'Queues', tools })}${answer ? listsView(answer, prefix) : loading()}`,
   };
 }
 
@@ -48,17 +48,20 @@ export function queueCondition(queue: {
   const { isPaused, isStalled, failed } = queue;
   const words = [isPaused && 'paused', isStalled && 'behind', failed > 0 && 'failed jobs'];
   const tone = isStalled || failed > 0 ? 'warning' : isPaused ? 'info' : 'good';
-  return condition(tone, words.filter(Boolean).join(', ') || 'open');
+  return statusBadge(tone, words.filter(Boolean).join(', ') || 'open');
 }
 
 function listsView({ queues, schedules, locks }: Overview, prefix: string): unknown {
   if (queues.count + schedules.count + locks.count === 0)
     return prefix === ''
-      ? blank(
+      ? emptyState(
           'Nothing is here now',
           'A queue is listed while it has jobs, and a lock while it is held.',
         )
-      : blank('No name begins with this text', 'Names are matched from their first character.');
+      : emptyState(
+          'No name begins with this text',
+          'Names are matched from their first character.',
+        );
   return [
     listView('Queues', queues, queueColumns),
     listView('Schedules', schedules, scheduleColumns),
@@ -75,7 +78,7 @@ function listView<Item extends { readonly name: string }>(
   return html`<section>
     ${label === 'Queues' ? nothing : html`<header><h2>${label}</h2></header>`}
     <div class="card">${listTable({ label, columns, items, keyOf: ({ name }) => name })}</div>
-    ${count > items.length ? html`<small>${items.length} of ${whole(count)}, those in trouble first. Type the beginning of a name for others.</small>` : nothing}
+    ${count > items.length ? html`<small>${items.length} of ${formatInteger(count)}, those in trouble first. Type the beginning of a name for others.</small>` : nothing}
   </section>`;
 }
 
@@ -105,7 +108,7 @@ const queueColumns: readonly Column<Entry<'queues'>>[] = [
   {
     title: 'Longest wait',
     look: 'number',
-    cell: ({ readySinceMs }) => readySinceMs && age(clusterMs() - readySinceMs),
+    cell: ({ readySinceMs }) => readySinceMs && formatAge(clusterNowMs() - readySinceMs),
   },
 ];
 
@@ -115,13 +118,17 @@ const scheduleColumns: readonly Column<Entry<'schedules'>>[] = [
     title: 'State',
     look: 'state',
     cell: ({ state: scheduleState }) =>
-      condition(scheduleState === 'overdue' || scheduleState === 'failed' ? 'warning' : 'good', scheduleState),
+      statusBadge(
+        scheduleState === 'overdue' || scheduleState === 'failed' ? 'warning' : 'good',
+        scheduleState,
+      ),
   },
   { title: 'Times', cell: ({ cron, timeZone }) => html`${cron} <small>${timeZone}</small>` },
-  { title: 'Next run', cell: ({ nextMs }) => nextMs && when(nextMs) },
+  { title: 'Next run', cell: ({ nextMs }) => nextMs && relativeTime(nextMs) },
   {
     title: 'Last run',
-    cell: ({ last }) => last && html`${last.outcome} ${when(last.endedMs ?? last.startedMs)}`,
+    cell: ({ last }) =>
+      last && html`${last.outcome} ${relativeTime(last.endedMs ?? last.startedMs)}`,
   },
   {
     title: 'Error',

@@ -10,11 +10,19 @@ import { itemList } from '../item-list.ts';
 import { type Column, countCell } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { blank, heading, pager, search, tabs, waiting, when } from '../page-parts.ts';
+import {
+  emptyState,
+  heading,
+  loading,
+  pager,
+  relativeTime,
+  searchForm,
+  tabs,
+} from '../page-parts.ts';
 import { callRecipe, drainQueue, jobKind, pauseQueue } from '../recipe-actions.ts';
-import { answerSignal, ask } from '../requests.ts';
+import { fetchJson, timeoutSignal } from '../requests.ts';
 import { state } from '../state.ts';
-import { capitalized, whole } from '../words.ts';
+import { capitalized, formatInteger } from '../words.ts';
 import { jobStates, queueCondition } from './queue-list.ts';
 
 type QueueStatus = Overview['queues']['first'][number];
@@ -50,9 +58,9 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
     },
     view(answer) {
       if (typeof answer !== 'object')
-        return html`${heading({ title: name, above })}${answer ? blank('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : waiting()}`;
+        return html`${heading({ title: name, above })}${answer ? emptyState('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : loading()}`;
       const { queue } = answer;
-      const tools = html`${search('Id or unique id', (id) => hrefOf(['queues', name, id]))}
+      const tools = html`${searchForm('Id or unique id', (id) => hrefOf(['queues', name, id]))}
         ${actionButton(queue.isPaused ? 'Resume' : 'Pause', pauseQueue(name, !queue.isPaused))}
         ${actionButton('Drain', drainQueue(name))}`;
       return html`${heading({ title: name, above, badge: queueCondition(queue), tools })}${jobsView(answer)}`;
@@ -66,10 +74,12 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
  */
 async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus | undefined> {
   const prefix = new URLSearchParams({ prefix: name });
-  const { first, count } = (await ask<Overview>(`recipes?${prefix}`, { signal })).queues;
+  const { first, count } = (await fetchJson<Overview>(`recipes?${prefix}`, { signal })).queues;
   const listedQueue = first.find((each) => each.name === name);
   if (listedQueue !== undefined || count === first.length) return listedQueue;
-  const { queues } = await ask<{ queues: QueueStatus[] }>(`queues?${prefix}&limit=1`, { signal });
+  const { queues } = await fetchJson<{ queues: QueueStatus[] }>(`queues?${prefix}&limit=1`, {
+    signal,
+  });
   return queues.find((each) => each.name === name);
 }
 
@@ -77,7 +87,8 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   const { name } = queue;
   const count = queue[shown];
   const end = offset + items.length;
-  const pageHref = (to: number): string => hrefWith({ state: shown, from: to > 0 ? String(to) : '' });
+  const pageHref = (to: number): string =>
+    hrefWith({ state: shown, from: to > 0 ? String(to) : '' });
   const choices = jobStates.map((each) => ({
     text: capitalized(each),
     href: hrefWith({ state: each, from: '' }),
@@ -98,7 +109,9 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
       all: isStable ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
       none: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
       footer: pager(
-        items.length > 0 ? `${whole(offset + 1)}–${whole(end)} of ${whole(count)}` : '',
+        items.length > 0
+          ? `${formatInteger(offset + 1)}–${formatInteger(end)} of ${formatInteger(count)}`
+          : '',
         {
           First: offset > 0 && pageHref(0),
           Previous: offset > 0 && pageHref(offset - limits.shownMax),
@@ -115,7 +128,7 @@ async function* groupsOf(name: string, shown: JobState): AsyncGenerator<FoundIte
   let offset = 0;
   while (offset < limits.offsetMax) {
     const call = { kind: 'queue.jobs', name, state: shown, offset, limit: limits.listedMax };
-    const found = await callRecipe<FoundItem[]>(call, answerSignal());
+    const found = await callRecipe<FoundItem[]>(call, timeoutSignal());
     if (found.length === 0) break;
     for (const { item } of found) jobs.set(item.id, { state: shown, item: { ...item, json: '' } });
     offset += found.length;
@@ -123,7 +136,7 @@ async function* groupsOf(name: string, shown: JobState): AsyncGenerator<FoundIte
   yield [...jobs.values()];
   if (offset >= limits.offsetMax)
     throw new Error(
-      `one action takes about ${whole(limits.offsetMax)} jobs; repeat it for the rest`,
+      `one action takes about ${formatInteger(limits.offsetMax)} jobs; repeat it for the rest`,
     );
 }
 
@@ -143,7 +156,7 @@ function columnsOf(name: string): Column<FoundItem>[] {
     { title: 'Error', look: 'text', cell: ({ error }) => error?.split('\n')[0] },
     { title: 'Worker', cell: ({ owner }) => owner },
     { title: 'Attempts', look: 'number', cell: ({ item }) => countCell(item.attempt) },
-    { title: 'Due', cell: ({ dueMs }) => dueMs && when(dueMs) },
-    { title: 'Failed', cell: ({ failedAtMs }) => failedAtMs && when(failedAtMs) },
+    { title: 'Due', cell: ({ dueMs }) => dueMs && relativeTime(dueMs) },
+    { title: 'Failed', cell: ({ failedAtMs }) => failedAtMs && relativeTime(failedAtMs) },
   ];
 }

@@ -4,7 +4,7 @@
 import { html } from 'lit-html';
 import { type Address, hrefOf } from '../address.ts';
 import type { Page } from '../page.ts';
-import { blank, heading } from '../page-parts.ts';
+import { emptyState, heading } from '../page-parts.ts';
 import { backupPage } from './backup.ts';
 import { failedEventsPage, failedMessagesPage } from './failed.ts';
 import { jobPage } from './job.ts';
@@ -21,7 +21,7 @@ import { tablePage, tablesPage } from './tables.ts';
 const unknownPage: Page = {
   title: 'No such page',
   view: () => html`${heading({ title: 'No such page' })}
-    ${blank('This address names no page', html`It may have been cut short. Go to the <a href=${hrefOf([])}>overview</a>.`)}`,
+    ${emptyState('This address names no page', html`It may have been cut short. Go to the <a href=${hrefOf([])}>overview</a>.`)}`,
 };
 
 export function pageOf({ path, query }: Address): Page {

@@ -9,8 +9,17 @@ import { itemList } from '../item-list.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, heading, pager, search, tabs, waiting, when } from '../page-parts.ts';
-import { answerSignal } from '../requests.ts';
+import {
+  emptyState,
+  heading,
+  loading,
+  pager,
+  relativeTime,
+  searchForm,
+  statusBadge,
+  tabs,
+} from '../page-parts.ts';
+import { timeoutSignal } from '../requests.ts';
 import {
   callWorkflows,
   hasEnded,
@@ -19,7 +28,7 @@ import {
   runStatuses,
   runTones,
 } from '../run-actions.ts';
-import { capitalized, duration } from '../words.ts';
+import { capitalized, formatDuration } from '../words.ts';
 
 interface RunFilter {
   readonly workflow: string | undefined;
@@ -55,14 +64,14 @@ export function runsPage(workflow: string | undefined, query: Query): Page<RunLi
     needsFullAccess: true,
     read: (signal, cluster) => fetchRuns(filter, cluster, signal),
     view: (answer, cluster) =>
-      html`${heading({ title, above, tools: search('Id of a run', hrefFor, filter.id) })}
-        ${answer ? answerView(filter, answer, cluster) : waiting()}`,
+      html`${heading({ title, above, tools: searchForm('Id of a run', hrefFor, filter.id) })}
+        ${answer ? answerView(filter, answer, cluster) : loading()}`,
   };
 }
 
 export function runCondition({ status, isStopping, isUnsettled }: RunSummary): TemplateResult {
   const words = [status, isStopping && 'undoing', isUnsettled && 'unsettled'];
-  return condition(isUnsettled ? 'warning' : runTones[status], words.filter(Boolean).join(', '));
+  return statusBadge(isUnsettled ? 'warning' : runTones[status], words.filter(Boolean).join(', '));
 }
 
 function hasWorkflows({ services = [] }: ClusterOverview): boolean {
@@ -94,7 +103,7 @@ async function* groupsOf({ workflow, status }: RunFilter): AsyncGenerator<RunSum
   let runs: RunSummary[] = [];
   do {
     const listing = { workflow, status, limit, before: runs.at(-1)?.cursor };
-    runs = (await callWorkflows<RunSummary[]>('list', listing, answerSignal())) ?? [];
+    runs = (await callWorkflows<RunSummary[]>('list', listing, timeoutSignal())) ?? [];
     yield runs;
   } while (runs.length === limit);
 }
@@ -102,11 +111,11 @@ async function* groupsOf({ workflow, status }: RunFilter): AsyncGenerator<RunSum
 function answerView(filter: RunFilter, answer: RunListData, cluster: ClusterOverview): unknown {
   const { workflow, id } = filter;
   if (!hasWorkflows(cluster))
-    return blank('This node has no workflows', 'It has no service that is named workflows.');
+    return emptyState('This node has no workflows', 'It has no service that is named workflows.');
   if (answer.counts.length === 0)
     return workflow === undefined
-      ? blank('No run is kept', 'A workflow appears here with its first run.')
-      : blank('There is no such workflow', 'No run of a workflow with this name is kept.');
+      ? emptyState('No run is kept', 'A workflow appears here with its first run.')
+      : emptyState('There is no such workflow', 'No run of a workflow with this name is kept.');
   const hasCounts = workflow === undefined && id === undefined;
   return html`${hasCounts ? countsView(answer.counts) : nothing}
     <section>
@@ -173,11 +182,11 @@ function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
       look: 'text',
       cell: ({ error, waitsFor }) => error ?? (waitsFor && `at “${waitsFor}”`),
     },
-    { title: 'Started', look: 'number', cell: ({ startedAtMs }) => when(startedAtMs) },
+    { title: 'Started', look: 'number', cell: ({ startedAtMs }) => relativeTime(startedAtMs) },
     {
       title: 'Took',
       look: 'number',
-      cell: (run) => (hasEnded(run) ? duration(run.sinceMs - run.startedAtMs) : undefined),
+      cell: (run) => (hasEnded(run) ? formatDuration(run.sinceMs - run.startedAtMs) : undefined),
     },
   ];
   const all = status && {

@@ -9,12 +9,20 @@ import { countIn, hrefOf, type Query } from '../address.ts';
 import { itemButtons } from '../item-list.ts';
 import { type Column, listTable } from '../list-table.ts';
 import type { Page } from '../page.ts';
-import { blank, facts, heading, textBlock, valueBlock, waiting, when } from '../page-parts.ts';
+import {
+  emptyState,
+  factList,
+  heading,
+  loading,
+  relativeTime,
+  textBlock,
+  valueBlock,
+} from '../page-parts.ts';
 import { notice } from '../parts.ts';
 import { forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
 import { askTimeline, type ShownRun } from '../run-timeline.ts';
-import { clusterMs } from '../state.ts';
-import { dateAndTime, duration, whole } from '../words.ts';
+import { clusterNowMs } from '../state.ts';
+import { dateAndTime, formatDuration, formatInteger } from '../words.ts';
 import { runCondition } from './run-list.ts';
 import { problemLines, timelineView } from './timeline.ts';
 
@@ -48,7 +56,7 @@ export function runPage(
       if (run !== undefined)
         return html`${heading({ title, above, badge: runCondition(run), tools: buttonsOf(run) })}${runView(run)}`;
       const reason = `No run of ${workflow} with this id is kept. It was never started, or was removed, or has ended and made room for later ones.`;
-      return html`${heading({ title, above })}${answer ? blank('There is no such run', reason) : waiting()}`;
+      return html`${heading({ title, above })}${answer ? emptyState('There is no such run', reason) : loading()}`;
     },
   };
 }
@@ -63,10 +71,10 @@ function runView(run: ShownRun): TemplateResult {
   const { startedAtMs, sinceMs, parent, error, problem, obstacle, unreadSignals } = run;
   const isOver = hasEnded(run);
   const lines = [error, ...(problem ? problemLines(problem) : [])].filter(Boolean);
-  return html`${facts({
-    Started: html`${when(startedAtMs)} <small>${dateAndTime(startedAtMs)}</small>`,
-    Ended: isOver ? when(sinceMs) : undefined,
-    [isOver ? 'Took' : 'So far']: duration((isOver ? sinceMs : clusterMs()) - startedAtMs),
+  return html`${factList({
+    Started: html`${relativeTime(startedAtMs)} <small>${dateAndTime(startedAtMs)}</small>`,
+    Ended: isOver ? relativeTime(sinceMs) : undefined,
+    [isOver ? 'Took' : 'So far']: formatDuration((isOver ? sinceMs : clusterNowMs()) - startedAtMs),
     'Waits for': run.waitsFor,
     Parent:
       parent && html`<a href=${runHref(parent)}>${parent.id}</a> <small>${parent.workflow}</small>`,
@@ -91,7 +99,7 @@ function remainingView({ remaining: items, remainingCount }: Timeline): Template
   const keyOf = (item: RemainingEffect): string => String(items.indexOf(item));
   const count = remainingCount > items.length ? `the first ${items.length} of ` : '';
   return html`<section>
-    <header><h2>What remains <small>${count}${whole(remainingCount)}</small></h2></header>
+    <header><h2>What remains <small>${count}${formatInteger(remainingCount)}</small></h2></header>
     <div class="card scrolling">${listTable({ label: 'What remains', columns, items, keyOf })}</div>
   </section>`;
 }

@@ -8,9 +8,9 @@ import { sum } from '../history.ts';
 import { findingsOf, worstOf } from '../links.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, heading } from '../page-parts.ts';
+import { emptyState, heading, statusBadge } from '../page-parts.ts';
 import { state } from '../state.ts';
-import { roughly, size, whole } from '../words.ts';
+import { formatBytes, formatCompact, formatInteger } from '../words.ts';
 
 export const servicesPage: Page = {
   title: 'Services',
@@ -20,7 +20,7 @@ export const servicesPage: Page = {
     return html`${heading({ title: 'Services' })}
       ${
         items.length === 0
-          ? blank('This node has no services', 'They are those of its option machines.')
+          ? emptyState('This node has no services', 'They are those of its option machines.')
           : html`<div class="card">${listTable({ label: 'Services', columns, items, keyOf: ({ machine }) => machine })}</div>`
       }`;
   },
@@ -34,12 +34,14 @@ export function serviceCondition(cluster: ClusterOverview, service: ServiceOverv
   ].filter(({ severity }) => severity !== 'info');
   const tone = worstOf(problems);
   const causes = new Set(problems.map(({ cause }) => cause.replaceAll('-', ' ')));
-  if (tone) return condition(tone, [...causes].join(', '));
+  if (tone) return statusBadge(tone, [...causes].join(', '));
   const servicePartitions = cluster.partitions.filter((each) => each.machine === machine);
   if (servicePartitions.some(({ leader }) => leader === undefined))
-    return condition('warning', 'no known leader');
-  if (unreportedCount > 0) return condition('unknown', 'not all reported');
-  return progress?.running.length ? condition('info', 'migrating') : condition('good', 'in order');
+    return statusBadge('warning', 'no known leader');
+  if (unreportedCount > 0) return statusBadge('unknown', 'not all reported');
+  return progress?.running.length
+    ? statusBadge('info', 'migrating')
+    : statusBadge('good', 'in order');
 }
 
 function columnsOf(cluster: ClusterOverview): Column<ServiceOverview>[] {
@@ -55,14 +57,14 @@ function columnsOf(cluster: ClusterOverview): Column<ServiceOverview>[] {
     },
     { title: 'State', look: 'state', cell: (service) => serviceCondition(cluster, service) },
     { title: 'Version', look, cell: ({ versions }) => versions.join(' → ') || undefined },
-    { title: 'Partitions', look, cell: ({ partitionCount }) => whole(partitionCount) },
-    { title: 'Size', look, cell: ({ stateBytes }) => size(stateBytes) },
+    { title: 'Partitions', look, cell: ({ partitionCount }) => formatInteger(partitionCount) },
+    { title: 'Size', look, cell: ({ stateBytes }) => formatBytes(stateBytes) },
     { title: 'Calls', look, cell: (service) => countCell(total(service, 'count')) },
     {
       title: 'Per second',
       look,
       cell: (each) =>
-        total(each, 'perSecond') > 0 ? roughly(total(each, 'perSecond')) : undefined,
+        total(each, 'perSecond') > 0 ? formatCompact(total(each, 'perSecond')) : undefined,
     },
     { title: 'Bugs', look, cell: (each) => countCell(total(each, 'bug'), { tone: 'critical' }) },
     { title: 'Timers', look, cell: ({ timers }) => countCell(timers.count) },

@@ -7,11 +7,18 @@ import { type CallRow, callRows } from '../calls.ts';
 import { findingsOf } from '../links.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
 import type { Page } from '../page.ts';
-import { blank, condition, facts, heading } from '../page-parts.ts';
+import { emptyState, factList, heading, statusBadge } from '../page-parts.ts';
 import { notice } from '../parts.ts';
 import { state } from '../state.ts';
 import { findingsView } from '../why.ts';
-import { age, counted, latency, roughly, size, whole } from '../words.ts';
+import {
+  formatAge,
+  formatBytes,
+  formatCompact,
+  formatInteger,
+  formatLatency,
+  pluralize,
+} from '../words.ts';
 import { serviceCondition } from './service-list.ts';
 
 /** The nodes look at their timers about once a second, so a shorter delay means nothing. */
@@ -31,14 +38,14 @@ export function servicePage(title: string): Page {
     view(_, cluster) {
       const service = cluster.services?.find(({ machine }) => machine === title);
       if (service !== undefined) return serviceView(cluster, service);
-      return html`${heading({ title, above })}${blank('There is no such service', `Node ${cluster.nodeId} has none of this name in its option machines.`)}`;
+      return html`${heading({ title, above })}${emptyState('There is no such service', `Node ${cluster.nodeId} has none of this name in its option machines.`)}`;
     },
   };
 }
 
 function serviceView(cluster: ClusterOverview, service: ServiceOverview): TemplateResult {
   const { machine, versions, partitionCount, unreportedCount, stateBytes, consumers } = service;
-  const gap = `Size, timers and consumers lack ${counted(unreportedCount, 'partition')} without a report.`;
+  const gap = `Size, timers and consumers lack ${pluralize(unreportedCount, 'partition')} without a report.`;
   const link = (page: string, text: string): TemplateResult =>
     html`<a class="button" href=${hrefOf(['services', machine, page])}>${text}</a>`;
   const data = machine === 'workflows' ? nothing : link('data', 'Data');
@@ -47,10 +54,10 @@ function serviceView(cluster: ClusterOverview, service: ServiceOverview): Templa
   return html`${heading({ title: machine, above, badge: serviceCondition(cluster, service), tools })}
     ${service.progress?.running.map((each) => migrationView(each, service))}
     ${unreportedCount > 0 ? notice('warning', gap) : nothing}
-    ${facts({
+    ${factList({
       Version: versions.join(' → ') || '–',
-      Size: size(stateBytes),
-      Partitions: html`<a href=${hrefOf(['partitions'], { filter: machine })}>${whole(partitionCount)}</a>`,
+      Size: formatBytes(stateBytes),
+      Partitions: html`<a href=${hrefOf(['partitions'], { filter: machine })}>${formatInteger(partitionCount)}</a>`,
       Timers: timersView(service.timers),
     })}
     ${findingsView([...findingsOf(cluster, 'services', machine), ...(machine === 'workflows' ? findingsOf(cluster, 'workflows') : [])])}
@@ -63,7 +70,7 @@ type Running = NonNullable<ServiceOverview['progress']>['running'][number];
 
 function migrationView(running: Running, { progress }: ServiceOverview): TemplateResult {
   const { nodeId, partitionId, version, stage, elapsedMs, step } = running;
-  const what = `partition ${partitionId} to version ${version}, for ${age(elapsedMs)} so far${step === undefined ? '' : ` (${step})`}`;
+  const what = `partition ${partitionId} to version ${version}, for ${formatAge(elapsedMs)} so far${step === undefined ? '' : ` (${step})`}`;
   if (stage === 'switch')
     return notice('warning', `Node ${nodeId} migrates ${what}. Calls to that partition wait.`);
   const passed = `${progress?.passedCount} of ${progress?.trialCount} dry runs have passed`;
@@ -73,10 +80,10 @@ function migrationView(running: Running, { progress }: ServiceOverview): Templat
 function timersView({ count, dueInMs, failedCount }: ServiceOverview['timers']): TemplateResult {
   const next =
     dueInMs !== undefined && dueInMs < -lateMs
-      ? html`<small class="marked warning">${age(-dueInMs)} late</small>`
-      : html`<small>${dueInMs === undefined ? '' : `next in ${age(dueInMs)}`}</small>`;
-  const failed = html`<small class="marked warning">· ${whole(failedCount)} failed</small>`;
-  return html`${whole(count)} ${next} ${failedCount > 0 ? failed : nothing}`;
+      ? html`<small class="marked warning">${formatAge(-dueInMs)} late</small>`
+      : html`<small>${dueInMs === undefined ? '' : `next in ${formatAge(dueInMs)}`}</small>`;
+  const failed = html`<small class="marked warning">· ${formatInteger(failedCount)} failed</small>`;
+  return html`${formatInteger(count)} ${next} ${failedCount > 0 ? failed : nothing}`;
 }
 
 function buildsView(items: NonNullable<ServiceOverview['builds']>): TemplateResult {
@@ -92,14 +99,15 @@ function buildsView(items: NonNullable<ServiceOverview['builds']>): TemplateResu
 }
 
 const look = 'number';
-const time = (ms: number | undefined): unknown => (ms === undefined ? undefined : latency(ms));
+const time = (ms: number | undefined): unknown =>
+  ms === undefined ? undefined : formatLatency(ms);
 const callColumns: readonly Column<CallRow>[] = [
   { title: 'Command or query', look: 'name', cell: ({ name }) => name },
-  { title: 'Calls', look, cell: ({ count }) => whole(count) },
+  { title: 'Calls', look, cell: ({ count }) => formatInteger(count) },
   {
     title: 'Per second',
     look,
-    cell: (row) => (row.perSecond ? roughly(row.perSecond) : undefined),
+    cell: (row) => (row.perSecond ? formatCompact(row.perSecond) : undefined),
   },
   { title: 'Refused', look, cell: ({ refused }) => countCell(refused) },
   { title: 'Bugs', look, cell: ({ bug }) => countCell(bug, { tone: 'critical' }) },
@@ -128,9 +136,13 @@ function consumersView({ machine, consumers: items }: ServiceOverview): Template
     {
       title: 'State',
       look: 'state',
-      cell: ({ trouble }) => trouble && condition(troubles[trouble][0], troubles[trouble][1]),
+      cell: ({ trouble }) => trouble && statusBadge(troubles[trouble][0], troubles[trouble][1]),
     },
-    { title: 'Oldest unread', look, cell: (it) => (it.delayMs > 0 ? age(it.delayMs) : undefined) },
+    {
+      title: 'Oldest unread',
+      look,
+      cell: (it) => (it.delayMs > 0 ? formatAge(it.delayMs) : undefined),
+    },
     { title: 'Journal unread', look, cell: ({ fullness }) => `${Math.round(100 * fullness)} %` },
     {
       title: 'Failed events',

@@ -7,13 +7,13 @@ import type { SqlCell, TableDescription } from '../../http/operators/services/sq
 import type { ClusterOverview } from '../../index.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
 import { type Column, listTable } from '../list-table.ts';
-import { go, hrefWith } from '../navigation.ts';
+import { hrefWith, navigateTo } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { blank, heading, pager, tabs, textBlock, waiting } from '../page-parts.ts';
+import { emptyState, heading, loading, pager, tabs, textBlock } from '../page-parts.ts';
 import { notice } from '../parts.ts';
-import { askValues, Refusal, send } from '../requests.ts';
+import { fetchJsonWithNulls, Refusal, send } from '../requests.ts';
 import { type PageRequest, rowLimits, selectOf, shownCell } from '../table-rows.ts';
-import { whole } from '../words.ts';
+import { formatInteger } from '../words.ts';
 
 /** A node runs only two statements at a time, which the page must leave to operators. */
 const pauseMs = 10_000;
@@ -35,7 +35,7 @@ export function tablesPage(service: string): Page<Tables> {
     pauseMs,
     read: (signal) => tablesOf(service, signal),
     view: (tables) => html`${heading({ title: 'Data', above: breadcrumbsOf(service) })}
-      ${tables === undefined ? waiting() : tablesView(service, tables)}`,
+      ${tables === undefined ? loading() : tablesView(service, tables)}`,
   };
 }
 
@@ -44,7 +44,10 @@ export function tablePage(
   name: string,
   query: Query,
 ): Page<{ readonly table?: TableDescription; readonly page?: Rows }> {
-  const above = [...breadcrumbsOf(service), ['Data', hrefOf(['services', service, 'data'])]] as const;
+  const above = [
+    ...breadcrumbsOf(service),
+    ['Data', hrefOf(['services', service, 'data'])],
+  ] as const;
   return {
     title: `${name} of ${service}`,
     needsFullAccess: true,
@@ -61,8 +64,8 @@ export function tablePage(
     view(answer, cluster) {
       const { table, page } = answer ?? {};
       if (table === undefined || page === undefined) {
-        const none = blank('There is no such table', `“${service}” has none of this name.`);
-        return html`${heading({ title: name, above })}${answer ? none : waiting()}`;
+        const none = emptyState('There is no such table', `“${service}” has none of this name.`);
+        return html`${heading({ title: name, above })}${answer ? none : loading()}`;
       }
       const badge = html`<span class="muted">${kindOf(table)}</span>`;
       return html`${heading({ title: name, above, badge })}
@@ -86,7 +89,7 @@ function partitionsOf({ partitions }: ClusterOverview, service: string): number[
 
 async function tablesOf(service: string, signal: AbortSignal): Promise<Tables> {
   const body = { service, describe: true };
-  return await askValues<{ tables: Tables }>('sql', { body, signal }).then(
+  return await fetchJsonWithNulls<{ tables: Tables }>('sql', { body, signal }).then(
     ({ tables }) => tables,
     reasonIn,
   );
@@ -117,8 +120,8 @@ function tableLink(service: string, name: string): TemplateResult {
 }
 
 function tablesView(service: string, items: Tables): TemplateResult {
-  if (typeof items === 'string') return blank('There are no tables', `${items}.`);
-  if (items.length === 0) return blank('There are no tables', 'The schema has none.');
+  if (typeof items === 'string') return emptyState('There are no tables', `${items}.`);
+  if (items.length === 0) return emptyState('There are no tables', 'The schema has none.');
   const columns: Column<TableDescription>[] = [
     { title: 'Table', look: 'name', cell: ({ name }) => tableLink(service, name) },
     { title: 'Kind', cell: (table) => (table.kind === 'table' ? undefined : kindOf(table)) },
@@ -139,7 +142,10 @@ function rowsView(table: TableDescription, page: Rows, partitions: number[]): Te
   const orders = [order('From the first', ''), order('From the last', 'reversed')];
   const shown = typeof rows === 'string' ? [] : rows.slice(0, shownMax);
   const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
-  const range = shown.length > 0 ? `Rows ${whole(from + 1)} to ${whole(from + shown.length)}` : '';
+  const range =
+    shown.length > 0
+      ? `Rows ${formatInteger(from + 1)} to ${formatInteger(from + shown.length)}`
+      : '';
   const place = partitions.length > 1 ? ` in partition ${page.partition}` : '';
   const none =
     typeof rows === 'string'
@@ -166,7 +172,7 @@ function rowsView(table: TableDescription, page: Rows, partitions: number[]): Te
 
 function partitionChoice(partitions: readonly number[], { partition }: Rows): TemplateResult {
   const choose = ({ target }: Event): void =>
-    go(hrefWith({ partition: (target as HTMLSelectElement).value, from: '' }));
+    navigateTo(hrefWith({ partition: (target as HTMLSelectElement).value, from: '' }));
   // An address may name a partition that was merged since.
   const all = [...new Set([...partitions, partition])];
   return html`<select aria-label="Partition" @change=${choose}>

@@ -5,13 +5,13 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { Phase, Timeline, TimelineStep } from '../../workflows/service/timeline.ts';
 import { hrefWith, replaceAddress } from '../navigation.ts';
-import { pager, tabs, valueBlock, when } from '../page-parts.ts';
+import { pager, relativeTime, tabs, valueBlock } from '../page-parts.ts';
 import { icon } from '../parts.ts';
 import { hasEnded, runHref } from '../run-actions.ts';
-import { clusterMs, state } from '../state.ts';
+import { clusterNowMs, state } from '../state.ts';
 import { type TimeScale, timeScaleOf } from '../time-scale.ts';
 import type { Tone } from '../verdict.ts';
-import { counted, dateAndTime, duration, timeOfDay, whole } from '../words.ts';
+import { dateAndTime, formatDuration, formatInteger, pluralize, timeOfDay } from '../words.ts';
 
 interface Drawing {
   readonly scale: TimeScale;
@@ -48,12 +48,15 @@ export function timelineView(run: Timeline): TemplateResult {
   return html`<section>
     <header class="wrapping"><h2>Timeline</h2>${stepCount > stepsMax || isNarrowed ? tabs('Steps', choices) : nothing}</header>
     ${steps.length > 0 ? chartView(run) : html`<p class="card none">There is no ${isNarrowed ? 'such ' : ''}step.</p>`}
-    ${pager(`${whole(from + 1)}–${whole(from + steps.length)} of ${whole(count)}`, {
-      First: from > 0 && pageHref(0),
-      Earlier: from > 0 && pageHref(from - stepsMax),
-      Later: hasLater && pageHref(from + stepsMax),
-      Last: hasLater && pageHref(Math.floor((count - 1) / stepsMax) * stepsMax),
-    })}
+    ${pager(
+      `${formatInteger(from + 1)}–${formatInteger(from + steps.length)} of ${formatInteger(count)}`,
+      {
+        First: from > 0 && pageHref(0),
+        Earlier: from > 0 && pageHref(from - stepsMax),
+        Later: hasLater && pageHref(from + stepsMax),
+        Last: hasLater && pageHref(Math.floor((count - 1) / stepsMax) * stepsMax),
+      },
+    )}
     <small>
       ≈ Only the end of a first attempt is stored. Its bar begins where the step before has ended, which is
       too late for parallel steps. Hatched stretches are not to scale.
@@ -65,7 +68,7 @@ export function timelineView(run: Timeline): TemplateResult {
 function chartView(run: Timeline): TemplateResult {
   const isOver = hasEnded(run);
   const phases = run.steps.flatMap((step) => step.phases);
-  const endMs = Math.max(isOver ? run.sinceMs : clusterMs(), ...phases.map((it) => it.fromMs));
+  const endMs = Math.max(isOver ? run.sinceMs : clusterNowMs(), ...phases.map((it) => it.fromMs));
   const times = phases.flatMap(({ fromMs, untilMs = endMs }) => [fromMs, untilMs]);
   const [firstMs, lastMs] = [Math.min(endMs, ...times), Math.max(run.startedAtMs, ...times)];
   const drawing = { scale: timeScaleOf([firstMs, ...times]), endMs, isOver };
@@ -75,7 +78,7 @@ function chartView(run: Timeline): TemplateResult {
   return html`<div class="card timeline">
     <div class="ruler">
       <small>Step</small>
-      <div class="track"><small title=${dateAndTime(firstMs)}>${timeOfDay(firstMs)}</small><small>+ ${duration(lastMs - firstMs)}</small></div>
+      <div class="track"><small title=${dateAndTime(firstMs)}>${timeOfDay(firstMs)}</small><small>+ ${formatDuration(lastMs - firstMs)}</small></div>
       <small class="number">Took</small>
     </div>
     ${folds.length > 0 ? html`<div class="folds"><div class="track">${folds}</div></div>` : nothing}
@@ -87,7 +90,10 @@ function chartView(run: Timeline): TemplateResult {
   </div>`;
 }
 
-function positionStyle({ scale, endMs }: Drawing, phase: Pick<Phase, 'fromMs' | 'untilMs'>): string {
+function positionStyle(
+  { scale, endMs }: Drawing,
+  phase: Pick<Phase, 'fromMs' | 'untilMs'>,
+): string {
   const [from, until] = [scale.placeOf(phase.fromMs), scale.placeOf(phase.untilMs ?? endMs)];
   return `--from: ${(100 * from).toFixed(2)}%; --width: ${(100 * (until - from)).toFixed(2)}%`;
 }
@@ -126,7 +132,7 @@ function toneOf({ status }: TimelineStep, { isOver }: Drawing): Tone {
 function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
   const [first, last] = [phases[0], phases.at(-1)];
   if (first === undefined || last === undefined) return '';
-  return `${first.isStartUnknown ? '≈ ' : ''}${duration((last.untilMs ?? endMs) - first.fromMs)}`;
+  return `${first.isStartUnknown ? '≈ ' : ''}${formatDuration((last.untilMs ?? endMs) - first.fromMs)}`;
 }
 
 function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
@@ -137,11 +143,11 @@ function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
     kind === 'child' && target
       ? html`<a href=${runHref({ workflow, id: id.join('/') })}>child ${workflow}</a>`
       : kind !== 'step' && `${kind} ${target ?? ''}`.trim(),
-    kind === 'step' && failureCount > 0 && counted(failureCount, 'failed attempt'),
-    lostCount && counted(lostCount, 'lost attempt'),
+    kind === 'step' && failureCount > 0 && pluralize(failureCount, 'failed attempt'),
+    lostCount && pluralize(lostCount, 'lost attempt'),
     step.isLate && 'succeeded late',
     isOpen && (isOver ? 'not finished' : status),
-    isOpen && !isOver && dueMs && html`due ${when(dueMs)}`,
+    isOpen && !isOver && dueMs && html`due ${relativeTime(dueMs)}`,
   ];
   return notes.filter(Boolean).map((note, at) => html`${at > 0 ? ' · ' : ''}${note}`);
 }
@@ -160,7 +166,7 @@ function detailsView(step: TimelineStep, drawing: Drawing): TemplateResult {
   const hiddenCount = step.failureCount - phases.filter((it) => it.error).length;
   const isHeldUp = status === 'waiting' && step.kind === 'call' && error !== undefined;
   return html`<div class="opened">
-    ${hiddenCount > 0 ? html`<small>${counted(hiddenCount, 'earlier attempt')} not shown</small>` : nothing}
+    ${hiddenCount > 0 ? html`<small>${pluralize(hiddenCount, 'earlier attempt')} not shown</small>` : nothing}
     <ol aria-label="Attempts">${attempts}</ol>
     ${isHeldUp ? html`<pre>${error}</pre>` : nothing}
     <div class="blocks">${valueBlock('Input', step.input)}${valueBlock('Result', step.result)}</div>

@@ -7,8 +7,8 @@ import { passwordsOf } from '../registry/options.ts';
 import {
   type Advice,
   adviceFor,
-  advised,
   connectionProblem,
+  withAdvice,
   withoutSecrets,
 } from '../registry/refusals.ts';
 import type { RedisBinding, RedisClient } from './client.ts';
@@ -74,7 +74,9 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
     const problem = withoutSecrets(rawProblem, secrets);
     const isSilent = url.protocol === 'rediss:' && /timeout/i.test(problem);
     const tlsAdvice = isSilent ? 'where it does not speak TLS, write redis://' : undefined;
-    return new Error(`${url.host}: ${advised(problem, tlsAdvice ?? adviceFor(advice, problem))}`);
+    return new Error(
+      `${url.host}: ${withAdvice(problem, tlsAdvice ?? adviceFor(advice, problem))}`,
+    );
   }
 
   return {

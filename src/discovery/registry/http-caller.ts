@@ -4,7 +4,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { passwordsOf } from './options.ts';
-import { type Advice, adviceFor, advised, connectionProblem, shownAnswer } from './refusals.ts';
+import { type Advice, adviceFor, connectionProblem, shownAnswer, withAdvice } from './refusals.ts';
 
 /** The highest length of an answer, in characters. */
 const answerLengthMax = 16_777_216;
@@ -75,7 +75,7 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
       throw new Error(`did not answer ${path} with JSON: ${shown}: ${noRegistry}`);
     }
     const refusal = `answered ${path} with ${status}: ${shown}`;
-    throw new Error(advised(refusal, adviceFor(advice, `${status} ${shown}`)));
+    throw new Error(withAdvice(refusal, adviceFor(advice, `${status} ${shown}`)));
   }
 
   return {

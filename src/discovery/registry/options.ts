@@ -95,7 +95,9 @@ export function urlsOf(texts: string | readonly string[]): readonly URL[] {
  * The validation rule for the option `url`. Its errors never quote the URL, which may contain a
  * password.
  */
-function urlOptionRule(protocols: readonly string[]): TestRule & { isRequired: true; isSecret: true } {
+function urlOptionRule(
+  protocols: readonly string[],
+): TestRule & { isRequired: true; isSecret: true } {
   const form = protocols.map((protocol) => `${protocol}://host:port`).join(' or ');
   function accepts(value: unknown): boolean {
     const texts: readonly unknown[] = [value].flat();

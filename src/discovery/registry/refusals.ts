@@ -33,7 +33,7 @@ const connectionAdvice: readonly Advice[] = [
 export function connectionProblem(error: unknown): string {
   const reason = connectionReasonOf(error);
   const code = errorCodeOf(error) ?? '';
-  return advised(reason, adviceFor(connectionAdvice, `${code} ${reason}`));
+  return withAdvice(reason, adviceFor(connectionAdvice, `${code} ${reason}`));
 }
 
 /** The advice of the first matching pattern. */
@@ -41,7 +41,7 @@ export function adviceFor(table: readonly Advice[], text: string): string | unde
   return table.find(([pattern]) => pattern.test(text))?.[1];
 }
 
-export function advised(reason: string, advice: string | undefined): string {
+export function withAdvice(reason: string, advice: string | undefined): string {
   return advice === undefined ? reason : `${reason}: ${advice}`;
 }
 

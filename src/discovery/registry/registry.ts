@@ -201,7 +201,9 @@ async function closeRegistry(open: OpenRegistry): Promise<void> {
   const { announcer } = registry;
   if (announcer !== undefined && open.mayBeAnnounced) {
     try {
-      await callWithTimeout(open, { timeoutMs: rules.timeoutMs }, (signal) => announcer.withdraw(signal));
+      await callWithTimeout(open, { timeoutMs: rules.timeoutMs }, (signal) =>
+        announcer.withdraw(signal),
+      );
     } catch (error) {
       // The entry will expire.
       observe(open, 'warn', 'registry-withdraw-failed', { error });
@@ -257,8 +259,10 @@ async function tryAwaitChange(open: OpenRegistry, waitMs: number): Promise<boole
   if (registry.awaitChange === undefined) return false;
   const late = new Error(`nothing changed within ${waitMs} ms`);
   try {
-    await callWithTimeout(open, { timeoutMs: waitMs, late, ending: open.ending.signal }, async (signal) =>
-      registry.awaitChange?.(signal),
+    await callWithTimeout(
+      open,
+      { timeoutMs: waitMs, late, ending: open.ending.signal },
+      async (signal) => registry.awaitChange?.(signal),
     );
   } catch (error) {
     if (error !== late) throw error;

@@ -19,7 +19,7 @@ import {
 } from '../chain.ts';
 import { type BuildMigration, filesOf } from './format.ts';
 import { idOf } from './next-version.ts';
-import type { Loaded, Require } from './script.ts';
+import type { LoadedBuild, Require } from './script.ts';
 
 /** What all versions of a service on one node share. */
 export interface Linker {
@@ -28,7 +28,7 @@ export interface Linker {
 }
 
 /** What a version's number means, with the migrations that its state has had. */
-export interface Meaning {
+export interface VersionHistory {
   readonly version: NumberedBuild;
   readonly migrations: readonly KnownMigration[];
 }
@@ -42,7 +42,11 @@ function aliasOf(id: string): number {
 }
 
 /** The definition of a version. It has neither a migration nor a `previous`, unless it is first. */
-export function definitionOf(linker: Linker, loaded: Loaded, meaning: Meaning): AnyDefinition {
+export function definitionOf(
+  linker: Linker,
+  loaded: LoadedBuild,
+  meaning: VersionHistory,
+): AnyDefinition {
   const { build, written, locate } = loaded;
   const { version } = meaning;
   const id = version.isFirst ? undefined : idOf(version);
@@ -58,7 +62,11 @@ export function definitionOf(linker: Linker, loaded: Loaded, meaning: Meaning): 
 }
 
 /** The state is that of the build, unless the cluster has run other files, or in another order. */
-function initialOf(linker: Linker, { build, written }: Loaded, meaning: Meaning): Initial {
+function initialOf(
+  linker: Linker,
+  { build, written }: LoadedBuild,
+  meaning: VersionHistory,
+): Initial {
   const schema = schemaOf(build.migrations, meaning.migrations);
   const isOwn = schema === sqlOfFiles(filesOf(build.migrations));
   if (!build.hasFolder || (isOwn && written.initial !== undefined))
@@ -92,8 +100,8 @@ function keysOf(initial: object | undefined): Keys | undefined {
  */
 export function foreignKeysOf(
   linker: Linker,
-  { build, written }: Loaded,
-  given: { readonly migrations: Meaning['migrations']; last(): AnyDefinition | undefined },
+  { build, written }: LoadedBuild,
+  given: { readonly migrations: VersionHistory['migrations']; last(): AnyDefinition | undefined },
 ): NumberedBuild['keys'] {
   const schema = schemaOf(build.migrations, given.migrations);
   const ownSchema = sqlOfFiles(filesOf(build.migrations));
@@ -112,9 +120,9 @@ export function foreignKeysOf(
 }
 
 /** A migration that a step runs. */
-export type Due =
+export type DueMigration =
   | { readonly name: string; readonly sql: string }
-  | { readonly code: Loaded; readonly before: Loaded | undefined };
+  | { readonly code: LoadedBuild; readonly before: LoadedBuild | undefined };
 
 /**
  * The definition of `to` with a `migrate` and a `migrateTimer` that lead there from `from`.
@@ -128,8 +136,8 @@ export function stepOf(
     from,
     to,
     own,
-  }: { readonly from: AnyDefinition; readonly to: AnyDefinition; readonly own: Loaded },
-  due: readonly Due[],
+  }: { readonly from: AnyDefinition; readonly to: AnyDefinition; readonly own: LoadedBuild },
+  due: readonly DueMigration[],
 ): AnyDefinition {
   const lost = lostOptionOf(from, to);
   if (lost !== undefined)
@@ -142,12 +150,14 @@ export function stepOf(
     ...alone,
     version: Number(to.version) - 1,
   });
-  const migrate = storageOf(to) === undefined ? memoryMigration(from, to, due) : sqliteMigration(due);
+  const migrate =
+    storageOf(to) === undefined ? memoryMigration(from, to, due) : sqliteMigration(due);
   const timerMigrations = due.flatMap((each) =>
     'code' in each ? (each.code.written.migrateTimer ?? []) : [],
   );
   if (keepsTimers(own.written)) timerMigrations.push(() => undefined);
-  const migrateTimer = timerMigrations.length === 0 ? undefined : chainTimerMigrations(timerMigrations);
+  const migrateTimer =
+    timerMigrations.length === 0 ? undefined : chainTimerMigrations(timerMigrations);
   return define({ ...to, previous, migrate, migrateTimer }).definition;
 }
 
@@ -160,7 +170,7 @@ function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefine
 type Migrate = (state: object) => object | void;
 
 /** It stays a string if it can, because only SQL as text runs without blocking the event loop. */
-function sqliteMigration(due: readonly Due[]): AnyDefinition['migrate'] {
+function sqliteMigration(due: readonly DueMigration[]): AnyDefinition['migrate'] {
   const steps = due.flatMap((each) =>
     'sql' in each ? sqlOfFiles([each]) : (migrateOf(each.code) ?? []),
   );
@@ -176,7 +186,7 @@ function sqliteMigration(due: readonly Due[]): AnyDefinition['migrate'] {
 function memoryMigration(
   from: AnyDefinition,
   to: AnyDefinition,
-  due: readonly Due[],
+  due: readonly DueMigration[],
 ): Migrate | undefined {
   const stops = due.flatMap((each) =>
     'sql' in each
@@ -195,7 +205,7 @@ function memoryMigration(
     (steps as Migrate[]).reduce<object>((state, step) => step(state) ?? state, first);
 }
 
-function migrateOf({ written: { migrate }, locate }: Loaded): AnyDefinition['migrate'] {
+function migrateOf({ written: { migrate }, locate }: LoadedBuild): AnyDefinition['migrate'] {
   if (typeof migrate !== 'function') return migrate;
   return (state) => {
     try {

@@ -24,7 +24,7 @@ export interface Build {
   /** For `freeze` alone: see `FrozenVersion`. */
   readonly made: { readonly esbuild: string; readonly code: string; readonly inputs: string };
   readonly checksum: string;
-  readonly places: Places;
+  readonly places: SourceLines;
   /** The bundle, as CommonJS. */
   readonly text: string;
 }
@@ -45,7 +45,7 @@ export interface BuildMigration {
 }
 
 /** A reduced source map: the origin of each line of a bundle that does not come from a package. */
-export interface Places {
+export interface SourceLines {
   readonly files: readonly string[];
   /** Three numbers for each: its line in the bundle, the index of its file, and its line there. */
   readonly lines: readonly number[];

@@ -5,13 +5,13 @@
 import { assert } from '../../base/assert.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { type Build, checksumOf, pinnedBy } from './format.ts';
-import { type Loaded, load, type Require } from './script.ts';
+import { type LoadedBuild, load, type Require } from './script.ts';
 import type { BuildStore } from './store.ts';
 
 /** What a folder of builds gives every node. */
 export interface Image {
   /** The build that the folder's head calls current. */
-  readonly own: Loaded;
+  readonly own: LoadedBuild;
   readonly builds: ReadonlyMap<string, Build>;
   readonly require: Require;
   /** See `Head`. */
@@ -26,7 +26,7 @@ export interface Image {
 
 export class Library {
   readonly #image: Image;
-  readonly #loaded = new Map<string, Loaded>();
+  readonly #loaded = new Map<string, LoadedBuild>();
   #store: BuildStore | undefined;
 
   constructor(image: Image) {
@@ -52,7 +52,7 @@ export class Library {
   }
 
   /** A build that is used is kept, since the next image may not carry it. */
-  load(id: string): Loaded | undefined {
+  load(id: string): LoadedBuild | undefined {
     if (this.#loaded.has(id)) return this.#loaded.get(id);
     const build = this.find(id);
     if (build === undefined) return undefined;

@@ -27,7 +27,8 @@ export function refusalOf(build: Build, { migrations }: BuildHistory): string | 
   const appliedNames = new Set(migrations.map(({ name }) => name));
   for (const { name, hash, isReversible } of migrations) {
     const found = buildMigrations.get(name);
-    const renamed = !found && build.migrations.find((it) => it.hash === hash && !appliedNames.has(it.name));
+    const renamed =
+      !found && build.migrations.find((it) => it.hash === hash && !appliedNames.has(it.name));
     if (renamed)
       return `has ${renamed.name}, which the cluster has run as ${name} and would run again. Give it that name back`;
     if (found === undefined && !isReversible)
@@ -39,7 +40,7 @@ export function refusalOf(build: Build, { migrations }: BuildHistory): string | 
 }
 
 /** What a proposal is made from. */
-export interface Ground {
+export interface ProposalBasis {
   readonly history: BuildHistory | undefined;
   readonly number: number;
   /** The build of the history's last version, if the node has it. It is loaded only if needed. */
@@ -50,13 +51,15 @@ export interface Ground {
  * @returns the proposal, without `keys` and with any `since`; undefined if it needs the last build
  * @throws Error the SQL that only other builds have is too long
  */
-export function proposalOf(build: Build, basis: Ground): BuildProposal | undefined {
+export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | undefined {
   const { history, number } = basis;
   const known = history?.migrations ?? [];
   const buildMigrations = new Set(build.migrations.map(({ name }) => name));
   const changed: KnownMigration[] = [];
   // Each migration of the history has its SQL there, or else is in the last build.
-  for (const each of known.filter(({ name, sql }) => !buildMigrations.has(name) && sql === undefined)) {
+  for (const each of known.filter(
+    ({ name, sql }) => !buildMigrations.has(name) && sql === undefined,
+  )) {
     const sql = basis.lastBuild()?.migrations.find(({ name }) => name === each.name)?.sql;
     if (sql === undefined) return undefined;
     changed.push({ ...each, sql });

@@ -11,7 +11,7 @@ import type { Build } from './format.ts';
 export type Require = (name: string) => unknown;
 
 /** A build whose bundle has run. */
-export interface Loaded {
+export interface LoadedBuild {
   readonly build: Build;
   /** The definition as it was written. */
   readonly written: Partial<AnyDefinition>;
@@ -20,7 +20,7 @@ export interface Loaded {
 }
 
 /** @throws what the bundle throws */
-export function load(build: Build, require: Require): Loaded {
+export function load(build: Build, require: Require): LoadedBuild {
   const filename = `build-${build.id}.cjs`;
   const module = { exports: {} };
   // The source is ES modules, which are strict.
@@ -35,7 +35,10 @@ export function load(build: Build, require: Require): Loaded {
     const { value, get } = Reflect.getOwnPropertyDescriptor(error, 'stack') ?? {};
     const stack: unknown = get === nativeStack ? error.stack : value;
     if (typeof stack !== 'string') return;
-    const located = stack.replace(frame, (all, line) => sourceLocationOf(build, Number(line)) ?? all);
+    const located = stack.replace(
+      frame,
+      (all, line) => sourceLocationOf(build, Number(line)) ?? all,
+    );
     if (located !== stack) Reflect.set(error, 'stack', located);
   };
   return { build, written, locate };

@@ -10,12 +10,12 @@ import type { AnyDefinition } from '../../services/definition.ts';
 import { type Version, versionFrom, versionsOf } from '../../services/service/versions.ts';
 import { define } from '../chain.ts';
 import {
-  type Due,
+  type DueMigration,
   definitionOf,
   foreignKeysOf,
   type Linker,
-  type Meaning,
   stepOf,
+  type VersionHistory,
 } from './definitions.ts';
 import type { Image, Library } from './library.ts';
 import {
@@ -26,7 +26,7 @@ import {
   proposalOf,
   refusalOf,
 } from './next-version.ts';
-import type { Loaded } from './script.ts';
+import type { LoadedBuild } from './script.ts';
 
 /** What stays the same from one history to the next. */
 export interface Setting {
@@ -45,14 +45,14 @@ interface BaseVersions {
   readonly number: number;
   readonly build: string;
   /** Absent for the versions of release 0.5.0. */
-  readonly meaning?: Meaning;
+  readonly meaning?: VersionHistory;
   readonly migrationNames: readonly string[];
   versions(): readonly Version[];
 }
 
 /** This node's build, while it has no number. */
 interface Candidate {
-  readonly meaning: Meaning;
+  readonly meaning: VersionHistory;
   readonly proposal?: BuildProposal | undefined;
   /** Why it cannot become a version; completes a sentence that begins with "the build". */
   readonly refusal?: string;
@@ -78,11 +78,13 @@ export class Numbering {
     this.base = this.#baseOf(history?.versions[0]);
     this.lastNumber = last?.number ?? this.base?.number ?? 0;
     this.lastBuild = last?.build ?? this.base?.build ?? '';
-    const isNumbered = this.lastBuild === ownBuild.id && cancelledFor(ownBuild, history).length === 0;
+    const isNumbered =
+      this.lastBuild === ownBuild.id && cancelledFor(ownBuild, history).length === 0;
     this.candidate = isNumbered ? undefined : this.#candidateOf();
     this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
     // A new cluster has no state, and `freeze` has compared the build with the one before it.
-    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild()) return;
+    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild())
+      return;
     const step = this.#step(last.number, this.newest.number);
     if (step instanceof Error) this.candidate = this.#refused(this.candidate.meaning, step);
   }
@@ -138,14 +140,14 @@ export class Numbering {
     );
   }
 
-  #meaningAt(number: number): Meaning | undefined {
+  #meaningAt(number: number): VersionHistory | undefined {
     if (number === this.lastNumber + 1) return this.candidate?.meaning;
     const version = this.recordAt(number);
     const migrations = this.history?.migrations.slice(0, version?.migrationCount) ?? [];
     return version && { version, migrations };
   }
 
-  #versionOf(meaning: Meaning): Version | undefined {
+  #versionOf(meaning: VersionHistory): Version | undefined {
     const { image, library, linker, withSource, made } = this.#setting;
     const { number, build, keys, isFirst } = meaning.version;
     const names = meaning.migrations.map(({ name }) => name);
@@ -211,7 +213,8 @@ export class Numbering {
       const all = [...(history?.migrations ?? []), ...(found?.migrations ?? [])];
       const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
       const isForeign = migrations.length > build.migrations.length;
-      if (found === undefined || (isForeign && !this.#hasLastBuild())) return { meaning: unproposed };
+      if (found === undefined || (isForeign && !this.#hasLastBuild()))
+        return { meaning: unproposed };
       const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
       const keys = foreignKeysOf(linker, image.own, { migrations, last });
       const proposal = { ...found, version: { ...found.version, keys } };
@@ -223,7 +226,7 @@ export class Numbering {
     }
   }
 
-  #refused(meaning: Meaning, error: unknown): Candidate {
+  #refused(meaning: VersionHistory, error: unknown): Candidate {
     const reason = messageOf(error);
     return {
       meaning,
@@ -253,7 +256,7 @@ export class Numbering {
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
     const ownBuild = this.#loaded(meaning.version.build);
-    const dueMigrations = meaning.migrations.flatMap(({ name, sql: known }): Due[] => {
+    const dueMigrations = meaning.migrations.flatMap(({ name, sql: known }): DueMigration[] => {
       if (done.has(name)) return [];
       const {
         sql = known,
@@ -271,7 +274,7 @@ export class Numbering {
     return { ...target, definition, former, ...(cancelled.length > 0 && { cancelled }) };
   }
 
-  #loaded(id: string): Loaded {
+  #loaded(id: string): LoadedBuild {
     const loaded = this.#setting.library.load(id);
     if (loaded !== undefined) return loaded;
     throw new Error(`a migration needs build ${id}; freeze with \`--keep ${id}\``);

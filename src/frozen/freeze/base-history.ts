@@ -19,7 +19,7 @@ export interface Order extends Service {
   readonly replaced?: string | number | undefined;
 }
 
-export interface Start extends Inheritance {
+export interface FreezeBaseline extends Inheritance {
   readonly order: Order;
   /** Without the replaced versions of release 0.5.0. */
   readonly stored: FolderContents;
@@ -34,7 +34,7 @@ export interface Start extends Inheritance {
 }
 
 /** @throws INVALID_ARGUMENT */
-export function startOf(order: Order): Start {
+export function freezeBaselineOf(order: Order): FreezeBaseline {
   const { name, folder } = order;
   const found = storedIn(folder);
   const frozen = inheritanceOf(found);

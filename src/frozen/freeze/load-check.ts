@@ -14,7 +14,7 @@ import { BuildVersions, historyWith } from '../builds/versions.ts';
 import { type Bundled, keepsTimers } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { bundleName, type VersionsRecord } from '../record.ts';
-import type { Start } from './base-history.ts';
+import type { FreezeBaseline } from './base-history.ts';
 import type { Contents } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
@@ -73,7 +73,10 @@ async function bundlesOf(
 }
 
 /** Checks what only the source's definition shows. @throws INVALID_ARGUMENT */
-export async function checkDefinition(start: Start, next: Partial<AnyDefinition>): Promise<void> {
+export async function checkDefinition(
+  start: FreezeBaseline,
+  next: Partial<AnyDefinition>,
+): Promise<void> {
   const { order, stored, isFirst, migrationsFolder } = start;
   const versions = stored.record?.versions.slice(-1) ?? [];
   const [last] = Object.values(await bundlesOf(order, versions));
@@ -87,7 +90,10 @@ export async function checkDefinition(start: Start, next: Partial<AnyDefinition>
  * Opens the new build as a node would whose cluster runs what the folder has had before.
  * @throws INVALID_ARGUMENT
  */
-export async function tryBuild(start: Start, { head, builds, record }: Contents): Promise<void> {
+export async function tryBuild(
+  start: FreezeBaseline,
+  { head, builds, record }: Contents,
+): Promise<void> {
   const { order, currents, isFirst } = start;
   const versions = currents.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
   const bundles = await bundlesOf(order, versions);

@@ -5,7 +5,7 @@ import { createRequire } from 'node:module';
 import type { AnyDefinition } from '../../services/definition.ts';
 import type { Build } from '../builds/format.ts';
 import { load } from '../builds/script.ts';
-import type { Start } from './base-history.ts';
+import type { FreezeBaseline } from './base-history.ts';
 import type { Esbuild } from './esbuild.ts';
 import { migrationHashOf, migrationStepsOf, withoutNaming } from './load-check.ts';
 import { refusal } from './refusal.ts';
@@ -18,7 +18,7 @@ import { refusal } from './refusal.ts';
  */
 export async function sourceMigrationOf(
   esbuild: Esbuild,
-  start: Start,
+  start: FreezeBaseline,
   next: Partial<AnyDefinition>,
 ): Promise<string | undefined> {
   const { order, stored, currents, migrations, isReplaced } = start;
@@ -32,7 +32,9 @@ export async function sourceMigrationOf(
     [definitionOf(pinned), next].map((each) => normalizedMigrationOf(esbuild, each)),
   );
   if (earlier === present) return last.hash;
-  const laterBuildWithMigration = currents.find((each) => each !== pinned && migrationHashOf(definitionOf(each)));
+  const laterBuildWithMigration = currents.find(
+    (each) => each !== pinned && migrationHashOf(definitionOf(each)),
+  );
   if (laterBuildWithMigration === undefined) return hash;
   throw refusal(
     `the migration ${last.name} of "${order.name}" has changed, and would run again. To correct it, freeze with --replace ${last.name}. For a further migration, first delete this one and freeze`,
@@ -40,7 +42,10 @@ export async function sourceMigrationOf(
 }
 
 /** It depends on the release of esbuild, so it is only compared, and never stored. */
-async function normalizedMigrationOf(esbuild: Esbuild, definition: Partial<AnyDefinition>): Promise<string> {
+async function normalizedMigrationOf(
+  esbuild: Esbuild,
+  definition: Partial<AnyDefinition>,
+): Promise<string> {
   const meanings = migrationStepsOf(definition).map(async (step) => {
     if (typeof step !== 'function') return sqlWordsOf(step ?? '');
     const source = withoutNaming(String(step));

@@ -13,7 +13,12 @@ import {
 } from '../builds/format.ts';
 import { exactHash } from '../hashes.ts';
 import type { Origin } from '../record.ts';
-import { inheritanceOf, type Order, type Start, startOf } from './base-history.ts';
+import {
+  type FreezeBaseline,
+  freezeBaselineOf,
+  inheritanceOf,
+  type Order,
+} from './base-history.ts';
 import {
   type Bundle,
   bundleOf,
@@ -56,7 +61,7 @@ export async function plansFor(
   tools: Omit<Tools, 'schemaIn'>,
   orders: readonly Order[],
 ): Promise<Plan[]> {
-  const starts = orders.map(startOf);
+  const starts = orders.map(freezeBaselineOf);
   const schemaIn = (folder: string): string => {
     const start = starts.find(({ order }) => order.folder === folder);
     const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
@@ -70,7 +75,7 @@ export async function plansFor(
   return plans;
 }
 
-async function planFor(tools: Tools, start: Start): Promise<Plan> {
+async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
   const { esbuild } = tools;
   const { order: service, stored, migrationsFolder } = start;
   const bundle = await bundleOf(esbuild, service);
@@ -114,7 +119,11 @@ async function planFor(tools: Tools, start: Start): Promise<Plan> {
 }
 
 /** Whether the folder has the source as it is now. */
-async function isFrozen(esbuild: Esbuild, start: Start, made: Build['made']): Promise<boolean> {
+async function isFrozen(
+  esbuild: Esbuild,
+  start: FreezeBaseline,
+  made: Build['made'],
+): Promise<boolean> {
   const { order, stored, currents, frozen, migrations } = start;
   const last = stored.record?.versions.at(-1);
   const known = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
@@ -133,7 +142,7 @@ async function isFrozen(esbuild: Esbuild, start: Start, made: Build['made']): Pr
 }
 
 interface BundledSource {
-  readonly start: Start;
+  readonly start: FreezeBaseline;
   readonly bundle: Bundle;
 }
 
@@ -190,7 +199,7 @@ async function newBuild(
 }
 
 function changesOf(
-  { order, stored, frozen, migrations, migrationsFolder }: Start,
+  { order, stored, frozen, migrations, migrationsFolder }: FreezeBaseline,
   { sources }: Bundle,
 ): string[] {
   const known = stored.heads[0]?.sources ?? stored.record?.sources;

@@ -2,10 +2,10 @@
 // application's own files, that file and its line.
 
 import { SourceMap, type SourceMapPayload } from 'node:module';
-import type { Places } from '../builds/format.ts';
+import type { SourceLines } from '../builds/format.ts';
 
 /** @param ownFiles as the map names them */
-export function placesOf(text: string, map: string, ownFiles: readonly string[]): Places {
+export function placesOf(text: string, map: string, ownFiles: readonly string[]): SourceLines {
   const found = new SourceMap(JSON.parse(map) as SourceMapPayload);
   const files: string[] = [];
   const lines: number[] = [];

@@ -37,19 +37,29 @@ export async function surveyMembers(
     for (const id of learnerOf) localMembers.get(id)?.learners.push(nodeId);
     for (const id of readmittingIn) localMembers.get(id)?.readmitting.push(nodeId);
   }
-  const needConfirmation = partitions.filter((each) => !each.hasReplica || each.leader === undefined);
+  const needConfirmation = partitions.filter(
+    (each) => !each.hasReplica || each.leader === undefined,
+  );
   // Without a majority, the operator would wait for every partition in vain.
   const hasMajority = 2 * roster.filter(({ reachable }) => reachable).length > roster.length;
   const idsToAsk = needConfirmation.flatMap((each) =>
     each.hasReplica && !hasMajority ? [] : each.partitionId,
   );
-  const confirmed = await survey(state === 'running' ? idsToAsk : [], signal, async (id, limits) => {
-    const plan = await node.setMembers({}, { ...limits, plan: true, partitions: [id] });
-    return plan.partitions[0];
-  });
+  const confirmed = await survey(
+    state === 'running' ? idsToAsk : [],
+    signal,
+    async (id, limits) => {
+      const plan = await node.setMembers({}, { ...limits, plan: true, partitions: [id] });
+      return plan.partitions[0];
+    },
+  );
   return {
-    members: new Map<PartitionId, Members>([...localMembers, ...confirmed].sort(([a], [b]) => a - b)),
-    unconfirmed: needConfirmation.flatMap(({ partitionId }) => (confirmed.has(partitionId) ? [] : partitionId)),
+    members: new Map<PartitionId, Members>(
+      [...localMembers, ...confirmed].sort(([a], [b]) => a - b),
+    ),
+    unconfirmed: needConfirmation.flatMap(({ partitionId }) =>
+      confirmed.has(partitionId) ? [] : partitionId,
+    ),
   };
 }
 

@@ -1,5 +1,5 @@
-// Validates and authorizes the calls of services that come over HTTP. `admitCall` is the one way
-// from the names in a request to a command or query: it finds what is public, checks the input,
+// Validates and authorizes the calls of services that come over HTTP. `authorizeCall` is the one
+// way from the names in a request to a command or query: it finds what is public, checks the input,
 // computes the key, and asks the token and the service's hook `authorize`.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
@@ -45,7 +45,7 @@ export interface ServedServices extends Served {
 }
 
 /** A call that has been validated and authorized. */
-export interface Admitted {
+export interface AuthorizedCall {
   readonly service: ServedService;
   readonly caller: Caller;
   readonly method: Method;
@@ -98,11 +98,11 @@ export function methodNamed(service: ServedService, name: string): Method {
  *
  * @throws ROUTE_NOT_FOUND, INVALID_ARGUMENT, PERMISSION_DENIED, WAIT_TIMEOUT
  */
-export function admitCall(
+export function authorizeCall(
   service: ServedService,
   caller: Caller,
   { name, given }: { readonly name: string; readonly given: unknown },
-): Admitted | Promise<Admitted> {
+): AuthorizedCall | Promise<AuthorizedCall> {
   const method = methodNamed(service, name);
   if (caller.access !== 'full' && needsFullAccess(method)) {
     const message = `${name} of "${service.name}" needs a token with full access, because it reaches all data of the service; nothing was done`;
@@ -112,16 +112,16 @@ export function admitCall(
   // Without a schema nothing would check an input, so an input is refused. Null is accepted,
   // because other languages send it for no input.
   if (method.operation.options?.input === undefined && given !== undefined) {
-    if (given === null) return admitCall(service, caller, { name, given: undefined });
+    if (given === null) return authorizeCall(service, caller, { name, given: undefined });
     const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
     throw invalidArgument('input', problem);
   }
-  const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
+  const admit = ({ value: input }: Parsed): AuthorizedCall | Promise<AuthorizedCall> => {
     const key = validKey(method.operation, input);
     const { id } = caller;
     const callerMethod = id === undefined ? method : { ...method, caller: id };
     const admitted = { service, caller, method: callerMethod, given, input, key };
-    return checkAdmitted(admitted)?.then(() => admitted) ?? admitted;
+    return checkAuthorized(admitted)?.then(() => admitted) ?? admitted;
   };
   const parsing = parsedInput(method.operation, given);
   return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
@@ -141,15 +141,17 @@ export function needsFullAccess({ operation }: Method): boolean {
 const tokenKey = Symbol.for('kommander.tokenKey');
 
 /** The key that the token of a call must cover; undefined for all keys. */
-function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
+function tokenKeyOf({ method, input, key }: AuthorizedCall): string | undefined {
   const { options } = method.operation;
   if (options?.key === undefined) return undefined;
-  const tokenKeyFromInput = Reflect.get(options, tokenKey) as ((input: unknown) => string) | undefined;
+  const tokenKeyFromInput = Reflect.get(options, tokenKey) as
+    | ((input: unknown) => string)
+    | undefined;
   return tokenKeyFromInput === undefined ? key : tokenKeyFromInput(input);
 }
 
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */
-export function checkAdmitted(admitted: Admitted): Promise<void> | undefined {
+export function checkAuthorized(admitted: AuthorizedCall): Promise<void> | undefined {
   const { service, caller, method, input } = admitted;
   const kind = method.kind === 'commands' ? 'command' : 'query';
   // A stream asks again who its caller is, and the same credentials may name another by then.

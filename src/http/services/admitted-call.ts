@@ -12,23 +12,23 @@ import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import { Failure } from '../../services/commands/outcome.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
-import { type Admitted, checkAdmitted } from './access.ts';
+import { type AuthorizedCall, checkAuthorized } from './access.ts';
 
 /** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT */
-export function givenIn(text: string): unknown {
+export function decodeInput(text: string): unknown {
   return valid(unpackInput, text);
 }
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
 export function runCommand(
-  admitted: Admitted,
+  admitted: AuthorizedCall,
   idempotency: WriteOptions,
   waitForMessages: boolean | undefined,
 ): Promise<RoutedCommit> {
   const { caller, given, input, key } = admitted;
-  const method: Admitted['method'] = {
+  const method: AuthorizedCall['method'] = {
     ...admitted.method,
-    checkDraw: (draw) => checkAdmitted({ ...admitted, input: draw.input, key: draw.key }),
+    checkDraw: (draw) => checkAuthorized({ ...admitted, input: draw.input, key: draw.key }),
   };
   const options = {
     timeoutMs: writeTimeoutMs,
@@ -43,7 +43,7 @@ export function runCommand(
 }
 
 export function countOutcome(
-  { counter }: Admitted['method'],
+  { counter }: AuthorizedCall['method'],
   startMs: number | undefined,
   outcome: unknown,
 ): void {
@@ -56,7 +56,7 @@ export function countOutcome(
  * @throws REQUEST_REFUSED, and as `read`
  */
 export async function runQuery(
-  { method, given, input }: Admitted,
+  { method, given, input }: AuthorizedCall,
   options: WorkOptions,
   isRepeated?: (error: unknown) => boolean,
 ): Promise<unknown> {
@@ -96,7 +96,7 @@ export function answerText(answer: unknown, pack: (value: unknown) => string): s
  * A string on success, which is the encoded result of the command; otherwise its error. Only a
  * refusal has its details as `cause`.
  */
-export function verdictOf(
+export function encodeCommandOutcome(
   outcome: unknown,
   { partitionId, index }: RoutedCommit,
   pack: (value: unknown) => string,

@@ -6,14 +6,14 @@ import { serveServices } from './access.ts';
 import { callAlone, serviceOperations } from './calls.ts';
 import { FirstBeats } from './first-beats.ts';
 import { getOpenApi } from './openapi.ts';
-import { callPlainly } from './plain.ts';
+import { callWithPlainJson } from './plain.ts';
 import { slowQueryLimits } from './slow-queries.ts';
 import { livePlainly, openOrChange, type ServedStreams, withStreams } from './streams.ts';
 
 export const serviceRoutes: RouteGroup<ServedStreams> = {
   routes: {
     'POST /v1/services': { answer: callAlone, openTo: 'key-holders' },
-    'POST /v1/services/{service}/{operation}': { answer: callPlainly, openTo: 'key-holders' },
+    'POST /v1/services/{service}/{operation}': { answer: callWithPlainJson, openTo: 'key-holders' },
     'GET /v1/openapi.json': { answer: getOpenApi, openTo: 'key-holders' },
     'POST /v1/services/stream': { answer: openOrChange, openTo: 'key-holders' },
     'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },

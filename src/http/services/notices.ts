@@ -4,7 +4,7 @@
 
 import { hash } from 'node:crypto';
 import { isJson } from '../../base/json-flaws.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { type Notice, type StreamSource, streamLimits } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type SharedAnswer, valueIn } from '../../node/api/events/live.ts';
@@ -65,7 +65,7 @@ export class Encodings {
   #pack(answer: SharedAnswer): Encoded {
     const text = checked(answerText(valueIn(answer), packValue));
     const digest = text.length < digestedCharsMin ? '' : hash('sha256', text, 'base64url');
-    const encoded = { json: shared(harmless(JSON.stringify(text))), digest };
+    const encoded = { json: shared(escapeControlCharacters(JSON.stringify(text))), digest };
     this.#packed.set(answer, encoded);
     return encoded;
   }
@@ -73,7 +73,7 @@ export class Encodings {
 
 /** @throws REQUEST_REFUSED */
 export function noticeText(notice: Notice): string {
-  return `data: ${checked(harmless(JSON.stringify(notice)))}\n\n`;
+  return `data: ${checked(escapeControlCharacters(JSON.stringify(notice)))}\n\n`;
 }
 
 /** Refuses what would certainly be too long as text, and allocates nothing for it. */

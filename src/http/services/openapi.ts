@@ -2,7 +2,7 @@
 // schemas describe themselves (https://standardschema.dev/json-schema); a schema that cannot do so
 // is shown as allowing any value, and the document says why.
 
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import { type HttpAnswer, parseQuery } from '../../net/index.ts';
 import type { Method } from '../../node/api/routing/service-access.ts';
@@ -64,7 +64,7 @@ const queryParameters = [
 
 export function getOpenApi(state: ServedServices, { query }: HttpContext): HttpAnswer {
   parseQuery(query, []);
-  state.openApi ??= `${harmless(JSON.stringify(documentOf(state)))}\n`;
+  state.openApi ??= `${escapeControlCharacters(JSON.stringify(documentOf(state)))}\n`;
   return { status: 200, body: state.openApi };
 }
 

@@ -4,7 +4,7 @@
 // Zod and Valibot report say which type was expected, and where.
 
 import { isKommanderError } from '../../base/errors.ts';
-import type { Admitted } from './access.ts';
+import type { AuthorizedCall } from './access.ts';
 
 type Container = Record<PropertyKey, unknown>;
 
@@ -17,10 +17,10 @@ interface Issue {
  * Validates and authorizes an input with `authorize`. If validation fails on strings that stand for
  * dates or bigints, it converts them and tries once more. @throws as `authorize`
  */
-export async function admitPlain(
+export async function authorizeJsonInput(
   given: unknown,
-  authorize: (given: unknown) => Admitted | Promise<Admitted>,
-): Promise<Admitted> {
+  authorize: (given: unknown) => AuthorizedCall | Promise<AuthorizedCall>,
+): Promise<AuthorizedCall> {
   try {
     return await authorize(given);
   } catch (error) {

@@ -4,11 +4,11 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { versionAt } from '../../node/api/routing/encoded-queries.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { isQueryError } from '../../services/service/query-errors.ts';
-import type { Admitted, ServedServices } from './access.ts';
+import type { AuthorizedCall, ServedServices } from './access.ts';
 
 export const slowQueryLimits = {
   /** One beat: the time between two signs of life, and before the first. */
@@ -37,7 +37,10 @@ async function settlesSoon({ clock }: ServedServices, promise: Promise<unknown>)
  * Whether a query that has no answer yet is running, and not just waiting for a quorum. That is so
  * if a later read succeeds. Otherwise, the client does well to ask another node.
  */
-export async function isRunning({ method, key }: Admitted, signal: AbortSignal): Promise<boolean> {
+export async function isRunning(
+  { method, key }: AuthorizedCall,
+  signal: AbortSignal,
+): Promise<boolean> {
   const { access, operation } = method;
   try {
     const { keys } = access;
@@ -73,7 +76,7 @@ export async function* beatsUntil(
     hasSettled = await settlesSoon(state, fields);
   }
   const last = hasSettled ? await fields : { error: errorFields(closing()) };
-  yield Buffer.from(`${harmless(JSON.stringify(last))}\n`);
+  yield Buffer.from(`${escapeControlCharacters(JSON.stringify(last))}\n`);
 }
 
 function closing(): KommanderError {

@@ -24,7 +24,7 @@ export const sourcesPerTurnMax = 64;
 const concurrencyMax = 64;
 
 /** Calls `admit` for all items, a few at a time. `admit` must not reject. */
-export async function admitEach<Each>(
+export async function forEachConcurrently<Each>(
   all: readonly Each[],
   admit: (each: Each) => Promise<void>,
 ): Promise<void> {
@@ -36,14 +36,14 @@ export async function admitEach<Each>(
 }
 
 /** A resource that `portLimits` bounds. */
-export type Good = keyof typeof portLimits;
+export type StreamResource = keyof typeof portLimits;
 
 export class StreamBudget {
   /** By resource, and by resource and caller. */
   readonly #used = new Map<string, number>();
 
   /** @throws QUEUE_FULL */
-  take(resource: Good, holder: string, amount: number): void {
+  take(resource: StreamResource, holder: string, amount: number): void {
     const max = portLimits[resource];
     const isModest = (this.#used.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
     const allowed = isModest ? max : (max * 3) / 4;
@@ -54,7 +54,7 @@ export class StreamBudget {
     this.giveBack(resource, holder, -amount);
   }
 
-  giveBack(resource: Good, holder: string, amount: number): void {
+  giveBack(resource: StreamResource, holder: string, amount: number): void {
     for (const name of [resource, `${resource} ${holder}`]) {
       const rest = (this.#used.get(name) ?? 0) - amount;
       if (rest === 0) this.#used.delete(name);

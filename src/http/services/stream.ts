@@ -13,7 +13,7 @@ import type { HttpAnswer } from '../../net/index.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Caller } from '../caller.ts';
 import type { HttpContext, Served } from '../group.ts';
-import { admitEach, type StreamBudget } from './stream-limits.ts';
+import { forEachConcurrently, type StreamBudget } from './stream-limits.ts';
 
 /** Milliseconds after which an idle stream sends a keep-alive, and checks its token again. */
 const keepAliveMs = 5_000;
@@ -255,7 +255,7 @@ export class Stream {
   async #allowedOf(taken: readonly Queued[]): Promise<Queued[]> {
     const caller = await this.#context.authorize();
     const senders = new Set(taken.flatMap(({ sender }) => sender ?? []));
-    await admitEach([...senders], async ({ feeder, check }) => {
+    await forEachConcurrently([...senders], async ({ feeder, check }) => {
       try {
         if (!feeder.isRefused) await check(caller);
       } catch (error) {

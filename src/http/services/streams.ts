@@ -30,21 +30,21 @@ import type { Caller } from '../caller.ts';
 import { checkFields } from '../fields.ts';
 import type { HttpContext } from '../group.ts';
 import {
-  type Admitted,
-  admitCall,
-  checkAdmitted,
+  type AuthorizedCall,
+  authorizeCall,
   checkAllowed,
+  checkAuthorized,
   methodNamed,
   type ServedService,
   type ServedServices,
   serviceNamed,
 } from './access.ts';
-import { answerText, givenIn, queryFailed, refusalIn } from './admitted-call.ts';
+import { answerText, decodeInput, queryFailed, refusalIn } from './admitted-call.ts';
 import { checkAnswerSize, Encodings, noticeText } from './notices.ts';
-import { inputIn } from './plain.ts';
-import { admitPlain } from './plain-input.ts';
+import { parseJsonInput } from './plain.ts';
+import { authorizeJsonInput } from './plain-input.ts';
 import { type EventChunks, type Feeder, type Sender, Stream, type StreamPort } from './stream.ts';
-import { admitEach, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
+import { forEachConcurrently, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
 export interface ServedStreams extends ServedServices, StreamPort {
   /** The streams of `kommander/client`, by their ids. */
@@ -155,7 +155,7 @@ async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise
       return [];
     }
   });
-  await admitEach(added, async ({ source, feeder }) => {
+  await forEachConcurrently(added, async ({ source, feeder }) => {
     const fail = (error: unknown): void => {
       if (!stream.has(feeder)) return;
       stream.remove(feeder.id);
@@ -204,24 +204,24 @@ async function authorizeLive(
   const { state, stream, caller } = adding;
   const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
-  const admitted = await authorizeQuery(service, caller, { name, given: givenIn(input) });
+  const admitted = await authorizeQuery(service, caller, { name, given: decodeInput(input) });
   return () => runLive({ stream, feeder, admitted }, state.encodings.noticesOf(source));
 }
 
-/** @throws INVALID_ARGUMENT, and as `admitCall` */
-async function authorizeQuery(...[service, caller, call]: Parameters<typeof admitCall>) {
+/** @throws INVALID_ARGUMENT, and as `authorizeCall` */
+async function authorizeQuery(...[service, caller, call]: Parameters<typeof authorizeCall>) {
   if (service.methods.get(call.name)?.kind !== 'commands')
-    return await admitCall(service, caller, call);
+    return await authorizeCall(service, caller, call);
   throw invalidArgument('name', `${call.name} is a command, and only a query can be followed`);
 }
 
 async function runLive(
-  { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: Admitted },
+  { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
   partsOf: (answer: SharedAnswer) => EventChunks,
 ): Promise<void> {
   const { method, given, input } = admitted;
   const limits = { timeoutMs, signal: feeder.ending.signal };
-  const sender: Sender = { feeder, check: (caller) => checkAdmitted({ ...admitted, caller }) };
+  const sender: Sender = { feeder, check: (caller) => checkAuthorized({ ...admitted, caller }) };
   const asked = { given, checked: { value: input }, checkAnswer: checkAnswerSize };
   try {
     for await (const answer of sharedAnswersOf(method, asked, limits))
@@ -248,13 +248,14 @@ async function authorizeSubscription(
   const call = { kind: 'subscription', name: '', input: undefined, key } as const;
   const eventSender: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
   await eventSender.check(caller);
-  const given = givenIn(source.input ?? '');
-  const first = name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
+  const given = decodeInput(source.input ?? '');
+  const first =
+    name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
   const stateSender: Sender = {
     feeder,
     async check(caller) {
       await eventSender.check(caller);
-      if (first !== undefined) await checkAdmitted({ ...first, caller });
+      if (first !== undefined) await checkAuthorized({ ...first, caller });
     },
   };
   const from =
@@ -296,7 +297,7 @@ interface Item {
  * callers.
  * @throws REQUEST_REFUSED
  */
-function combined(query: Admitted | undefined, part: unknown): unknown {
+function combined(query: AuthorizedCall | undefined, part: unknown): unknown {
   const combine = query?.method.operation.options?.combine;
   try {
     return combine === undefined ? part : combine([part], query?.input);
@@ -310,7 +311,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
-  const admitted = await admitPlain(inputIn(Buffer.from(input), 'input'), (given) =>
+  const admitted = await authorizeJsonInput(parseJsonInput(Buffer.from(input), 'input'), (given) =>
     authorizeQuery(service, caller, { name, given }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };

@@ -10,11 +10,11 @@ import type { WebSocket } from 'ws';
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import {
-  type Carried,
   type ClientLine,
   type NodeLine,
+  notStartedCloseCode,
+  type SocketMode,
   socketLimits,
-  unbegunCode,
 } from '../../client/protocol/socket.ts';
 import type { CarriedRequest, HttpAnswer } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -32,9 +32,9 @@ const violationCode = 1_008;
 
 export type RequestLine = ClientLine & { 0: 'request' };
 
-export interface SocketTerms {
+export interface SocketConnectionOptions {
   /** Whether the socket carries all calls, or only one stream. */
-  readonly carried: Carried;
+  readonly carried: SocketMode;
   readonly limits: HttpLimits;
   /** Headers of the upgrade. They hold for every request, and override the request's own. */
   readonly headers: IncomingHttpHeaders;
@@ -64,7 +64,7 @@ class OpenRequest {
 export class SocketConnection {
   readonly #webSocket: WebSocket;
   readonly #socket: Socket;
-  readonly #options: SocketTerms;
+  readonly #options: SocketConnectionOptions;
   readonly #openRequests = new Map<number, OpenRequest>();
   #lastId = 0;
   #startedCount = 0;
@@ -76,7 +76,7 @@ export class SocketConnection {
   #usedMs = this.#pingedMs;
 
   /** @param socket the one beneath `webSocket`; `webSocket` writes to it without its own queue */
-  constructor(webSocket: WebSocket, socket: Socket, options: SocketTerms) {
+  constructor(webSocket: WebSocket, socket: Socket, options: SocketConnectionOptions) {
     this.#webSocket = webSocket;
     this.#socket = socket;
     this.#options = options;
@@ -99,7 +99,7 @@ export class SocketConnection {
   /** Begins no further request, and closes after the last answer. */
   drain(): void {
     this.#isClosing = true;
-    if (this.#openRequests.size === 0) this.#webSocket.close(unbegunCode);
+    if (this.#openRequests.size === 0) this.#webSocket.close(notStartedCloseCode);
   }
 
   /** Drains, and aborts the event streams, whose clients reconnect to another node. */
@@ -174,7 +174,12 @@ export class SocketConnection {
     // If the request has a token, and a proxy has added another to the upgrade, the request must go
     // over HTTP. Only there can the proxy decide which of the two counts.
     const hasTwoTokens = 'authorization' in requestHeaders && 'authorization' in options.headers;
-    if (this.#isClosing || !hasRoom || hasTwoTokens || !options.mayCarry(line, this.#startedCount)) {
+    if (
+      this.#isClosing ||
+      !hasRoom ||
+      hasTwoTokens ||
+      !options.mayCarry(line, this.#startedCount)
+    ) {
       // The request was not started, so the client can safely resend it over HTTP.
       this.#send(['unbegun', id]);
       return;
@@ -279,8 +284,8 @@ export class SocketConnection {
 
   #remove({ id }: OpenRequest): void {
     this.#openRequests.delete(id);
-    // A socket that has failed must not be drained: `unbegunCode` would tell the client that its
-    // unanswered requests were never begun, although they may have had an effect.
+    // A socket that has failed must not be drained: `notStartedCloseCode` would tell the client
+    // that its unanswered requests were never begun, although they may have had an effect.
     if (this.#openRequests.size > 0 || !this.#isOpen) return;
     this.#usedMs = systemClock.monotonicMs();
     this.#options.onIdle(true);

@@ -7,14 +7,14 @@ import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } fro
 import type { WebSocketServer } from 'ws';
 import { assert } from '../../base/assert.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
-import { type Carried, offerHeader, socketPath } from '../../client/protocol/socket.ts';
+import { offerHeader, type SocketMode, socketPath } from '../../client/protocol/socket.ts';
 import { streamPath } from '../../client/protocol/streams.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { HttpConnections } from '../connections.ts';
 import { pathHeadOf } from '../cors.ts';
 import type { HttpLimits } from '../limits.ts';
-import { SocketConnection, type SocketTerms } from './connection.ts';
+import { SocketConnection, type SocketConnectionOptions } from './connection.ts';
 import { Passes } from './passes.ts';
 import { checkUpgrade, openUpgrader, serverOf, upgrade } from './upgrades.ts';
 
@@ -43,10 +43,10 @@ export interface SocketsOptions {
   readonly pathHeads: ReadonlySet<string>;
   readonly hasTokens: boolean;
   /** The user's choice. Absent: `streams` wherever something else may check the callers. */
-  readonly carried: Carried | undefined;
+  readonly carried: SocketMode | undefined;
   /** @throws NOT_AUTHENTICATED, PERMISSION_DENIED */
   readonly checkCaller: (upgrade: IncomingMessage) => void;
-  readonly take: SocketTerms['take'];
+  readonly take: SocketConnectionOptions['take'];
 }
 
 export class Sockets {
@@ -113,7 +113,7 @@ export class Sockets {
   }
 
   /** What a socket would carry for the sender of this request. */
-  #carriedFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): Carried {
+  #carriedFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): SocketMode {
     const { carried, hasTokens } = this.#options;
     const mayBeGuarded = isBehindMiddleware || (!hasTokens && mayHavePassedGuard(headers));
     return carried ?? (mayBeGuarded ? 'streams' : 'calls');
@@ -123,7 +123,7 @@ export class Sockets {
   #scopeOf(
     request: IncomingMessage,
     isBehindMiddleware: boolean,
-  ): Pick<SocketTerms, 'carried' | 'mayCarry'> {
+  ): Pick<SocketConnectionOptions, 'carried' | 'mayCarry'> {
     const { url = '', headers } = request;
     const { pathHeads, carried: chosen } = this.#options;
     if (isStreamRequest(request))
@@ -180,6 +180,8 @@ function mayHavePassedGuard(headers: IncomingHttpHeaders): boolean {
 
 function inheritedHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {
   return Object.fromEntries(
-    inheritedHeaders.flatMap((name) => (headers[name] === undefined ? [] : [[name, headers[name]]])),
+    inheritedHeaders.flatMap((name) =>
+      headers[name] === undefined ? [] : [[name, headers[name]]],
+    ),
   );
 }

@@ -6,7 +6,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { KommanderError } from '../../base/errors.ts';
 import { errorBody, httpStatusOf, retryAfterSeconds } from '../../base/http-errors.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { errorCodeOf } from '../../base/thrown.ts';
 import { closesBeforeBody, type HttpRequest, type HttpResponse, hangUp } from './request-body.ts';
 
@@ -36,7 +36,7 @@ const lingerMs = 5_000;
 /** A JSON answer, newline included. `undefined` becomes `null`: a client sees every field. */
 export function jsonAnswer(status: number, body: unknown): WholeAnswer {
   const json = JSON.stringify(body, (_, value: unknown) => (value === undefined ? null : value));
-  return { status, body: `${harmless(json)}\n` };
+  return { status, body: `${escapeControlCharacters(json)}\n` };
 }
 
 export function errorAnswer(error: KommanderError): WholeAnswer {

@@ -11,7 +11,7 @@ import {
   type CertificateProblem,
   type CertificateState,
   type CertificateVerdict,
-  firstEnd,
+  earliestExpiry,
   type PeerCertificates,
 } from '../../ports/certificates.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -132,7 +132,7 @@ export class CertificateChecks implements PeerCertificates {
     for (const message of texts.filter((text) => !this.#loggedTexts.includes(text)))
       observer({ level: 'warn', name: 'certificate-unusable', fields: { message } });
     this.#loggedTexts = texts;
-    const first = firstEnd([state.end, state.othersEnd]);
+    const first = earliestExpiry([state.end, state.othersEnd]);
     if (first !== undefined) this.#warnOfExpiry(first);
     return state;
   }
@@ -153,7 +153,7 @@ export class CertificateChecks implements PeerCertificates {
     ];
     return {
       end: path && this.#ownExpiry(path.certificates),
-      othersEnd: firstEnd([this.#lastAuthority(), ...verdicts.map(({ end }) => end)]),
+      othersEnd: earliestExpiry([this.#lastAuthority(), ...verdicts.map(({ end }) => end)]),
       problems: problems.flatMap((problem) => problem ?? []),
     };
   }
@@ -207,7 +207,7 @@ export class CertificateChecks implements PeerCertificates {
     const authorities = path.certificates.filter((each) => includes(contents.trusted, each));
     return {
       problem: this.#notYetValidProblem(path.certificates),
-      end: firstEnd(authorities.map((each) => endOf(each, 'authority', files.caFile))),
+      end: earliestExpiry(authorities.map((each) => endOf(each, 'authority', files.caFile))),
     };
   }
 
@@ -221,7 +221,7 @@ export class CertificateChecks implements PeerCertificates {
 
   #ownExpiry([leaf, ...signers]: Chain): CertificateEnd | undefined {
     const { files, contents, caFile } = this.#current;
-    return firstEnd([
+    return earliestExpiry([
       endOf(leaf, 'own', files.certificateFile),
       ...signers.map((signer) =>
         includes(contents.shown, signer) && !includes(contents.trusted, signer)

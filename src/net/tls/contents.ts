@@ -6,7 +6,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
 import { isError, isSystemError } from '../../base/thrown.ts';
-import { writtenPem } from '../../base/written-text.ts';
+import { decodePemFile } from '../../base/written-text.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
 import type { Chain } from './signers.ts';
 
@@ -105,7 +105,7 @@ async function textOf(option: FileOption, path: string): Promise<string> {
   try {
     const { size } = await stat(path);
     if (size > fileBytesMax) throw invalid(option, `${path} is larger than ${fileBytesMax} bytes`);
-    return writtenPem(await readFile(path));
+    return decodePemFile(await readFile(path));
   } catch (error) {
     if (!isSystemError(error)) throw error;
     throw invalid(option, `${path} cannot be read: ${error.message}`, error);

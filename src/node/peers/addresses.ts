@@ -56,7 +56,8 @@ export function noteAddress(peers: Addressing, address: MemberAddress, from?: No
   const peer = peers.table.get(nodeId);
   if (peer === undefined) return false;
   const knownAddress = peer.address;
-  const isOwnMove = nodeId === from && knownAddress !== undefined && endpoint !== knownAddress.endpoint;
+  const isOwnMove =
+    nodeId === from && knownAddress !== undefined && endpoint !== knownAddress.endpoint;
   const startedAt = Math.max(address.startedAt, isOwnMove ? knownAddress.startedAt + 1 : 0);
   if (startedAt <= (knownAddress?.startedAt ?? 0)) return false;
   peer.address = { nodeId, endpoint, startedAt };

@@ -1,7 +1,7 @@
 // The members of the cluster and their replica ids.
 
 import { must } from '../../base/assert.ts';
-import { isFormerOf, isJoining, isRemoved, memberNamed } from '../../cluster/roster.ts';
+import { isFormerReplicaIdOf, isJoining, isRemoved, memberNamed } from '../../cluster/roster.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import type { Peers } from './context.ts';
@@ -18,7 +18,7 @@ export function ownReplicaId(peers: Peers): ReplicaId {
 export function nodesOf(peers: Peers, replicas: readonly ReplicaId[]): NodeId[] {
   const isOf = (present: ReplicaId, replica: ReplicaId): boolean =>
     replica === present ||
-    (isFormerOf(present, replica) && !isRemoved(peers.cluster.roster, replica));
+    (isFormerReplicaIdOf(present, replica) && !isRemoved(peers.cluster.roster, replica));
   return [...peers.replicaIds]
     .filter(([, present]) => replicas.some((replica) => isOf(present, replica)))
     .map(([nodeId]) => nodeId)

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ErrorCode, FreeKommanderError } from '../../base/errors.ts';
+import { type ErrorCode, UntypedKommanderError } from '../../base/errors.ts';
 import type { Peers } from './context.ts';
 import { poll, type RetryPolicy, retry, whenMisrouted } from './retry.ts';
 
@@ -26,7 +26,7 @@ function runningPeers(queuedEntriesMax = 8): Peers {
 }
 
 function fail(code: ErrorCode, mayHaveCommitted: boolean): Promise<never> {
-  return Promise.reject(new FreeKommanderError(code, { code, details: {}, mayHaveCommitted }));
+  return Promise.reject(new UntypedKommanderError(code, { code, details: {}, mayHaveCommitted }));
 }
 
 test('an attempt that may have taken effect is the last one, whatever its code', async () => {

@@ -5,9 +5,9 @@
 import { doubled } from '../../base/backoff.ts';
 import {
   type ErrorCode,
-  FreeKommanderError,
   isKommanderError,
   type KommanderError,
+  UntypedKommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
@@ -175,7 +175,7 @@ function needsNextMap({ cluster: { map } }: Peers, error: KommanderError): boole
 function uncertain(error: KommanderError): KommanderError {
   if (error.mayHaveCommitted) return error;
   const { code, details } = error;
-  return new FreeKommanderError(
+  return new UntypedKommanderError(
     `an attempt of this write may have committed, and the last one failed with ${code}; repeat it only with the same idempotencyKey or ticket`,
     { code, details, cause: error, mayHaveCommitted: true },
   );

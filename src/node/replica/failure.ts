@@ -63,7 +63,8 @@ function replicaStopped(
   reportFields: { readonly evidence?: string },
 ): KommanderError {
   const reason = messageOf(cause);
-  const file = reportFields.evidence === undefined ? '' : `; see the crash report ${reportFields.evidence}`;
+  const file =
+    reportFields.evidence === undefined ? '' : `; see the crash report ${reportFields.evidence}`;
   return new KommanderError(
     `partition ${partitionId} stopped on this node: ${reason}; see the cause, then restart the node${file}`,
     { code: 'REPLICA_STOPPED', details: { partitionId, ...reportFields }, cause },

@@ -10,7 +10,7 @@ export function machineFailed(
   cause?: unknown,
   location?: Partial<Record<'index' | 'from' | 'to', number | undefined>>,
 ): KommanderError {
-  const version = lackedVersion(cause);
+  const version = missingVersionOf(cause);
   return new KommanderError(
     `the state machine of partition ${partitionId} ${what}, and the replica stopped; ${adviceFor(cause)}`,
     {
@@ -22,7 +22,7 @@ export function machineFailed(
 }
 
 /** The version of its machine that a replica has stopped for, because this node cannot run it. */
-export function lackedVersion(error: unknown): number | undefined {
+export function missingVersionOf(error: unknown): number | undefined {
   return isKommanderError(error, 'APPLY_FAILED') ? error.details.version : undefined;
 }
 
@@ -34,7 +34,7 @@ export function adviceFor(cause: unknown): string {
 }
 
 /** The error for a caller whose command or query the state machine has not taken. */
-export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
+export function refusedByMachine(what: 'command' | 'query', cause: unknown): KommanderError {
   if (isQueryError(cause)) return cause;
   const reason =
     cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;

@@ -35,7 +35,7 @@ export function isAtVersion(
 }
 
 /** The step of a split or merge, if the entry is one. @throws MalformedBytesError */
-export function stepIn(entry: Entry): RangeStep | undefined {
+export function rangeStepIn(entry: Entry): RangeStep | undefined {
   if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
     return undefined;
   if (isSessionEntry(entry) || payloadType(entry) !== systemTypes.range) return undefined;

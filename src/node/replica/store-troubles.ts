@@ -122,7 +122,10 @@ export async function startUnlessFull(
   }
 }
 
-function diskFullAtStart({ id: partitionId }: Partition, { message }: StoreTrouble): KommanderError {
+function diskFullAtStart(
+  { id: partitionId }: Partition,
+  { message }: StoreTrouble,
+): KommanderError {
   return new KommanderError(
     `${message}; nothing is lost: free some space, then start the node again`,
     {

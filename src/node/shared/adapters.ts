@@ -5,7 +5,7 @@
 
 import { AssertionError, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { watch } from '../../base/thenables.ts';
+import { onRejection } from '../../base/thenables.ts';
 import { asError, messageOf } from '../../base/thrown.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -58,7 +58,7 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
     open: async (context) => transport.open(context),
     setPeer(peer, endpoint) {
       try {
-        watch(transport.setPeer(peer, endpoint), (error) => failed('setPeer', error));
+        onRejection(transport.setPeer(peer, endpoint), (error) => failed('setPeer', error));
         worked('setPeer');
       } catch (error) {
         // The adapter rejects a malformed endpoint: this is its answer, not a failure.
@@ -69,7 +69,7 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
     send(peer, lane, frame, sent) {
       try {
         const isSent = transport.send(peer, lane, frame, sent);
-        if (typeof isSent !== 'boolean') watch(isSent, (error) => failed('send', error));
+        if (typeof isSent !== 'boolean') onRejection(isSent, (error) => failed('send', error));
         else worked('send');
         return isSent;
       } catch (error) {

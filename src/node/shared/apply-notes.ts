@@ -29,7 +29,10 @@ export interface ApplyNote {
 }
 
 /** Whether an earlier process of this node may have ended while it applied the entry. */
-export function isFromBefore({ restored, timestamp }: CommittedEntry, startMs: number): boolean {
+export function isFromBeforeStart(
+  { restored, timestamp }: CommittedEntry,
+  startMs: number,
+): boolean {
   return restored || timestampWallMs(timestamp) < startMs;
 }
 

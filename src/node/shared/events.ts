@@ -1,7 +1,7 @@
 // The event listeners of a node. They are called after the fact, one after the other. The error of
 // a listener is logged, and affects neither the node nor the other listeners.
 
-import { watch } from '../../base/thenables.ts';
+import { onRejection } from '../../base/thenables.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { NodeEvents } from './api/node.ts';
 import { badArgument } from './bad-argument.ts';
@@ -64,7 +64,7 @@ export function eventHub(observe: Observer): EventHub {
       for (const listener of listeners.get(name) ?? []) {
         try {
           // An asynchronous listener is not awaited, but its rejection must not end the process.
-          watch((listener as (event: unknown) => unknown)(event), report);
+          onRejection((listener as (event: unknown) => unknown)(event), report);
         } catch (error) {
           report(error);
         }

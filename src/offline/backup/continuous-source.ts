@@ -18,7 +18,7 @@ import { damagedObject, getObject, type Objects } from '../../backup/objects.ts'
 import { awaitedLater, RecordReader } from '../../backup/record-reader.ts';
 import { spanAt } from '../../backup/spans.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';
-import { bytesOf } from '../../node/shared/formats/backup.ts';
+import { byteSourceOf } from '../../node/shared/formats/backup.ts';
 import { cutOrigin } from '../../node/shared/formats/genesis-record.ts';
 import type { Entry } from '../../raft/types.ts';
 import { bytesIn, type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
@@ -86,11 +86,11 @@ export async function continuousSource(
   onProgress?: (share: number) => void,
 ): Promise<RestoreSource> {
   const layout = await getObject(objects, found.record.layout, layoutCodec);
-  return sourceOf(objects, layout, { ...found, onProgress });
+  return sourceOfLayout(objects, layout, { ...found, onProgress });
 }
 
 /** Reads only the partitions that have a base in `layout`. */
-export function sourceOf(
+export function sourceOfLayout(
   objects: Objects,
   layout: Layout,
   given: FoundCut & { readonly onProgress?: ((share: number) => void) | undefined },
@@ -117,10 +117,11 @@ export function sourceOf(
         return bytes;
       };
       for (const { base, copy } of copies) {
-        const pieces = piecesOf(objects, base, count);
+        const pieces = basePieces(objects, base, count);
         yield { copy, pieces: copy.state && pieces };
         if (copy.state !== undefined) continue;
-        for await (const entries of runsIn(bytesOf(pieces), copy.file)) yield { copy, entries };
+        for await (const entries of runsIn(byteSourceOf(pieces), copy.file))
+          yield { copy, entries };
       }
       yield* tailsOf(objects, record, { copies, count });
       onProgress(1);
@@ -134,7 +135,13 @@ function sizeOf({ content, byteLength }: Base): number {
 
 function systemCopy({ system: { index, term, timestamp, gaps } }: Layout): SourceCopy {
   const commonFields = { baseIndex: index, baseTerm: term, index, timestamp, gaps };
-  return { partitionId: 0, file: 'the layout', ...commonFields, state: undefined, machineVersion: 0 };
+  return {
+    partitionId: 0,
+    file: 'the layout',
+    ...commonFields,
+    state: undefined,
+    machineVersion: 0,
+  };
 }
 
 function copyOf(base: Base, index: number): SourceCopy {
@@ -142,7 +149,12 @@ function copyOf(base: Base, index: number): SourceCopy {
   const file = `the log of partition ${partitionId}`;
   const commonFields = { partitionId, file, gaps, index, timestamp, machineVersion };
   if (content.kind === 'log')
-    return { ...commonFields, baseIndex: content.baseIndex, baseTerm: content.baseTerm, state: undefined };
+    return {
+      ...commonFields,
+      baseIndex: content.baseIndex,
+      baseTerm: content.baseTerm,
+      state: undefined,
+    };
   const state = { machineIndex: content.machineIndex, parts: content.parts };
   return { ...commonFields, baseIndex: base.index, baseTerm: base.term, state };
 }
@@ -152,7 +164,7 @@ function copyOf(base: Base, index: number): SourceCopy {
  *
  * @throws BACKUP_CORRUPT
  */
-export async function* piecesOf(
+export async function* basePieces(
   objects: Objects,
   base: Base,
   count: (bytes: Uint8Array) => Uint8Array,
@@ -189,7 +201,7 @@ async function* tailsOf(
     for (const { partitionId, runs } of logs) {
       const { base, copy } = copies.get(partitionId) ?? {};
       if (!base || !copy || sequence < (firstSequences.get(partitionId) ?? Infinity)) continue;
-      for await (const run of entriesOf(given.count(runs), sequence)) {
+      for await (const run of decodeRecordEntries(given.count(runs), sequence)) {
         const entries = run.filter(({ index }) => index > base.index && index <= copy.index);
         if (entries.length > 0) yield { copy, entries };
       }
@@ -198,9 +210,12 @@ async function* tailsOf(
 }
 
 /** Decodes the runs of entries that a record has for one partition. */
-export function entriesOf(runs: Uint8Array, sequence: number): AsyncIterable<readonly Entry[]> {
+export function decodeRecordEntries(
+  runs: Uint8Array,
+  sequence: number,
+): AsyncIterable<readonly Entry[]> {
   async function* whole(): AsyncGenerator<Uint8Array> {
     yield runs;
   }
-  return runsIn(bytesOf(whole()), recordName(sequence));
+  return runsIn(byteSourceOf(whole()), recordName(sequence));
 }

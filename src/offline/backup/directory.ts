@@ -222,7 +222,7 @@ export async function openBackup(directory: string): Promise<SingleBackup> {
  *
  * @param onProgress gets the first half from this check, and the second from the restore's reading
  */
-export async function checkedSingle(
+export async function openCheckedSingleBackup(
   directory: string,
   onProgress: ((share: number) => void) | undefined,
 ): Promise<ChosenSource> {

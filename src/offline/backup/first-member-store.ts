@@ -7,7 +7,7 @@
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
-import { indexed, type PartitionMap } from '../../cluster/partition-map.ts';
+import { indexEntries, type PartitionMap } from '../../cluster/partition-map.ts';
 import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
 import type { BackupState } from '../../node/shared/formats/backup.ts';
 import {
@@ -22,15 +22,15 @@ import {
   encodeGenesis,
   restoredGenesis,
 } from '../../node/shared/formats/genesis-record.ts';
-import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
 import { payloadType } from '../../node/shared/formats/payload.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
+  localSnapshotName,
   machinePart,
   type NamedSnapshot,
-  ownName,
 } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { FirstMembers } from '../../node/shared/options.ts';
@@ -49,9 +49,9 @@ import { systemClock } from '../../time/system-clock.ts';
 import {
   bytesIn,
   checkedContents,
+  decodeOrCorrupt,
   type RestoreSource,
   type SourceCopy,
-  unlessMalformed,
 } from './source.ts';
 
 /** The most empty entries that follow a restored state: see `fillState`. */
@@ -133,7 +133,7 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
 function withoutHistory(map: PartitionMap): PartitionMap {
   const origin = { kind: 'genesis' } as const;
   const entries = [...map.entries.values()].map((entry) => ({ ...entry, rangeVersion: 0, origin }));
-  return { ...map, ...indexed(entries), version: 0, changes: [], mergedIds: [], sites: [] };
+  return { ...map, ...indexEntries(entries), version: 0, changes: [], mergedIds: [], sites: [] };
 }
 
 /** The state of a machine with its own store may be ahead of the log. */
@@ -204,7 +204,7 @@ async function fillState(
   const libraryEntryCount =
     partitionId === 0 ? 0 : baseIndex - (storedIndex(gaps, state.machineIndex) ?? baseIndex);
   const index = endIndex - Math.max(0, Math.min(libraryEntryCount, emptyEntriesMax));
-  const name = ownName(partitionId, { index, term });
+  const name = localSnapshotName(partitionId, { index, term });
   const writer = await target.wal.snapshots.create(name);
   for await (const piece of pieces) await writer.append(piece);
   const data = descriptorOf(copy, state, { name, ...(await writer.finish()) });
@@ -223,7 +223,7 @@ function checkParts(copy: SourceCopy): void {
 
 function descriptorOf(copy: SourceCopy, state: State, stored: NamedSnapshot): Uint8Array {
   const data = encodeDescriptor({ ...state, stored, clock: copy.timestamp });
-  unlessMalformed(copy.file, () => decodeDescriptor(data));
+  decodeOrCorrupt(copy.file, () => decodeDescriptor(data));
   return data;
 }
 

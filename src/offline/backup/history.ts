@@ -9,7 +9,12 @@ import { RecordReader } from '../../backup/record-reader.ts';
 import { corruptBackup } from '../../node/shared/formats/backup.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import { entriesOf, type FoundCut, findCut, sourceOf } from './continuous-source.ts';
+import {
+  decodeRecordEntries,
+  type FoundCut,
+  findCut,
+  sourceOfLayout,
+} from './continuous-source.ts';
 import { type Content, checkedContents, type SourceCopy } from './source.ts';
 
 export type HistoryContent =
@@ -74,7 +79,7 @@ export async function* historyContents(
       (base) => !followed.has(base.partitionId) && wanted.takes(base, layout, isLast),
     );
     if (bases.length === 0) continue;
-    const source = sourceOf(objects, { ...layout, bases }, { record, cut });
+    const source = sourceOfLayout(objects, { ...layout, bases }, { record, cut });
     yield* checkedContents(source);
     for (const copy of source.copies.slice(1)) {
       const rangeVersion = layout.map.entries.get(copy.partitionId)?.rangeVersion ?? 0;
@@ -111,7 +116,7 @@ async function* followedEntries(
     const log = followed.get(partitionId);
     if (log === undefined) continue;
     const throughIndex = ends.get(partitionId) ?? 0;
-    for await (const run of entriesOf(runs, record.sequence)) {
+    for await (const run of decodeRecordEntries(runs, record.sequence)) {
       const entries = run.filter(({ index }) => index <= throughIndex);
       if (entries.length === 0) continue;
       if (entries[0]?.index !== log.index + 1)

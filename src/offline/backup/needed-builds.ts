@@ -24,7 +24,10 @@ export function buildsFrom(map: PartitionMap, states: readonly PartitionVersion[
     const machineStates = states.filter(
       ({ partitionId }) => (spaceOf(map, partitionId) ?? 0) === history.space,
     );
-    const oldest = machineStates.reduce((least, each) => Math.min(least, oldestOf(history, each)), Infinity);
+    const oldest = machineStates.reduce(
+      (least, each) => Math.min(least, oldestOf(history, each)),
+      Infinity,
+    );
     const builds = history.versions.flatMap(({ number, build }, at, all) =>
       number >= oldest || at === all.length - 1 ? build : [],
     );
@@ -39,7 +42,7 @@ function oldestOf({ versions }: BuildHistory, { machineVersion }: PartitionVersi
 }
 
 /** One item for each service. */
-export function united(needs: readonly NeededBuilds[]): NeededBuilds[] {
+export function mergeNeededBuilds(needs: readonly NeededBuilds[]): NeededBuilds[] {
   return [...Map.groupBy(needs, ({ machine }) => machine)].map(([machine, all]) => ({
     machine,
     builds: [...new Set(all.flatMap(({ builds }) => builds))],

@@ -18,7 +18,7 @@ import {
 } from '../../ports/backup-store.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { continuousSource, findCut } from './continuous-source.ts';
-import { checkedSingle, manifestName } from './directory.ts';
+import { manifestName, openCheckedSingleBackup } from './directory.ts';
 import type { History } from './history.ts';
 import type { ChosenSource } from './source.ts';
 
@@ -47,7 +47,7 @@ const destinationOptionTable: OptionTable<BackupSource> = {
 };
 
 /** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
-export async function openPlace(backupSource: BackupSource): Promise<OpenedBackup> {
+export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(destinationOptionTable, backupSource);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
@@ -114,16 +114,16 @@ export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Re
 
 /**
  * Opens the state that the backup has for the time `at`, or its newest state if `at` is absent.
- * @throws as `openPlace`
+ * @throws as `openBackupAt`
  */
 export async function openSource(
   { at, ...backupSource }: BackupSource & { readonly at?: Date | string | undefined },
   onProgress?: (share: number) => void,
 ): Promise<ChosenSource & { readonly history?: History }> {
   const atMs = at === undefined ? undefined : millisecondsOf(at, 'at');
-  const backup = await openPlace(backupSource);
+  const backup = await openBackupAt(backupSource);
   if (backup.kind === 'single') {
-    if (at === undefined) return checkedSingle(backup.directory, onProgress);
+    if (at === undefined) return openCheckedSingleBackup(backup.directory, onProgress);
     throw invalidOption('at', 'has no effect on a single backup, which has one time; leave it out');
   }
   const { objects, head, damage } = backup;

@@ -12,14 +12,14 @@ import { type Period, periodsOf } from '../../backup/spans.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { entriesOf, piecesOf } from './continuous-source.ts';
+import { basePieces, decodeRecordEntries } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
-import { buildsFrom, type NeededBuilds, united } from './needed-builds.ts';
+import { buildsFrom, mergeNeededBuilds, type NeededBuilds } from './needed-builds.ts';
 import {
   type BackupSource,
   keptAlive,
   type OpenedBackup,
-  openPlace,
+  openBackupAt,
   problemOf,
 } from './open-backup.ts';
 import { singleSource } from './single-source.ts';
@@ -55,7 +55,7 @@ const problemsMax = 20;
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export function listBackup(place: BackupSource): Promise<Listing> {
-  return keptAlive(async () => listingOf(await openPlace(place)));
+  return keptAlive(async () => listingOf(await openBackupAt(place)));
 }
 
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
@@ -76,7 +76,7 @@ export function checkBackup(
   onProgress?: (share: number) => void,
 ): Promise<Check> {
   return keptAlive(async () => {
-    const backup = await openPlace(place);
+    const backup = await openBackupAt(place);
     if (backup.kind === 'continuous') {
       const { head, damage } = backup;
       const objects = { ...backup.objects, newestName: () => recordName(head.sequence) };
@@ -140,7 +140,8 @@ export async function checkSpans(
     onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
     const record = await notingDamage(progress, async () => {
       for (const { partitionId, runs } of (await fetched).logs)
-        for await (const run of entriesOf(runs, sequence)) noteRun(progress, partitionId, run);
+        for await (const run of decodeRecordEntries(runs, sequence))
+          noteRun(progress, partitionId, run);
       return fetched;
     });
     if (record === undefined) {
@@ -198,15 +199,20 @@ function noteRun(
 async function intactLayout(progress: CheckProgress, name: string): Promise<Layout | undefined> {
   if (progress.layout?.name === name) return progress.layout.sound;
   let sound = await notingDamage(progress, () => getObject(progress.objects, name, layoutCodec));
-  for (const base of sound?.bases ?? []) if (!(await isBaseIntact(progress, base))) sound = undefined;
+  for (const base of sound?.bases ?? [])
+    if (!(await isBaseIntact(progress, base))) sound = undefined;
   progress.layout = { name, sound };
-  if (sound) progress.builds = united([...progress.builds, ...buildsFrom(sound.map, sound.bases)]);
+  if (sound)
+    progress.builds = mergeNeededBuilds([
+      ...progress.builds,
+      ...buildsFrom(sound.map, sound.bases),
+    ]);
   return sound;
 }
 
 async function isBaseIntact(progress: CheckProgress, base: Base): Promise<boolean> {
   const read = async (): Promise<boolean> => {
-    for await (const _ of piecesOf(progress.objects, base, (bytes) => bytes));
+    for await (const _ of basePieces(progress.objects, base, (bytes) => bytes));
     return true;
   };
   const isWhole = progress.bases.get(base.name) ?? (await notingDamage(progress, read)) ?? false;

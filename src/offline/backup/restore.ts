@@ -9,7 +9,7 @@ import { checkMembers } from '../../node/shared/options.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
-import { checkedSingle } from './directory.ts';
+import { openCheckedSingleBackup } from './directory.ts';
 import { fillStore } from './first-member-store.ts';
 import { buildsFrom, type NeededBuilds } from './needed-builds.ts';
 import type { ChosenSource } from './source.ts';
@@ -104,7 +104,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     return { clusterId, partitions, ...cut, ...(machines.length > 0 && { machines }) };
   };
   if (directory !== undefined && from === undefined && at === undefined)
-    return fill(await checkedSingle(directory, onProgress));
+    return fill(await openCheckedSingleBackup(directory, onProgress));
   if (directory !== undefined && from !== undefined)
     throw invalidOption('directory', 'is given and from too: leave one of them out');
   const { keptAlive, openSource } = await import('./open-backup.ts');

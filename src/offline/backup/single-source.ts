@@ -6,17 +6,17 @@ import {
   type BackupManifest,
   type BackupPartition,
   type ByteSource,
-  bytesOf,
+  byteSourceOf,
   corruptBackup,
 } from '../../node/shared/formats/backup.ts';
 import { noGaps } from '../../node/shared/formats/gaps.ts';
 import {
   bytesIn,
   type Content,
+  decodeOrCorrupt,
   type RestoreSource,
   runsIn,
   type SourceCopy,
-  unlessMalformed,
 } from './source.ts';
 
 /** Size limit of partition 0's state, which is the map of all partitions. */
@@ -57,7 +57,7 @@ async function mapIn(backup: SingleBackup): Promise<PartitionMap> {
     throw corruptBackup(`${file} has ${byteLength} bytes; the limit is ${systemBytesMax}`);
   const pieces: Uint8Array[] = [];
   for await (const piece of backup.pieces(system)) pieces.push(piece);
-  return unlessMalformed(file, () => decodeSystemState(Buffer.concat(pieces))).map;
+  return decodeOrCorrupt(file, () => decodeSystemState(Buffer.concat(pieces))).map;
 }
 
 function copyOf(given: BackupPartition): SourceCopy {
@@ -79,7 +79,7 @@ async function* contentsOf(
   file: BackupPartition,
   copy: SourceCopy,
 ): AsyncGenerator<Content, undefined> {
-  const bytes = bytesOf(backup.pieces(file));
+  const bytes = byteSourceOf(backup.pieces(file));
   let term = copy.baseTerm;
   try {
     yield { copy, pieces: copy.state && firstBytes(bytes, bytesIn(copy.state.parts)) };

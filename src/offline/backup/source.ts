@@ -100,16 +100,16 @@ export async function* runsIn(bytes: ByteSource, file: string): AsyncGenerator<E
   for (;;) {
     const head = await bytes.take(runHeaderBytes);
     if (head === undefined) return;
-    const { totalBytes } = unlessMalformed(file, () => readRunHeader(head));
+    const { totalBytes } = decodeOrCorrupt(file, () => readRunHeader(head));
     if (totalBytes > runBytesMax)
       throw corruptBackup(`${file} has a run of ${totalBytes} bytes; the limit is ${runBytesMax}`);
     const run = Buffer.concat([head, await bytes.need(totalBytes - runHeaderBytes)]);
-    yield unlessMalformed(file, () => decodeRun(run));
+    yield decodeOrCorrupt(file, () => decodeRun(run));
   }
 }
 
 /** Decodes data whose checksum was correct. @throws BACKUP_CORRUPT it is malformed */
-export function unlessMalformed<Value>(file: string, decode: () => Value): Value {
+export function decodeOrCorrupt<Value>(file: string, decode: () => Value): Value {
   try {
     return decode();
   } catch (error) {

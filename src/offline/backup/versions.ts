@@ -3,12 +3,12 @@
 
 import { decode } from '../../base/codec.ts';
 import { machineField } from '../../cluster/partition-map.ts';
-import { isWrite } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
+import { isWrite } from '../../node/shared/formats/session-entries.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import { serviceStepCodec } from '../../ports/service-steps.ts';
 import type { Entry } from '../../raft/types.ts';
-import { type RestoreSource, type SourceCopy, unlessMalformed } from './source.ts';
+import { decodeOrCorrupt, type RestoreSource, type SourceCopy } from './source.ts';
 
 export interface NeededVersions {
   /** The machine's name, or `stateMachine`. */
@@ -60,6 +60,6 @@ export function notingVersions(source: RestoreSource): {
 function versionIn({ file }: SourceCopy, entry: Entry): number {
   if (!isSystemType(entry) || !isWrite(entry) || payloadType(entry) !== systemTypes.service)
     return 0;
-  const step = unlessMalformed(file, () => decode(serviceStepCodec, decodePayload(entry).data));
+  const step = decodeOrCorrupt(file, () => decode(serviceStepCodec, decodePayload(entry).data));
   return 'version' in step ? step.version : 0;
 }

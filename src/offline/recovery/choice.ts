@@ -43,7 +43,7 @@ interface Piece {
   stage: Stage | undefined;
 }
 
-export function choose(survivors: readonly Survivor[]): Choice {
+export function choosePartitions(survivors: readonly Survivor[]): Choice {
   const stages = stagesOf(survivors);
   const best = new Map(stages.toReversed().map((stage) => [stage.replica.partitionId, stage]));
   const history = historyOf(survivors, best.get(0)?.survivor);

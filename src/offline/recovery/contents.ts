@@ -18,7 +18,6 @@ import {
   originalIndex,
   withGap,
 } from '../../node/shared/formats/gaps.ts';
-import { isWrite, sessionEntryCodec } from '../../node/shared/formats/session-entries.ts';
 import {
   type DecodedPayload,
   decodePayload,
@@ -26,11 +25,12 @@ import {
   OutgoingPayload,
   typeBytes,
 } from '../../node/shared/formats/payload.ts';
+import { isWrite, sessionEntryCodec } from '../../node/shared/formats/session-entries.ts';
 import {
   encodeDescriptor,
-  sessionTablePart,
   machinePart,
   type SnapshotDescriptor,
+  sessionTablePart,
 } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../../ports/clock.ts';
@@ -196,7 +196,9 @@ function* copiedItems(
 ): Generator<StoreItem> {
   const entries = run
     .filter(({ index }) => index > part.replica.start.index && index <= part.throughIndex)
-    .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : libraryEntry(contents, log, entry)));
+    .map((entry) =>
+      isWrite(entry) ? withNewTicket(log, entry) : libraryEntry(contents, log, entry),
+    );
   if (entries.length > 0) yield runOf(contents, log, entries);
 }
 

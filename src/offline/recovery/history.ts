@@ -7,7 +7,7 @@ import { must } from '../../base/assert.ts';
 import { decode } from '../../base/codec.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Hashes } from '../../cluster/hash-ranges.ts';
-import { handedOver, nextMap } from '../../cluster/map-commands.ts';
+import { entriesAfterHandover, nextMap } from '../../cluster/map-commands.ts';
 import { mapCommandCodec, type RangeStep } from '../../cluster/map-format.ts';
 import type { MapEntry, PartitionMap } from '../../cluster/partition-map.ts';
 import { committedRoster, decodeRoster } from '../../cluster/roster.ts';
@@ -100,7 +100,7 @@ function noteChanges(ranges: Ranges, map: PartitionMap): void {
   if (map.entries.get(lastId)?.range !== undefined && !ranges.has(lastId))
     noteEntries(ranges, map.entries.values());
   for (const change of map.changes) {
-    if (change.phase !== 'settling') noteEntries(ranges, handedOver(map, change));
+    if (change.phase !== 'settling') noteEntries(ranges, entriesAfterHandover(map, change));
     noteHandover(ranges, change);
   }
 }

@@ -4,18 +4,18 @@
 // a log give up keys, a split without members is added, which only deletes its range. A stage is
 // the part of a surviving replica's log that was chosen.
 
-import { type Hashes, spaceAround, spaceOfHash } from '../../cluster/hash-ranges.ts';
+import { type Hashes, hashesOfSpaceAt, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { checkedMap, isReopening, type RangeStep } from '../../cluster/map-format.ts';
 import {
-  anywhere,
-  indexed,
+  defaultPlacement,
+  indexEntries,
   type MapEntry,
   type PartitionMap,
 } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { type Choice, type Chosen, rangeOf } from './choice.ts';
-import { isRangeDoubted } from './prospects.ts';
+import { isRangeUncertain } from './prospects.ts';
 import { type Prefix, stepsThrough } from './stages.ts';
 
 export interface NewLog {
@@ -74,7 +74,7 @@ export function layOut(choice: Choice): Layout {
     version: choice.version,
   };
   const [, ...entries] = partitions.map((chosen) => addPartition(draft, chosen));
-  const listed = indexed(entries);
+  const listed = indexEntries(entries);
   const { logs, nextPartitionId, version } = draft;
   const mergedIds = history.newest.mergedIds.filter((id) => !listed.entries.has(id));
   const map = {
@@ -108,7 +108,7 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
   }
   draft.logs.push({ partitionId, parts, lastIndex, steps, sealedFor: undefined });
   const { entries } = draft.choice.history.newest;
-  const { placement = anywhere } =
+  const { placement = defaultPlacement } =
     entries.get(partitionId) ?? entries.get(stage?.replica.partitionId ?? 0) ?? {};
   return { partitionId, range, rangeVersion, origin: { kind: 'genesis' }, placement };
 }
@@ -122,8 +122,8 @@ function partsOf(prefix: Prefix | undefined): Prefix[] {
 /** The hashes that the stage may have, and that belong to other partitions. */
 function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
   if (range === undefined || stage === undefined) return [];
-  const known = isRangeDoubted(history, stage) ? undefined : rangeOf(history, stage);
-  const had = known ?? spaceAround(range.fromHash);
+  const known = isRangeUncertain(history, stage) ? undefined : rangeOf(history, stage);
+  const had = known ?? hashesOfSpaceAt(range.fromHash);
   return [
     { fromHash: had.fromHash, endHash: range.fromHash },
     { fromHash: range.endHash, endHash: had.endHash },
@@ -153,7 +153,7 @@ function stepsOf(
         if (sealedFor !== undefined) steps.set(index, { ...own, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
         // From here on it is the log of the split's target, which has the upper hashes.
-        const range = { ...spaceAround(step.range.fromHash), endHash: step.range.fromHash };
+        const range = { ...hashesOfSpaceAt(step.range.fromHash), endHash: step.range.fromHash };
         steps.set(index, deletionStep(draft, { ...own, range }));
       } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {
         steps.set(index, { ...own, voters: [], learners: [] });

@@ -15,7 +15,7 @@ import type { NewLog } from './layout.ts';
 import type { Losses, UnsettledMessage } from './messages.ts';
 import type { Prospect, Warning } from './prospects.ts';
 import { workflowsName } from './runs.ts';
-import { isDoubted } from './timelines.ts';
+import { mayHaveLostWrites } from './timelines.ts';
 
 const shownCountMax = 10;
 const shownLengthMax = 200;
@@ -31,9 +31,11 @@ export function withRecoverySteps(
   prospects: readonly Prospect[],
   { unreceived }: Losses,
 ): readonly NewLog[] {
-  if (!prospects.some(isDoubted)) return logs;
+  if (!prospects.some(mayHaveLostWrites)) return logs;
   const byId = new Map(prospects.map((each) => [each.partitionId, each]));
-  const hasLostWrites = prospects.some((each) => each.machine === workflowsName && isDoubted(each));
+  const hasLostWrites = prospects.some(
+    (each) => each.machine === workflowsName && mayHaveLostWrites(each),
+  );
   return logs.map((log) => {
     const prospect = byId.get(log.partitionId);
     if (prospect?.writtenAt === undefined) return log;
@@ -64,7 +66,7 @@ function groupBySize(messages: readonly LostMessage[]): LostMessage[][] {
 export function lossWarnings(prospects: readonly Prospect[], losses: Losses): Warning[] {
   const { unsettled, hasMessages, isComplete } = losses;
   const hasServices = prospects.some(({ machine = 'recipes' }) => machine !== 'recipes');
-  const partitionIds = prospects.filter(isDoubted).map(({ partitionId }) => partitionId);
+  const partitionIds = prospects.filter(mayHaveLostWrites).map(({ partitionId }) => partitionId);
   const emptied = new Set(
     prospects.flatMap(({ partitionId, writtenAt }) => (writtenAt === undefined ? partitionId : [])),
   );

@@ -1,8 +1,8 @@
 // Reads the entries that send and receive messages (commands sent by other commands) from the logs
 // that are kept in a recovery from a lost quorum.
 
-import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import type { Entry } from '../../raft/types.ts';
 import { decodeValue } from '../../services/service/formats.ts';
 import {

@@ -6,8 +6,8 @@
 // partition. A message is a command that another command has sent, possibly to another partition.
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
-import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { propertyOf } from '../../services/commands/thrown.ts';
@@ -115,10 +115,13 @@ export async function lossesOf(
   const all = [...found.values()].sort((one, other) => one.timestamp - other.timestamp);
   const repeated = await keptReceipts(contents, all);
   return {
-    unsettled: all.flatMap((each) => (repeated.has(each) ? [] : unsettledMessageOf(contents, each))),
+    unsettled: all.flatMap((each) =>
+      repeated.has(each) ? [] : unsettledMessageOf(contents, each),
+    ),
     unreceived: unreceivedOf(all),
     hasMessages,
-    isComplete: !isTruncated && !contents.logs.some((log) => mayHideMessages(log, firstTimes, timelines)),
+    isComplete:
+      !isTruncated && !contents.logs.some((log) => mayHideMessages(log, firstTimes, timelines)),
   };
 }
 
@@ -134,7 +137,9 @@ function namedIn(
     const sender = { service: step.service ?? '', space: logContext.space };
     return step.messages.map((each) => forgotten(each, sender));
   }
-  return step?.kind === 'batch' ? step.messages.flatMap((each) => received(each, step, logContext)) : [];
+  return step?.kind === 'batch'
+    ? step.messages.flatMap((each) => received(each, step, logContext))
+    : [];
 }
 
 function forgotten(
@@ -158,7 +163,10 @@ function received(
 ): MessageReference[] {
   const { timestamp, asked, answers, from, key, fromHash, hash, input, refusal } = relayed;
   if (asked !== undefined && answers !== undefined) {
-    const sender = { service: logContext.contents.system.map.machines[logContext.space] ?? '', space: logContext.space };
+    const sender = {
+      service: logContext.contents.system.map.machines[logContext.space] ?? '',
+      space: logContext.space,
+    };
     const ends = { from: key, key: from, fromHash: hash, hash: fromHash };
     const message = { ...sender, ...asked, ...ends, position: answers, tag: input };
     return [{ lost: 'receipt', timestamp, message, receiverSpace: space }];
@@ -173,7 +181,10 @@ function received(
 }
 
 /** The partition that has the other side of the message; undefined if its machine was removed. */
-function otherSidePartition({ system }: Contents, named: MessageReference): PartitionId | undefined {
+function otherSidePartition(
+  { system }: Contents,
+  named: MessageReference,
+): PartitionId | undefined {
   const { lost, message, receiverSpace } = named;
   const [space, hash] =
     lost === 'sending' ? [message.space, message.fromHash] : [receiverSpace, message.hash];

@@ -11,7 +11,7 @@ import { ConfChangeError, changedConfState } from '../../raft/membership.ts';
 import type { ConfState, LogIndex, ReplicaId } from '../../raft/types.ts';
 import { type Choice, type Chosen, rangeOf } from './choice.ts';
 import type { History } from './history.ts';
-import { compareEnds, type Replica } from './replicas.ts';
+import { compareLogEnds, type Replica } from './replicas.ts';
 import { isStranded, isSuspect, replicasOf, type Stage } from './stages.ts';
 import { isOlderCopy, type Survivor } from './survivors.ts';
 
@@ -44,7 +44,7 @@ export function prospectOf(
   const { partitionId, range, stage } = chosen;
   const { commitIndex = 0, throughIndex = 0, writtenAt, survivor } = stage ?? {};
   const isComplete =
-    stage && !isRangeDoubted(history, stage) && isFinal(stage) && isElectable(survivors, stage);
+    stage && !isRangeUncertain(history, stage) && isFinal(stage) && isElectable(survivors, stage);
   const outcome = isComplete ? 'complete' : stage ? 'uncertain' : 'lost';
   const unconfirmedCount = throughIndex - commitIndex;
   const machine = range && history.newest.machines[spaceOfHash(range.fromHash)];
@@ -61,12 +61,13 @@ export function prospectOf(
 }
 
 /** Whether the state may have other keys than its version says, or nobody knows which those are. */
-export function isRangeDoubted(history: History, stage: Stage): boolean {
+export function isRangeUncertain(history: History, stage: Stage): boolean {
   const { replica, version, isClosed, throughIndex } = stage;
   if (version > 0 && rangeOf(history, stage) === undefined) return true;
   // A machine's own store, or a snapshot of it, may have passed the step.
   return (
-    isClosed && (isInMachineStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
+    isClosed &&
+    (isInMachineStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
   );
 }
 
@@ -82,7 +83,7 @@ function isFinal({ replica, throughIndex }: Stage): boolean {
  */
 function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
   const granted = replicasOf(survivors, stage.replica.partitionId)
-    .filter(({ replica }) => !isDamaged(replica) && compareEnds(stage.replica, replica) >= 0)
+    .filter(({ replica }) => !isDamaged(replica) && compareLogEnds(stage.replica, replica) >= 0)
     .filter(({ survivor }) => !isOlderCopy(survivor, survivors))
     .map(({ survivor }) => survivor.replicaId);
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
@@ -172,7 +173,7 @@ function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator
   const oldId = (parent ?? stage).replica.partitionId;
   if (oldId !== partitionId)
     yield `made from the log of partition ${oldId}, whose entries are applied under the new id; tickets among them get new names`;
-  if (isRangeDoubted(history, stage)) yield 'the copy may lack a part of its range altogether';
+  if (isRangeUncertain(history, stage)) yield 'the copy may lack a part of its range altogether';
   if (replica.hasEarlyGap)
     yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
   if (isInMachineStore(replica))

@@ -20,7 +20,7 @@ import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { drawNonce } from '../../time/seed.ts';
-import { type Choice, choose } from './choice.ts';
+import { type Choice, choosePartitions } from './choice.ts';
 import { type Contents, gapTableOf, logItems, writeSnapshots } from './contents.ts';
 import { type Layout, layOut } from './layout.ts';
 import { lossWarnings, withRecoverySteps } from './lost-message-delivery.ts';
@@ -78,7 +78,7 @@ export async function prepareRecovery(
   const roster = genesisState(checkMembers(members), 1);
   const survivors = await survivorsIn(stores);
   const newCluster = { survivors, roster, attempt };
-  const best = choose(survivors);
+  const best = choosePartitions(survivors);
   const choice = await withoutSuperseded(best, contentsOf(newCluster, best));
   const { spaces, ...kept } = contentsOf(newCluster, choice);
   const { map } = kept.system;

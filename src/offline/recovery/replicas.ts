@@ -6,10 +6,10 @@
 // stored state. A step is an entry of a split or merge.
 
 import type { RangeStep } from '../../cluster/map-format.ts';
-import { stepIn } from '../../node/replica/range-versions.ts';
+import { rangeStepIn } from '../../node/replica/range-versions.ts';
 import { baseDescriptor } from '../../node/replica/snapshots/stored.ts';
-import { hasPayload, isWrite } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadTimestamp } from '../../node/shared/formats/payload.ts';
+import { hasPayload, isWrite } from '../../node/shared/formats/session-entries.ts';
 import type { SnapshotDescriptor } from '../../node/shared/formats/snapshot-descriptor.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
@@ -124,7 +124,7 @@ export function endReplica(replica: Replica): void {
 }
 
 /** Raft's order of logs (§5.4.1): positive if `one` is more up to date. */
-export function compareEnds(one: Replica, other: Replica): number {
+export function compareLogEnds(one: Replica, other: Replica): number {
   return one.last.term - other.last.term || one.last.index - other.last.index;
 }
 
@@ -153,7 +153,7 @@ function addEntry(replica: Replica, entry: Entry): void {
     return;
   }
   replica.last = { index, term };
-  const step = stepIn(entry);
+  const step = rangeStepIn(entry);
   const isWritten = isWrite(entry);
   // A leader appends neither a write nor a step while its log may hold a step that it has not
   // applied (`replica/ranges/fence.ts`).

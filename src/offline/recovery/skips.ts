@@ -12,7 +12,7 @@ import { metadataIn } from '../skip-entry.ts';
 type Items = (only?: PartitionId) => AsyncIterable<StoreItem>;
 
 /** @throws WAL_CORRUPT */
-export async function decidedItems(items: Items): Promise<Items> {
+export async function itemsWithoutSkipped(items: Items): Promise<Items> {
   const meta = await metadataIn(items(0));
   const skips = Map.groupBy(storedSkips(meta).skips, ({ partitionId }) => partitionId);
   const genesis = meta.get(metaKeys.genesis);

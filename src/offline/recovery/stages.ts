@@ -10,7 +10,7 @@ import { isBorrowed } from '../../node/shared/formats/snapshot-descriptor.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
-import { compareEnds, type LoggedStep, type Replica } from './replicas.ts';
+import { compareLogEnds, type LoggedStep, type Replica } from './replicas.ts';
 import type { Survivor } from './survivors.ts';
 
 /** A replica's log up to an index, with the other logs that applying it needs. */
@@ -68,7 +68,7 @@ function compareStages(one: Stage, other: Stage): number {
     // Without a quorum, Raft's rule alone could prefer uncommitted entries that a committed entry
     // has replaced (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
-    compareEnds(one.replica, other.replica) ||
+    compareLogEnds(one.replica, other.replica) ||
     by(({ parent }) => parent === undefined) ||
     by(({ replica }) => -replica.start.index)
   );
@@ -122,7 +122,10 @@ function termAt({ termRuns, base }: Replica, index: LogIndex): Term | undefined 
 }
 
 /** What the survivors have of a partition, usable or not. */
-export function replicasOf(survivors: readonly Survivor[], partitionId: PartitionId): ReplicaCopy[] {
+export function replicasOf(
+  survivors: readonly Survivor[],
+  partitionId: PartitionId,
+): ReplicaCopy[] {
   return survivors.flatMap((survivor) => {
     const replica = survivor.replicas.get(partitionId);
     return replica === undefined ? [] : { survivor, replica };
@@ -191,7 +194,8 @@ function sourceOf(
   if (stored !== undefined) return prefixOf(survivors, stored, stored.replica.base.index);
   return preferIntact(
     copies.map((copy) => {
-      const commitIndex = copy.survivor === mergingSurvivor ? Infinity : knownCommitIndex(survivors, copy.replica);
+      const commitIndex =
+        copy.survivor === mergingSurvivor ? Infinity : knownCommitIndex(survivors, copy.replica);
       const seal = stepsThrough(copy.replica, commitIndex).find(
         (each) => each.step.version === step.version,
       );

@@ -44,7 +44,8 @@ function endOf({ replica, commitIndex, throughIndex }: Stage, terms: FirstIndexB
     const replicaTerm = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
     // An index up to `commitIndex` proves nothing: it may be from before an earlier recovery, after
     // which the terms began lower.
-    if (index > commitIndex && replicaTerm !== undefined && replicaTerm < term) end = Math.min(end, index - 1);
+    if (index > commitIndex && replicaTerm !== undefined && replicaTerm < term)
+      end = Math.min(end, index - 1);
   }
   return end;
 }

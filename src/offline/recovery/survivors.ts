@@ -17,10 +17,10 @@ import {
 } from '../../node/shared/formats/genesis-record.ts';
 import { metaKeys } from '../../node/shared/formats/meta.ts';
 import {
-  sessionTablePart,
   machinePart,
   type NamedSnapshot,
   partOf,
+  sessionTablePart,
 } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { storedData } from '../../node/shared/state-stream.ts';
 import { storedTime } from '../../node/shared/time/marks.ts';
@@ -32,7 +32,7 @@ import type { MemberStart, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { describeFacts } from '../inspection.ts';
 import { addItem, endReplica, newReplica, type Replica } from './replicas.ts';
-import { decidedItems } from './skips.ts';
+import { itemsWithoutSkipped } from './skips.ts';
 
 /** The closed store of a node of the old cluster. It is only read. */
 export interface OldStore {
@@ -74,7 +74,7 @@ export interface Survivor extends Identity {
 export async function survivorsIn(stores: readonly OldStore[]): Promise<Survivor[]> {
   const survivors: Survivor[] = [];
   for (const store of stores) {
-    const items = await decidedItems((only) => store.items(only));
+    const items = await itemsWithoutSkipped((only) => store.items(only));
     const survivor = await survivorIn({ path: store.path, snapshots: store.snapshots, items });
     for (const other of survivors) checkSameCluster(other, survivor);
     survivors.push(survivor);

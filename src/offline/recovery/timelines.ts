@@ -3,8 +3,12 @@
 // sent and received it.
 
 import { must } from '../../base/assert.ts';
-import { isWrite, sessionEntryIn, visitCommands } from '../../node/shared/formats/session-entries.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
+import {
+  isWrite,
+  sessionEntryIn,
+  visitCommands,
+} from '../../node/shared/formats/session-entries.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Contents } from './contents.ts';
@@ -23,7 +27,7 @@ export interface Timeline {
 }
 
 /** Whether a partition with keys may have lost writes. */
-export function isDoubted({ range, outcome }: Prospect): boolean {
+export function mayHaveLostWrites({ range, outcome }: Prospect): boolean {
   return range !== undefined && outcome !== 'complete';
 }
 
@@ -32,7 +36,9 @@ export async function timelinesOf(
   contents: Contents,
   prospects: readonly Prospect[],
 ): Promise<Map<PartitionId, Timeline>> {
-  const uncertain = new Map(prospects.filter(isDoubted).map((each) => [each.partitionId, each]));
+  const uncertain = new Map(
+    prospects.filter(mayHaveLostWrites).map((each) => [each.partitionId, each]),
+  );
   const logs = contents.logs.filter((log) => uncertain.has(log.sealedFor ?? log.partitionId));
   const timelines = new Map<PartitionId, Timeline>();
   for (const { partitionId, parts } of logs) {

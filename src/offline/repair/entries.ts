@@ -12,7 +12,7 @@ import {
 } from '../../raft/types.ts';
 import type { StoreItem } from '../../wal/closed/store-reader.ts';
 import { fetchEntries, type LogPeer } from './peers.ts';
-import { type IndexRange, type PartitionNeed, refused } from './plan.ts';
+import { type IndexRange, type PartitionNeed, repairRefusal } from './plan.ts';
 
 /** The repair of one partition. */
 export interface PartitionRepair {
@@ -118,7 +118,7 @@ async function* fetchedRuns(ongoing: OngoingRepair, range: IndexRange): AsyncGen
   for await (const entries of fetchEntries(peer, partitionId, { ...range, from })) {
     const [first, ...others] = entries;
     if (isFirst && (first === undefined || last === undefined || !isSame(first, last)))
-      throw refused(
+      throw repairRefusal(
         `${peer.nodeId} has another entry ${range.from - 1} in partition ${partitionId} than this store, although both are committed`,
       );
     yield* checkedRun(ongoing, isFirst ? others : entries);
@@ -132,7 +132,7 @@ function* checkedRun(ongoing: OngoingRepair, entries: readonly Entry[]): Generat
     const { last } = ongoing;
     const joins = last === undefined || (entry.index === last.index + 1 && entry.term >= last.term);
     if (!joins)
-      throw refused(
+      throw repairRefusal(
         `entry ${entry.index} of term ${entry.term} does not join entry ${last.index} of term ${last.term} in partition ${partitionId}`,
       );
     ongoing.last = entry;
@@ -141,6 +141,7 @@ function* checkedRun(ongoing: OngoingRepair, entries: readonly Entry[]): Generat
 }
 
 function isSame(one: Entry, other: Entry): boolean {
-  const isSamePosition = one.index === other.index && one.term === other.term && one.kind === other.kind;
+  const isSamePosition =
+    one.index === other.index && one.term === other.term && one.kind === other.kind;
   return isSamePosition && Buffer.compare(payloadOf(one), payloadOf(other)) === 0;
 }

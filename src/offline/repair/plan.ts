@@ -42,18 +42,18 @@ export function needsOf(survey: StoreSurvey): PartitionNeed[] {
   const beyond = survey.damages.find(({ lost }) => lost === 'anything');
   if (beyond !== undefined) {
     const where = beyond.partitionId === undefined ? '' : ` of partition ${beyond.partitionId}`;
-    throw refused(
+    throw repairRefusal(
       `more than entries${where} is damaged (${beyond.what}); this node may have forgotten a vote`,
     );
   }
   const state = survey.damages.find(({ lost }) => lost === 'state');
   if (state !== undefined) {
-    throw refused(
+    throw repairRefusal(
       `the state at the base of partition ${state.partitionId} is damaged (${state.what}), and peers give entries only`,
     );
   }
   if (survey.damages.length < survey.damageCount)
-    throw refused(`${survey.damageCount} places are damaged`);
+    throw repairRefusal(`${survey.damageCount} places are damaged`);
   return survey.partitions
     .map((partition) => ({
       partition,
@@ -65,7 +65,7 @@ export function needsOf(survey: StoreSurvey): PartitionNeed[] {
 
 function needOf(partition: SurveyedPartition, damages: readonly StoreDamage[]): PartitionNeed {
   const { partitionId, hardState, base, lastIndex, termRuns } = partition;
-  if (hardState === undefined) throw refused(`partition ${partitionId} has no hard state`);
+  if (hardState === undefined) throw repairRefusal(`partition ${partitionId} has no hard state`);
   const commitIndex = Math.max(hardState.commitIndex, base?.index ?? 0);
   const found = damages.map(({ index = 1, lastIndex: last = Number.MAX_SAFE_INTEGER }) => ({
     from: index,
@@ -124,7 +124,7 @@ export function peerFor(need: PartitionNeed, peers: readonly LogPeer[]): LogPeer
     (one, other) => appliedBy(other, partitionId) - appliedBy(one, partitionId),
   );
   if (best !== undefined) return best;
-  throw refused(
+  throw repairRefusal(
     `no peer can give entries ${from} … ${last} of partition ${partitionId}: ${reasons.join(', ')}`,
   );
 }
@@ -163,7 +163,7 @@ export function checkUpToDate(need: PartitionNeed, committed: LogEnd): void {
 }
 
 /** The error for a repair that will not become possible later. */
-export function refused(reason: string): KommanderError {
+export function repairRefusal(reason: string): KommanderError {
   return new KommanderError(
     `the store cannot be repaired: ${reason}; nothing was written. Readmit the node with an empty directory, or restore a backup`,
     { code: 'REPAIR_REFUSED' },

@@ -11,18 +11,18 @@ import { syncDirectory } from '../../wal/directory/store-directory.ts';
 import { describeEntry } from '../inspection.ts';
 import {
   buildStore,
-  differences,
   namesIn,
-  notPlaced,
   partitionText,
   placeStore,
+  storeDifferences,
+  storeNotMovedError,
 } from '../stores/build.ts';
 import { withClosedStore } from '../stores/engines.ts';
 import { countedItems, entryCounter, type Progress } from '../stores/progress.ts';
 import { reportOf, type WalReport } from '../stores/report.ts';
 import { hardStateAfter, type PartitionRepair, repairedItems } from './entries.ts';
 import { fetchEntries, type LogPeer, type RepairPeers } from './peers.ts';
-import { appliedBy, checkUpToDate, isUpToDate, needsOf, peerFor, refused } from './plan.ts';
+import { appliedBy, checkUpToDate, isUpToDate, needsOf, peerFor, repairRefusal } from './plan.ts';
 
 export interface RepairResult {
   /** `resumed`: the repaired store of an earlier run was put in its place. */
@@ -86,13 +86,16 @@ async function repairsOf(
   repairPeers: RepairPeers,
 ): Promise<PartitionRepair[]> {
   const needs = needsOf(survey);
-  if (node?.clusterId === undefined) throw refused('the node that it belongs to cannot be read');
+  if (node?.clusterId === undefined)
+    throw repairRefusal('the node that it belongs to cannot be read');
   const peers: LogPeer[] = [];
   for (const url of repairPeers.urls) {
     const peer = await repairPeers.describe(url);
     const isOtherCluster = peer.clusterId !== node.clusterId;
     if (isOtherCluster || peer.nodeId === node.nodeId) {
-      const why = isOtherCluster ? `belongs to cluster ${peer.clusterId}` : 'is the damaged node itself';
+      const why = isOtherCluster
+        ? `belongs to cluster ${peer.clusterId}`
+        : 'is the damaged node itself';
       throw new KommanderError(
         `${url} ${why}: give the peers of node ${node.nodeId} in cluster ${node.clusterId}`,
         { code: 'WRONG_CLUSTER', details: { url } },
@@ -119,14 +122,14 @@ async function newEnd(
   const { partitionId } = need;
   // With a longer log, the replica would ignore the snapshot that brings it back to this node.
   if (states.get(partitionId)?.isReleased === true)
-    throw refused(
+    throw repairRefusal(
       `the end of partition ${partitionId}, which was moved to other nodes, is damaged`,
     );
   const mergeIndex = await firstMergeWithoutSource({ need, peer }, states);
   const index = mergeIndex === undefined ? appliedBy(peer, partitionId) : mergeIndex - 1;
   const committed = { index, term: await termAt(peer, partitionId, index) };
   if (mergeIndex !== undefined && !isUpToDate(need, committed))
-    throw refused(
+    throw repairRefusal(
       `entry ${mergeIndex} of partition ${partitionId} is a merge whose source has no sealed snapshot in this store`,
     );
   checkUpToDate(need, committed);
@@ -157,7 +160,7 @@ async function termAt(peer: LogPeer, partitionId: number, index: LogIndex): Prom
   for await (const [entry] of fetchEntries(peer, partitionId, { from: index, last: index })) {
     if (entry !== undefined) return entry.term;
   }
-  throw refused(`${peer.nodeId} has no entry ${index} of partition ${partitionId}`);
+  throw repairRefusal(`${peer.nodeId} has no entry ${index} of partition ${partitionId}`);
 }
 
 /** What is wrong with the new store. Only the repaired parts may differ from the damaged one. */
@@ -172,7 +175,7 @@ function problemsIn(
     damageCount: 0,
     partitions: survey.partitions.filter(({ partitionId }) => !repaired.has(partitionId)),
   });
-  const problems = differences(others(before), others(found));
+  const problems = storeDifferences(others(before), others(found));
   if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
   for (const [partitionId, repair] of repaired) {
     const [was, is] = [before, found].map(({ partitions }) =>
@@ -216,7 +219,7 @@ async function swap(target: string, draft: string): Promise<string> {
     if (names.includes(name)) continue;
     const kept = resolve(dirname(target), name);
     await rename(target, kept).catch((cause: unknown) => {
-      throw notPlaced({ draft, target }, cause);
+      throw storeNotMovedError({ draft, target }, cause);
     });
     await placeStore(draft, target);
     await syncDirectory(dirname(target));

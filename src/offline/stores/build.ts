@@ -93,12 +93,12 @@ export async function placeStore(draft: string, target: string): Promise<void> {
     await rename(draft, target);
     await syncDirectory(dirname(resolve(target)));
   } catch (cause) {
-    throw notPlaced({ draft, target }, cause);
+    throw storeNotMovedError({ draft, target }, cause);
   }
 }
 
 /** A mount point cannot be renamed, but the files in it can be moved. */
-export function notPlaced(
+export function storeNotMovedError(
   { draft, target }: { readonly draft: string; readonly target: string },
   cause: unknown,
 ): KommanderError {
@@ -118,7 +118,7 @@ export function namesIn(path: string): Promise<readonly string[] | undefined> {
  * The differences between two stores, in words. Only the division of the entries into runs (stored
  * blocks) may differ.
  */
-export function differences(expected: StoreSurvey, found: StoreSurvey): string[] {
+export function storeDifferences(expected: StoreSurvey, found: StoreSurvey): string[] {
   const problems: string[] = [];
   if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
   if (metadataText(expected) !== metadataText(found))

@@ -4,7 +4,7 @@
 
 import { resolve, sep } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
-import { buildStore, differences, namesIn, placeStore } from './build.ts';
+import { buildStore, namesIn, placeStore, storeDifferences } from './build.ts';
 import { engineNamed, withClosedStore } from './engines.ts';
 import { countedItems, entryCounter, type Progress } from './progress.ts';
 import { reportOf } from './report.ts';
@@ -52,7 +52,7 @@ export async function convertStore(
       draft,
       source: from,
       items,
-      check: (found) => differences(survey, found),
+      check: (found) => storeDifferences(survey, found),
     });
     await placeStore(draft, to);
     return { from, to, partitionCount: survey.partitions.length, entryCount };

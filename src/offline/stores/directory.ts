@@ -46,7 +46,14 @@ export async function describeDirectory(
   const figures = diskFiguresAt(existingPath);
   const space = figures && diskSpaceOf(figures);
   const reserveBytes = engine === 'rocksdb' ? reserveBytesByDefault : freeBytesMin;
-  return { state, engine, present: existingPath, space, reserveBytes, fileSystemType: figures?.type ?? 0 };
+  return {
+    state,
+    engine,
+    present: existingPath,
+    space,
+    reserveBytes,
+    fileSystemType: figures?.type ?? 0,
+  };
 }
 
 /** A link that leads nowhere counts as present: a directory cannot be created in its place. */

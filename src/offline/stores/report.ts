@@ -52,7 +52,9 @@ function missingVotes(
   const missing: StoreDamage[] = [];
   for (const partitionId of partitionIds) {
     // Another damaged place may already explain the missing hard state.
-    const isAlreadyReported = unboundedDamages.some((each) => (each.partitionId ?? partitionId) === partitionId);
+    const isAlreadyReported = unboundedDamages.some(
+      (each) => (each.partitionId ?? partitionId) === partitionId,
+    );
     const { hardState, base, termRuns } = found.get(partitionId) ?? {};
     const logTerm = Math.max(base?.term ?? 0, termRuns?.at(-1)?.term ?? 0);
     if (isAlreadyReported || (hardState !== undefined && hardState.term >= logTerm)) continue;

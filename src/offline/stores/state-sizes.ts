@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import type { StateSize } from '../../node/shared/api/memory.ts';
 import { snapshotFileOf } from '../../wal/closed/snapshot-copy.ts';
 import { unlessMissing } from '../../wal/files/files.ts';
-import { finishedEnd } from '../../wal/snapshots/snapshot-files.ts';
+import { finishedSuffix } from '../../wal/snapshots/snapshot-files.ts';
 
 /**
  * The newest snapshot of each partition that holds keys, largest first.
@@ -17,7 +17,7 @@ export async function storedStates(data: string): Promise<StateSize[]> {
   const names = (await unlessMissing(readdir(directory))) ?? [];
   const snapshots = names.flatMap((name) => {
     const [, partition, index] = /^p([1-9]\d*)-i(\d+)-/.exec(name) ?? [];
-    if (partition === undefined || !name.endsWith(finishedEnd)) return [];
+    if (partition === undefined || !name.endsWith(finishedSuffix)) return [];
     return { name, partitionId: Number(partition), index: Number(index) };
   });
   snapshots.sort((one, other) => one.index - other.index);

@@ -18,7 +18,7 @@ export interface Stoppable {
  *
  * @throws INVALID_ARGUMENT
  */
-export async function stopPatiently(
+export async function stopGracefully(
   context: Context,
   { stopping, givingUp, ended }: Stoppable,
   patience: PatienceOptions = {},
@@ -28,13 +28,13 @@ export async function stopPatiently(
   const giveUp = (): void => givingUp.abort();
   const timer = context.clock.setTimer(patience.timeoutMs ?? 30_000, giveUp);
   const stopListening = onAbort(patience.signal, giveUp);
-  const over = Promise.race([ended, abortOf(givingUp.signal)]);
+  const over = Promise.race([ended, whenAborted(givingUp.signal)]);
   if (patience.timeoutMs !== undefined) await over;
   else if (!(await whileReachable(context, over))) giveUp();
   timer.cancel();
   stopListening();
 }
 
-export function abortOf(signal: AbortSignal): Promise<void> {
+export function whenAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => void onAbort(signal, resolve));
 }

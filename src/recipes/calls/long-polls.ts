@@ -37,7 +37,7 @@ export function answerText(answer: unknown): string {
   return JSON.stringify(answer) ?? '';
 }
 
-export function followingLink(remote: RemoteLink): Link {
+export function longPollingLink(remote: RemoteLink): Link {
   const followed = new WeakMap<AbortSignal, AttemptQueries>();
 
   async function hold(polled: PolledCall, ended: AbortSignal): Promise<void> {
@@ -80,8 +80,7 @@ export function followingLink(remote: RemoteLink): Link {
           questions.present = new Map();
           if (present.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
           for (const polled of present.values())
-            if (polled.heldText !== polled.answerText)
-              void hold(polled, ending.signal).then(wake);
+            if (polled.heldText !== polled.answerText) void hold(polled, ending.signal).then(wake);
         },
         end: () => ending?.abort(),
       };

@@ -4,7 +4,14 @@
 
 import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
-import { ask, type Context, checkWrite, dated, type RecipeWriteOptions, send } from './context.ts';
+import {
+  ask,
+  type Context,
+  checkWrite,
+  type RecipeWriteOptions,
+  send,
+  withStartTime,
+} from './context.ts';
 
 /** Whether the partition has version 2. The name is only for permissions. */
 export const switched: Operation<{ name: string }, boolean> = operation(
@@ -25,14 +32,17 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
 ): Promise<boolean> {
   command.check(fields);
   checkWrite(options);
-  const datedOptions = dated(context.clock, options);
+  const datedOptions = withStartTime(context.clock, options);
   const { idempotencyKey: _, ...limits } = options ?? {};
   const asking = ask(context, switched, { name: fields.name }, limits);
-  return (await asking.catch(ofEarlierRelease)) && (await send(context, command, fields, datedOptions));
+  return (
+    (await asking.catch(falseIfQueryUnknown)) &&
+    (await send(context, command, fields, datedOptions))
+  );
 }
 
 /** A replica of an earlier release does not know the query. */
-export function ofEarlierRelease(error: unknown): false {
+export function falseIfQueryUnknown(error: unknown): false {
   if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
   return false;
 }

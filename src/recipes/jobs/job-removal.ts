@@ -28,7 +28,10 @@ export function removeJob(scope: WritableScope, { item, state, dueMs }: FoundIte
  * Drops the delayed and ready jobs up to the id `throughId`. Later jobs are behind them in every
  * list, so producers cannot keep a drain from ending.
  */
-export function drainJobs(scope: WritableScope, throughId: number): { count: number; isDone: boolean } {
+export function drainJobs(
+  scope: WritableScope,
+  throughId: number,
+): { count: number; isDone: boolean } {
   const { queue } = scope;
   const { ready, extension } = queue;
   const isDue = ({ id }: StoredItem): boolean => id <= throughId;

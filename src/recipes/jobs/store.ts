@@ -6,7 +6,7 @@
 import { pauseAfterAttempt } from '../library.ts';
 import { aName, aNumber, type Log, laterOperation, type Operation, runAt } from '../operation.ts';
 import type { QueueExtension, Retries, State, StoredItem, StoredQueue } from '../state.ts';
-import { grow, limits, sizeOf, stateFull } from '../state.ts';
+import { limits, reserveSize, sizeOf, stateFull } from '../state.ts';
 import { appendItem, appendList, emptyList, shiftItems } from './list.ts';
 
 /** What a command works on. */
@@ -23,7 +23,7 @@ const unpackedMax = 1_024;
 const dueStepMs = 10;
 
 /** Undefined if the queue has no job. */
-export function placeOf(state: State, name: string, log?: Log): QueueScope | undefined {
+export function queueScopeOf(state: State, name: string, log?: Log): QueueScope | undefined {
   const queue = state.queues.get(name);
   return queue && { state, name, queue, log };
 }
@@ -45,7 +45,7 @@ export function addItem(
 ): number {
   const item = { id: state.lastItemId + 1, ...fields, attempt: 0 };
   const size = itemSize(name, item);
-  if (state.queuedSize === undefined) grow(state, size);
+  if (state.queuedSize === undefined) reserveSize(state, size);
   else if (state.queuedSize + size > limits.queuedSizeMax) throw stateFull('queuedSizeMax');
   else state.queuedSize += size;
   state.lastItemId = item.id;

@@ -153,7 +153,8 @@ function hold(
       ignoreFailure,
     );
     if (exists === false) end('it has expired');
-    if (exists === true && renewalSent.monotonicMs >= lastConfirmed.monotonicMs) lastConfirmed = renewalSent;
+    if (exists === true && renewalSent.monotonicMs >= lastConfirmed.monotonicMs)
+      lastConfirmed = renewalSent;
     return exists !== undefined;
   }
 

@@ -5,7 +5,7 @@
 
 import * as v from 'valibot';
 import { type Context, ignoreFailure, send } from '../calls/context.ts';
-import { placeOf, restoreItem, returnItem } from '../jobs/store.ts';
+import { queueScopeOf, restoreItem, returnItem } from '../jobs/store.ts';
 import { KommanderError, type ReadOptions } from '../library.ts';
 import {
   aName,
@@ -32,14 +32,14 @@ export const aLeaseRequest: {
  * @throws STATE_FULL
  */
 export function addLease(state: State, lease: Omit<StoredLease, 'renewalCount'>): number {
-  checkLeaseRoom(state);
+  checkLeaseLimit(state);
   state.lastToken += 1;
   state.leases.set(state.lastToken, { ...lease, renewalCount: 0 });
   return state.lastToken;
 }
 
 /** @throws STATE_FULL */
-export function checkLeaseRoom(state: State): void {
+export function checkLeaseLimit(state: State): void {
   if (state.leases.size >= limits.leasesMax) throw stateFull('leasesMax');
 }
 
@@ -107,7 +107,7 @@ function endLease(
   const lease = state.leases.get(token);
   if (lease === undefined) return;
   state.leases.delete(token);
-  const scope = placeOf(state, lease.name, log);
+  const scope = queueScopeOf(state, lease.name, log);
   const items = lease.batch?.items.values() ?? (lease.item && [lease.item]);
   if (items !== undefined && scope !== undefined) {
     for (const item of items) {

@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { emptyState, limits, type State } from '../state.ts';
-import { changesAfter, droppedMapsMax, remember, skipRevisions } from './history.ts';
+import { changesAfter, droppedMapsMax, recordChange, skipRevisions } from './history.ts';
 
 const half = 'x'.repeat(limits.historySizeMax / 2);
 
 function change(state: State, name: string, json = ''): number {
-  remember(state, { name, key: 'key', json, revision: state.revision + 1 });
+  recordChange(state, { name, key: 'key', json, revision: state.revision + 1 });
   return state.revision;
 }
 

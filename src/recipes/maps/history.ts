@@ -31,7 +31,7 @@ const pageSizeMax = 262_144;
 const droppedOf = new WeakMap<State, Dropped>();
 
 /** Adds the change with the next revision, and drops the oldest ones that no longer fit. */
-export function remember(state: State, change: StoredChange): void {
+export function recordChange(state: State, change: StoredChange): void {
   const { history, horizons } = state;
   state.revision = change.revision;
   history.set(change.revision, change);

@@ -14,8 +14,14 @@ import {
   operation,
   runAt,
 } from '../operation.ts';
-import { grow, type State, type StoredChange } from '../state.ts';
-import { type ChangesPage, changeSize, changesAfter, historyStartOf, remember } from './history.ts';
+import { reserveSize, type State, type StoredChange } from '../state.ts';
+import {
+  type ChangesPage,
+  changeSize,
+  changesAfter,
+  historyStartOf,
+  recordChange,
+} from './history.ts';
 
 export interface Key {
   readonly name: string;
@@ -106,14 +112,14 @@ function tryChange(
   if (ifRevision !== undefined && ifRevision !== (old?.revision ?? 0)) return undefined;
   if (old === undefined && json === undefined) return undefined;
   const change = { name, key, ...content, revision: state.revision + 1 };
-  grow(state, (json === undefined ? 0 : changeSize(change)) - changeSize(old));
+  reserveSize(state, (json === undefined ? 0 : changeSize(change)) - changeSize(old));
   if (old?.isExpiring) log?.cancelTimer(timerIdOf(old.revision));
   map.delete(key);
   if (json !== undefined) map.set(key, change);
   state.maps.set(name, map);
   state.horizons.set(name, historyStartOf(state, name));
   if (map.size === 0) for (const table of [state.maps, state.horizons]) table.delete(name);
-  remember(state, change);
+  recordChange(state, change);
   return change.revision;
 }
 

@@ -2,17 +2,17 @@
 // step. Read-only tokens see them, so they have names and counts, but no value and no error of a
 // job.
 
-import { harmless } from '../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { durationText } from '../../base/wording.ts';
 import type { Health } from '../../index.ts';
 import type { QueueStatus } from '../queues/types.ts';
 import type { ScheduleStatus } from '../schedules/schedule.ts';
-import { byText, firstOf } from '../watching/lists.ts';
+import { compareStrings, firstSorted } from '../watching/lists.ts';
 import {
   isStalled,
   lateMsOf,
   scheduleStateOf,
-  troubleMarks,
+  troubleThresholds,
   waitMsOf,
 } from '../watching/troubles.ts';
 
@@ -68,7 +68,7 @@ export function fullnessFindings(
   queues: readonly QueueStatus[],
   fullness: number,
 ): MachineFinding[] {
-  if (fullness < troubleMarks.fullness) return [];
+  if (fullness < troubleThresholds.fullness) return [];
   const depthOf = ({ ready, taken, delayed, failed }: QueueStatus): number =>
     ready + taken + delayed + failed;
   return [
@@ -140,16 +140,16 @@ function evidenceOf<Entry extends { readonly name: string }>(
   entries: readonly Entry[],
   { weight, line }: Pick<Wording<Entry>, 'weight' | 'line'>,
 ): string[] {
-  const heaviest = firstOf(
+  const heaviest = firstSorted(
     entries,
     5,
-    (one, other) => weight(other) - weight(one) || byText(one.name, other.name),
+    (one, other) => weight(other) - weight(one) || compareStrings(one.name, other.name),
   );
   return heaviest.map((entry) => `${quoted(entry.name)}: ${line(entry)}`);
 }
 
 function quoted(name: string): string {
-  return harmless(JSON.stringify(name));
+  return escapeControlCharacters(JSON.stringify(name));
 }
 
 function jobsText(count: number): string {

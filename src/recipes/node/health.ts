@@ -31,7 +31,10 @@ const labelledOf = new WeakMap<State, Map<string, number>>();
 const freshQueuesMax = 1_000;
 const keptMsPerQueue = 0.5;
 
-const cachedHealthOf = new WeakMap<State, { readonly health: Health | undefined; readonly atMs: number }>();
+const cachedHealthOf = new WeakMap<
+  State,
+  { readonly health: Health | undefined; readonly atMs: number }
+>();
 
 /** Undefined while there is nothing to watch. */
 export function healthOf(state: State, nowMs: number): Health | undefined {

@@ -9,7 +9,7 @@ import {
   type TypedPartition,
 } from '../../index.ts';
 import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
-import { ofEarlierRelease } from '../calls/version-check.ts';
+import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './machine.ts';
@@ -63,14 +63,18 @@ export function linkOf(
       ...(signal && { signal }),
     });
     // A read waits for a partition that does not exist yet.
-    await partition.query('run', { kind: 'lock.holder', name: '-' } as OperationCall, remainingLimits());
+    await partition.query(
+      'run',
+      { kind: 'lock.holder', name: '-' } as OperationCall,
+      remainingLimits(),
+    );
     if (version === 3) {
       const asking = partition.query(
         'run',
         { kind: idle.kind, call: copy } as OperationCall,
         remainingLimits(),
       );
-      const noOp = await asking.catch(ofEarlierRelease);
+      const noOp = await asking.catch(falseIfQueryUnknown);
       if (noOp) return (noOp as { readonly result: unknown }).result;
     }
     await node.requireVersion(partition.partitionId, version, remainingLimits());
@@ -126,7 +130,7 @@ export function partitionOf(
 }
 
 /** Undefined until the partition exists. */
-export function idOf({ partition }: NodeLink): PartitionId | undefined {
+export function partitionIdOf({ partition }: NodeLink): PartitionId | undefined {
   try {
     return partition.partitionId;
   } catch (error) {

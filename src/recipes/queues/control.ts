@@ -5,7 +5,7 @@
 import * as v from 'valibot';
 import { drainJobs, removeJob } from '../jobs/job-removal.ts';
 import { type FoundItem, findJob, jobsIn } from '../jobs/job-search.ts';
-import { dropItem, enqueue, placeOf, type QueueScope } from '../jobs/store.ts';
+import { dropItem, enqueue, type QueueScope, queueScopeOf } from '../jobs/store.ts';
 import {
   aName,
   aNumber,
@@ -39,7 +39,7 @@ export const listJobs: Operation<
     limit: aNumber(1, jobPageLimits.limitMax),
   },
   (recipesState, { name, state, offset, limit }) => {
-    const scope = placeOf(recipesState, name);
+    const scope = queueScopeOf(recipesState, name);
     const page: FoundItem[] = [];
     let [position, length] = [0, 0];
     for (const found of scope === undefined ? [] : jobsIn(scope, state)) {
@@ -57,7 +57,7 @@ export const find: Operation<QueueName & { id: number | string }, FoundItem | un
     'queue.find',
     { name: aName, id: v.union([aNumber(), aName]) },
     (state, { name, id }) => {
-      const scope = placeOf(state, name);
+      const scope = queueScopeOf(state, name);
       const number = typeof id === 'number' ? id : scope?.queue.extension?.ids.get(id);
       return scope === undefined || number === undefined ? undefined : findJob(scope, number);
     },
@@ -103,7 +103,7 @@ export const drain: Operation<QueueName & { throughId?: number | undefined }, Dr
     'queue.drain',
     { name: aName, throughId: v.optional(aNumber()) },
     (state, { name, throughId = state.lastItemId }, log) => {
-      const scope = placeOf(state, name);
+      const scope = queueScopeOf(state, name);
       return scope ? { ...drainJobs({ ...scope, log }, throughId), throughId } : nothingDrained;
     },
   ),
@@ -155,7 +155,7 @@ function jobOperation(
   };
   return {
     ...laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
-      const scope = placeOf(state, name, log);
+      const scope = queueScopeOf(state, name, log);
       const found = foundIn(scope, id);
       if (scope === undefined || found === undefined) return false;
       removeJob({ ...scope, log }, found);
@@ -164,6 +164,6 @@ function jobOperation(
     }),
     since: 3,
     idle: (state, { name, id }) =>
-      foundIn(placeOf(state, name), id) ? undefined : { result: false },
+      foundIn(queueScopeOf(state, name), id) ? undefined : { result: false },
   };
 }

@@ -9,8 +9,8 @@ import {
   countOffered,
   dropItem,
   failItem,
-  placeOf,
   type QueueScope,
+  queueScopeOf,
   restoreItem,
   takeItem,
 } from '../jobs/store.ts';
@@ -40,7 +40,7 @@ const suspectDelayMs = 1_000;
 
 const someIds = v.pipe(v.array(v.number()), v.maxLength(exchangeLimits.countMax));
 
-export const usualRetries: Retries = { attempts: 10, backoffMs: 1_000 };
+export const defaultRetries: Retries = { attempts: 10, backoffMs: 1_000 };
 
 export const aRetries: Readonly<Record<keyof Retries, v.GenericSchema<number>>> = {
   attempts: aNumber(1, 1_000_000),
@@ -101,7 +101,7 @@ export const exchange: Operation<WorkerExchange, Grant | undefined> = laterOpera
 
 function runExchange(state: State, request: WorkerExchange, log: Log): Grant | undefined {
   const { name, turn } = request;
-  const scope = placeOf(state, name, log);
+  const scope = queueScopeOf(state, name, log);
   if (scope === undefined) return undefined;
   const token = request.token || openLease(scope, request);
   const batch = leaseOf(state, { name, token })?.batch;

@@ -37,7 +37,7 @@ interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   runningCount: number;
 }
 
-export function changeOf<Value>(worker: WorkerState<Value>): Promise<void> {
+export function nextChangeOf<Value>(worker: WorkerState<Value>): Promise<void> {
   worker.change ??= Promise.withResolvers();
   return worker.change.promise;
 }
@@ -57,7 +57,7 @@ export function noteGrant<Value>(
 }
 
 /** How many jobs the next exchange asks for. */
-export function roomOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
+export function freeSlotsOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
   if (worker.stopping.aborted || !(worker.isReady || isWriting)) return 0;
   return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);
 }
@@ -76,18 +76,22 @@ export async function workUnderLease<Value>(
   let isOver = false;
   startJobs(worker, work, grant);
   for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !isOver); ) {
-    if (isOver || (endedCount() === 0 && (roomOf(worker) === 0 || lease.signal.aborted))) {
-      await changeOf(worker);
+    if (isOver || (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))) {
+      await nextChangeOf(worker);
       continue;
     }
     // More handlers may end in this turn of the event loop.
     if (work.runningCount > 0) await new Promise<void>((go) => worker.context.clock.defer(go));
     const done = work.done.splice(0, exchangeLimits.countMax);
     const failed = work.failed.splice(0, exchangeLimits.failedCountMax);
-    const count = lease.isHeld() ? Math.max(0, roomOf(worker, true) - endedCount()) : 0;
+    const count = lease.isHeld() ? Math.max(0, freeSlotsOf(worker, true) - endedCount()) : 0;
     const request = { ...worker.request, token: lease.token, turn: turn++, done, failed, count };
     const unstarted = work.unstarted.length > 0 && { unstarted: work.unstarted.splice(0) };
-    const answer = await sendExchange(worker, lease, unstarted ? { ...request, ...unstarted } : request);
+    const answer = await sendExchange(
+      worker,
+      lease,
+      unstarted ? { ...request, ...unstarted } : request,
+    );
     if (answer !== undefined) startJobs(worker, work, answer, done.length + failed.length > 0);
     else forget();
     isOver = answer === undefined;
@@ -178,7 +182,8 @@ class LeasedJob<Value> implements RunningJob<Value> {
     if (this.#signal !== undefined) return this.#signal;
     const { signal } = this.#lease;
     const jobController = new AbortController();
-    if (!this.#isOver) this.#stopListening = onAbort(signal, () => jobController.abort(signal.reason));
+    if (!this.#isOver)
+      this.#stopListening = onAbort(signal, () => jobController.abort(signal.reason));
     this.#signal = jobController.signal;
     return jobController.signal;
   }

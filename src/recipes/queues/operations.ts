@@ -9,19 +9,19 @@ import {
   dropItem,
   enqueue,
   failItem,
-  placeOf,
   type QueueScope,
+  queueScopeOf,
   removeFailedItem,
   takeItem,
   wake,
 } from '../jobs/store.ts';
 import type { LeaseId, LeaseRequest } from '../leases/table.ts';
-import { addLease, aLeaseId, aLeaseRequest, checkLeaseRoom, leaseOf } from '../leases/table.ts';
+import { addLease, aLeaseId, aLeaseRequest, checkLeaseLimit, leaseOf } from '../leases/table.ts';
 import type { Log, Operation, Operations } from '../operation.ts';
 import { aName, aNumber, laterOperation, operation } from '../operation.ts';
 import type { State, StoredFailure, StoredItem, StoredQueue } from '../state.ts';
 import { add, addAll, push } from './add-commands.ts';
-import { exchange, usualRetries } from './exchange.ts';
+import { defaultRetries, exchange } from './exchange.ts';
 import type { QueueCounts, QueueSize } from './types.ts';
 
 interface QueueName {
@@ -33,9 +33,9 @@ export const listLengthMax = 1_048_576;
 
 export const take: Operation<LeaseRequest, (StoredItem & { token: number }) | undefined> =
   operation('queue.take', aLeaseRequest, (state, { name, nodeId, leaseMs }) => {
-    const scope = placeOf(state, name);
+    const scope = queueScopeOf(state, name);
     if (scope === undefined || countOffered(scope) === 0) return undefined;
-    checkLeaseRoom(state);
+    checkLeaseLimit(state);
     const item = takeItem(scope);
     return item && { ...item, token: addLease(state, { name, nodeId, leaseMs, item }) };
   });
@@ -55,7 +55,9 @@ export const fail: Operation<LeaseId & { error: string }, boolean> = laterOperat
   'queue.fail',
   { ...aLeaseId, error: anError },
   (state, { error, ...id }, log) =>
-    tryEndAttempt(state, { id, log }, (scope, item) => failItem(scope, item, error, usualRetries)),
+    tryEndAttempt(state, { id, log }, (scope, item) =>
+      failItem(scope, item, error, defaultRetries),
+    ),
 );
 
 export const retryFailed: Operation<QueueName & { id: number }, boolean> = failedOperation(
@@ -73,7 +75,7 @@ export const size: Operation<QueueName, QueueSize> = operation(
   'queue.size',
   { name: aName },
   (state, { name }) => {
-    const scope = placeOf(state, name);
+    const scope = queueScopeOf(state, name);
     return {
       ready: scope === undefined ? 0 : countOffered(scope),
       taken: scope?.queue.takenCount ?? 0,
@@ -127,7 +129,7 @@ function tryEndAttempt(
   end: (scope: QueueScope, item: StoredItem) => void,
 ): boolean {
   const lease = leaseOf(state, id);
-  const scope = lease && placeOf(state, lease.name, log);
+  const scope = lease && queueScopeOf(state, lease.name, log);
   if (lease?.item === undefined || scope === undefined) return false;
   state.leases.delete(id.token);
   end(scope, lease.item);
@@ -140,7 +142,7 @@ function failedOperation(
   move: (scope: QueueScope, item: StoredItem) => void,
 ): Operation<QueueName & { id: number }, boolean> {
   return laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
-    const scope = placeOf(state, name, log);
+    const scope = queueScopeOf(state, name, log);
     const item = scope && removeFailedItem(scope, id);
     if (scope !== undefined && item !== undefined) move(scope, item);
     return item !== undefined;

@@ -3,7 +3,7 @@
 // small concurrent pushes share one command, which costs the replicas far less than one each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
-import { ask, dated, ignoreFailure, send, writeOptions } from '../calls/context.ts';
+import { ask, ignoreFailure, send, withStartTime, writeOptions } from '../calls/context.ts';
 import { switched } from '../calls/version-check.ts';
 import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
@@ -37,7 +37,11 @@ const checkOptions = optionsCheck({
 });
 
 /** Resolves with the id of the job. */
-export async function pushJob(context: Context, job: Pushed, options?: PushOptions): Promise<number> {
+export async function pushJob(
+  context: Context,
+  job: Pushed,
+  options?: PushOptions,
+): Promise<number> {
   if (options !== undefined) checkOptions(options);
   const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = options ?? {};
   const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
@@ -56,7 +60,7 @@ export async function pushJob(context: Context, job: Pushed, options?: PushOptio
     }
   }
   writeGathered(context, pushes, name);
-  return pushAlone(context, job, settings, dated(context.clock, limits));
+  return pushAlone(context, job, settings, withStartTime(context.clock, limits));
 }
 
 async function pushAlone(
@@ -70,7 +74,8 @@ async function pushAlone(
   try {
     return await send(context, push, job, limits);
   } catch (pushError) {
-    const isFull = isKommanderError(pushError, 'STATE_FULL') && pushError.details.reason === 'sizeMax';
+    const isFull =
+      isKommanderError(pushError, 'STATE_FULL') && pushError.details.reason === 'sizeMax';
     if (!isFull || json === undefined) throw pushError;
     // Version 2 holds more. The caller's idempotency key now has the refusal as its result, so this
     // write needs another.

@@ -76,8 +76,15 @@ export function nextStep(
   const [interruptedRun] = view.interrupted;
   if (interruptedRun !== undefined) {
     const isRepeated =
-      policy.interrupted === 'repeat' && interruptedRun.attempt < attemptsMax && !isSkipped(interruptedRun.dueMs);
-    return { throughMs, nextMs, replaces: interruptedRun.token, dueMs: isRepeated ? interruptedRun.dueMs : undefined };
+      policy.interrupted === 'repeat' &&
+      interruptedRun.attempt < attemptsMax &&
+      !isSkipped(interruptedRun.dueMs);
+    return {
+      throughMs,
+      nextMs,
+      replaces: interruptedRun.token,
+      dueMs: isRepeated ? interruptedRun.dueMs : undefined,
+    };
   }
 
   if (nextMs > nowMs) return undefined;

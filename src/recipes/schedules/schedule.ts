@@ -2,7 +2,7 @@
 
 import * as v from 'valibot';
 import { ask, type Context, type RecipeWriteOptions } from '../calls/context.ts';
-import { stopPatiently } from '../calls/graceful-stop.ts';
+import { stopGracefully } from '../calls/graceful-stop.ts';
 import type { PatienceOptions } from '../calls/state-waits.ts';
 import { sendIfSwitched } from '../calls/version-check.ts';
 import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
@@ -10,7 +10,7 @@ import type { ReadOptions } from '../library.ts';
 import { errorText } from '../library.ts';
 import { aName, aNumber, anOption, optionsCheck } from '../operation.ts';
 import type { Definition, EndedRun, ScheduleRun, ScheduleView } from '../schedule-state.ts';
-import { type Caller, isOwn, type ScheduledTask, serve } from './caller.ts';
+import { type Caller, isOwn, type ScheduledTask, serveSchedule } from './caller.ts';
 import { dueTimesOf, type SchedulePolicy } from './plan.ts';
 import { aScheduleName, look, remove } from './table.ts';
 
@@ -119,11 +119,11 @@ function startSchedule(
     answeredRevision: undefined,
     doubtedMs: Number.NEGATIVE_INFINITY,
   };
-  const serving = serve(caller).finally(() => context.stops.delete(stop));
+  const serving = serveSchedule(caller).finally(() => context.stops.delete(stop));
   context.stops.add(stop);
 
   function stop(patience?: PatienceOptions): Promise<void> {
-    return stopPatiently(context, { stopping, givingUp, ended: serving }, patience);
+    return stopGracefully(context, { stopping, givingUp, ended: serving }, patience);
   }
 
   async function status(options?: ReadOptions): Promise<ScheduleStatus | undefined> {
@@ -143,10 +143,10 @@ async function statusOf(
   const view = await ask(context, look, { name }, options);
   if (view === undefined) return undefined;
   const times = caller !== undefined && isOwn(caller, view) ? caller.times : undefined;
-  return statusIn({ ...view, nextMs: view.nextMs ?? times?.after(view.throughMs) });
+  return scheduleStatusOf({ ...view, nextMs: view.nextMs ?? times?.after(view.throughMs) });
 }
 
-export function statusIn(view: ScheduleView): ScheduleStatus {
+export function scheduleStatusOf(view: ScheduleView): ScheduleStatus {
   const { name, cron, timeZone, nextMs, running } = view;
   const lost = view.interrupted.at(-1);
   return {

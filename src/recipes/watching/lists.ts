@@ -139,7 +139,7 @@ export function lockStatus({ locks, leases }: State, name: string): LockStatus {
 }
 
 /** The first `count` items in the order of `compare`, found without sorting them all. */
-export function firstOf<Each>(
+export function firstSorted<Each>(
   all: Iterable<Each>,
   count: number,
   compare: (one: Each, other: Each) => number,
@@ -155,12 +155,12 @@ export function firstOf<Each>(
   return kept.sort(compare).slice(0, count);
 }
 
-export function byText(one: string, other: string): number {
+export function compareStrings(one: string, other: string): number {
   return one < other ? -1 : Number(one > other);
 }
 
 function pageIn(all: Iterable<string>, { prefix, after, limit }: PageRequest): Page<string> {
   const rest = [...all].filter((name) => name > after && name.startsWith(prefix));
-  const entries = firstOf(rest, limit, byText);
+  const entries = firstSorted(rest, limit, compareStrings);
   return { entries, next: rest.length > limit ? entries.at(-1) : undefined };
 }

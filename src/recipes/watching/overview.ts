@@ -3,13 +3,13 @@
 import type { LockStatus } from '../locks/lock.ts';
 import { aNumber, type Operation, type Operations, operation } from '../operation.ts';
 import type { QueueStatus } from '../queues/types.ts';
-import { type ScheduleStatus, statusIn } from '../schedules/schedule.ts';
+import { type ScheduleStatus, scheduleStatusOf } from '../schedules/schedule.ts';
 import { viewOf } from '../schedules/steps.ts';
 import type { State } from '../state.ts';
 import {
   aPrefix,
-  byText,
-  firstOf,
+  compareStrings,
+  firstSorted,
   lockPage,
   lockStatus,
   queueNames,
@@ -45,8 +45,8 @@ export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = 
     ): Shown<Entry> => {
       const matching = all.filter(({ name }) => name.startsWith(prefix));
       const compare = (one: Entry, other: Entry): number =>
-        rank(other) - rank(one) || byText(one.name, other.name);
-      return { first: firstOf(matching, shownMax, compare), count: matching.length };
+        rank(other) - rank(one) || compareStrings(one.name, other.name);
+      return { first: firstSorted(matching, shownMax, compare), count: matching.length };
     };
     const queues = Array.from(queueNames(state), (name) => {
       const queue = queueStatus(state, name);
@@ -84,6 +84,6 @@ export const listOperations: Operations = { commands: [], freeing: [], queries, 
  */
 export function schedulesIn(state: State): ScheduleStatus[] {
   return Array.from(state.schedules ?? [], ([name, stored]) =>
-    statusIn(viewOf(state, name, { ...stored, nextMs: stored.nextMs ?? stored.nowMs })),
+    scheduleStatusOf(viewOf(state, name, { ...stored, nextMs: stored.nextMs ?? stored.nowMs })),
   );
 }

@@ -4,7 +4,7 @@
 import type { QueueStatus } from '../queues/types.ts';
 import type { ScheduleStatus } from '../schedules/schedule.ts';
 
-export const troubleMarks = {
+export const troubleThresholds = {
   /** Milliseconds for which a ready job may wait. */
   waitMs: 300_000,
   /**
@@ -25,7 +25,7 @@ export function waitMsOf({ readySinceMs }: QueueStatus, nowMs: number): number {
 }
 
 export function isStalled(queue: QueueStatus, nowMs: number): boolean {
-  return !queue.isPaused && waitMsOf(queue, nowMs) >= troubleMarks.waitMs;
+  return !queue.isPaused && waitMsOf(queue, nowMs) >= troubleThresholds.waitMs;
 }
 
 /**
@@ -41,8 +41,8 @@ export function scheduleStateOf(status: ScheduleStatus, nowMs: number): Schedule
   const startedMs = Math.max(0, ...running.map((run) => run.startedMs));
   const isOverdue =
     running.length === 0
-      ? lateMsOf(status, nowMs) >= troubleMarks.lateMs
-      : Math.min(lateMsOf(status, nowMs), nowMs - startedMs) >= troubleMarks.lateBehindRunMs;
+      ? lateMsOf(status, nowMs) >= troubleThresholds.lateMs
+      : Math.min(lateMsOf(status, nowMs), nowMs - startedMs) >= troubleThresholds.lateBehindRunMs;
   if (isOverdue) return 'overdue';
   if (last?.outcome === 'failed') return 'failed';
   return running.length > 0 ? 'running' : 'waiting';

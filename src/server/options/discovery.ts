@@ -5,7 +5,7 @@ import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
-import { writtenAscii } from '../../base/written-text.ts';
+import { decodeAsciiFile } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
 import type { Discovery, Endpoint, NodeId } from '../../index.ts';
@@ -136,7 +136,7 @@ export function secretLines(bytes: Uint8Array): readonly string[] {
 }
 
 function plainLines(bytes: Uint8Array): readonly string[] {
-  return linesOf(writtenAscii(bytes));
+  return linesOf(decodeAsciiFile(bytes));
 }
 
 function linesOf(text: string): readonly string[] {

@@ -12,9 +12,10 @@ import { backupAccessTable } from './backup.ts';
 import { usualPartitionCount } from './cluster.ts';
 import type { OptionRow } from './table.ts';
 import {
+  booleanFlag,
   byteCount,
-  calledEndpoint,
   choice,
+  connectEndpoint,
   directory,
   discovery,
   duration,
@@ -29,7 +30,6 @@ import {
   origins,
   replicationFactor,
   secret,
-  switched,
   trueOrFalse,
 } from './values.ts';
 
@@ -50,7 +50,7 @@ export const serveOptionTable = {
     note: 'the same as the argument FILE; without --node-id, the node is a cluster of one for development, with its data in ./data',
   },
   watch: {
-    value: switched,
+    value: booleanFlag,
     help: 'for development: restart when that module, or one that it imports, is edited',
   },
   worker: {
@@ -60,7 +60,7 @@ export const serveOptionTable = {
     otherwise: 'true, but false for a single node from kommander restore',
   },
   workerThread: {
-    value: switched,
+    value: booleanFlag,
     help: 'run the log, the network and the elections in a thread of their own',
     note: 'the option worker of openNode: a long command or query then costs no leadership',
   },
@@ -96,7 +96,7 @@ export const serveOptionTable = {
     otherwise: 'its address in the member list, or 127.0.0.1:8001',
   },
   advertise: {
-    value: calledEndpoint,
+    value: connectEndpoint,
     help: 'address at which other nodes reach this one',
     otherwise: 'its address in the member list, or --listen',
   },
@@ -114,7 +114,7 @@ export const serveOptionTable = {
     otherwise: 'no authentication, and loopback addresses only',
   },
   insecure: {
-    value: switched,
+    value: booleanFlag,
     help: 'allow unauthenticated access to this node and its HTTP API from other hosts',
     byDefault: false,
   },
@@ -335,7 +335,7 @@ export const serveOptionTable = {
     byDefault: 'info',
   },
   stopWithParent: {
-    value: switched,
+    value: booleanFlag,
     help: 'stop when the standard input ends, as it does when the parent process is gone',
     byDefault: false,
   },

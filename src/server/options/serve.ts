@@ -136,7 +136,10 @@ function secretInFile(name: string, { origin }: GivenOption): KommanderError {
 }
 
 /** Checks what depends on several options. */
-function validateCombinations(options: ServeOptions, given: ReadonlyMap<string, GivenOption>): void {
+function validateCombinations(
+  options: ServeOptions,
+  given: ReadonlyMap<string, GivenOption>,
+): void {
   const { wal, data } = options;
   const contradiction = clusterProblem(options, (name) => {
     const flag = flagOf(name);

@@ -121,7 +121,7 @@ export function choice<const Choices extends readonly string[]>(
 const thisMachine = '127.0.0.1';
 
 /** An address to connect to. */
-export const calledEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
+export const connectEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
 
 /** An address to listen on. As in other servers, `:PORT` means all addresses of the host. */
 export function listenEndpoint(portMin: 0 | 1): OptionValue<Endpoint> {
@@ -142,7 +142,7 @@ function endpoint(usualHost: string, portMin: 0 | 1): OptionValue<Endpoint> {
 }
 
 /** On when its flag stands alone. */
-export const switched: OptionValue<boolean> = {
+export const booleanFlag: OptionValue<boolean> = {
   schema: v.pipe(
     v.unknown(),
     v.transform(asBoolean),
@@ -158,7 +158,7 @@ function asBoolean(given: unknown): unknown {
 
 /** A switch whose help shows that its flag may say `false`. */
 export const trueOrFalse: OptionValue<boolean> = {
-  ...switched,
+  ...booleanFlag,
   placeholder: 'BOOLEAN',
   isOptional: true,
 };

@@ -30,7 +30,12 @@ import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
-import { importMachines, ofKeyStore, warningsOf, workFor } from './services.ts';
+import {
+  explainKeyStoreData,
+  importMachines,
+  startWorkflowWorker,
+  warningsOf,
+} from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 import { asEdited, fitDirectory } from './watch-mode.ts';
 
@@ -120,16 +125,18 @@ export async function openServer(
           options: { ...nodeOptions, machines: services.machines },
           open: (given) =>
             openNode({ ...given, splitBytes, splitWritesPerSecond, partitionsMin }).catch(
-              ofKeyStore,
+              explainKeyStoreData,
             ),
           givenFor: () => ({}),
         });
   services?.onOpen?.();
   const close = (): Promise<void> => node.close();
-  const stopWork = await workFor(options, node, observer).catch(async (error: unknown) => {
-    await close();
-    throw error;
-  });
+  const stopWork = await startWorkflowWorker(options, node, observer).catch(
+    async (error: unknown) => {
+      await close();
+      throw error;
+    },
+  );
   if (stopWork !== undefined) life.attach({ beforeClose: stopWork });
   return { node, http: api.endpoint, log, removed: removal.promise, close };
 }

@@ -117,7 +117,7 @@ export function warningsOf({ machines, worker, workerThread, data }: ServeOption
  *
  * @returns what stops it
  */
-export async function workFor(
+export async function startWorkflowWorker(
   { machines: file, worker, data }: ServeOptions,
   node: KommanderNode,
   observer: Observer,
@@ -145,7 +145,7 @@ export async function workFor(
 }
 
 /** Says in the words of the server why a directory cannot be opened with services alone. */
-export function ofKeyStore(error: unknown): never {
+export function explainKeyStoreData(error: unknown): never {
   if (!isKommanderError(error, 'INVALID_OPTION') || error.details.option !== 'stateMachine')
     throw error;
   const problem =

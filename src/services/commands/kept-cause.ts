@@ -5,7 +5,7 @@
 
 import { types } from 'node:util';
 import { MalformedBytesError } from '../../base/bytes.ts';
-import { FreeKommanderError } from '../../base/errors.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import { builtInOf } from '../../base/json-flaws.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
@@ -30,7 +30,7 @@ interface Walk {
 }
 
 /** Leaves out what is not data or closes a cycle, and each property that does not fit whole. */
-export function keptCause(thrown: unknown): StoredValue | undefined {
+export function serializeCause(thrown: unknown): StoredValue | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
   const walk: Walk = { room: causeSizeMax, path: [] };
   const kept = thrown === undefined ? undefined : storedValue(thrown, walk);
@@ -38,11 +38,11 @@ export function keptCause(thrown: unknown): StoredValue | undefined {
 }
 
 /** Builds a new value. Errors get the nearest built-in class. @throws MalformedBytesError */
-export function causeIn(kept: unknown, depth = 0): unknown {
+export function deserializeCause(kept: unknown, depth = 0): unknown {
   if (typeof kept !== 'object' || kept === null) return kept;
   // The entries of a Map are a level of their own.
   if (depth > 2 * depthMax) throw new MalformedBytesError('the cause of a failure is too deep');
-  if (Array.isArray(kept)) return kept.map((item) => causeIn(item, depth + 1));
+  if (Array.isArray(kept)) return kept.map((item) => deserializeCause(item, depth + 1));
   if (!Object.hasOwn(kept, '$')) return withFields({}, kept, { depth, enumerable: true });
   const { $: kind, value, hidden } = kept as Record<string, unknown>;
   if (kind === 'Object') return withFields({}, value, { depth, enumerable: true });
@@ -54,7 +54,7 @@ export function causeIn(kept: unknown, depth = 0): unknown {
     return Object.defineProperty(error, 'stack', { value: `${name}: ${reasonOf(error)}` });
   }
   if (!Array.isArray(value)) return typeof value === 'string' ? simpleIn(kind, value) : undefined;
-  const items = causeIn(value, depth) as unknown[];
+  const items = deserializeCause(value, depth) as unknown[];
   if (kind === 'Set') return new Set(items);
   return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
 }
@@ -103,7 +103,7 @@ function storedObject(object: object, walk: Walk): StoredValue | undefined {
   if (ArrayBuffer.isView(object)) return undefined;
   const errorClass = errorClassOf(object);
   if (errorClass !== undefined) {
-    const kind = object instanceof FreeKommanderError ? 'KommanderError' : errorClass;
+    const kind = object instanceof UntypedKommanderError ? 'KommanderError' : errorClass;
     return { $: kind, ...storedProperties(object, walk, true) };
   }
   const prototype: unknown = Object.getPrototypeOf(object);
@@ -149,13 +149,14 @@ function storedProperties(
     const isMessage = isThrown && name === 'message' && typeof property === 'string';
     const kept = isMessage ? reasonOf(property) : storedValue(property, walk);
     if (walk.room < 0 && isThrown) walk.room = room;
-    else if (kept !== undefined) (descriptor?.enumerable === true ? value : hidden).push([name, kept]);
+    else if (kept !== undefined)
+      (descriptor?.enumerable === true ? value : hidden).push([name, kept]);
   }
   return { value: Object.fromEntries(value), hidden: Object.fromEntries(hidden) };
 }
 
 function emptyError(kind: string): Error {
-  if (kind === 'KommanderError') return new FreeKommanderError('', { code: 'COMMAND_FAILED' });
+  if (kind === 'KommanderError') return new UntypedKommanderError('', { code: 'COMMAND_FAILED' });
   if (kind === 'AggregateError') return new AggregateError([]);
   return new (errorClasses.find(({ name }) => name === kind) ?? Error)();
 }
@@ -167,7 +168,7 @@ function withFields<Target extends object>(
 ): Target {
   // An assignment to `__proto__` would change the prototype.
   for (const [name, kept] of Object.entries(fields ?? {})) {
-    const value = causeIn(kept, depth + 1);
+    const value = deserializeCause(kept, depth + 1);
     Object.defineProperty(target, name, { value, enumerable, writable: true, configurable: true });
   }
   return target;

@@ -7,14 +7,14 @@ import { recogniseCopies } from '../../base/copies.ts';
 import {
   type ErrorCode,
   type ErrorDetails,
-  FreeKommanderError,
   isErrorCode,
   isErrorDetails,
   isKommanderError,
+  UntypedKommanderError,
 } from '../../base/errors.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 import { jsonIn } from '../data/json-codec.ts';
-import { causeIn, keptCause, type StoredValue } from './kept-cause.ts';
+import { deserializeCause, type StoredValue, serializeCause } from './kept-cause.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 interface ErrorFacts {
@@ -43,7 +43,7 @@ export class Failure {
   toError(isOfBatch: boolean): Error {
     const { message, code, details } = this.error;
     const options = { code, details, cause: this.#cause };
-    return new FreeKommanderError(
+    return new UntypedKommanderError(
       message,
       isOfBatch ? { ...options, mayHaveCommitted: true } : options,
     );
@@ -64,7 +64,7 @@ export function failureOf(what: string, thrown: unknown, bug?: Bug, isUndone = f
     message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown, isUndone) : ''}`,
     details: bug === undefined ? { reason } : { reason, bug },
   };
-  return new Failure({ ...facts, cause: keptCause(thrown) }, thrown);
+  return new Failure({ ...facts, cause: serializeCause(thrown) }, thrown);
 }
 
 /** The code of a `KommanderError`; undefined for any other value. It never throws. */
@@ -78,7 +78,7 @@ function kommanderErrorFactsOf(thrown: unknown): ErrorFacts | undefined {
   const code = codeOf(thrown);
   if (code === undefined) return undefined;
   // The copy is bounded, and later changes of the state do not reach it.
-  const details = causeIn(keptCause(propertyOf(thrown, 'details')));
+  const details = deserializeCause(serializeCause(propertyOf(thrown, 'details')));
   return isErrorDetails(details) ? { code, message: reasonOf(thrown), details } : undefined;
 }
 
@@ -117,7 +117,10 @@ export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
         typeof message === 'string' &&
         isErrorDetails(details)
       )
-        return new Failure({ code, message, details, cause: cause as StoredValue }, causeIn(cause));
+        return new Failure(
+          { code, message, details, cause: cause as StoredValue },
+          deserializeCause(cause),
+        );
       throw new MalformedBytesError('neither the result nor the failure of a command');
     },
   };

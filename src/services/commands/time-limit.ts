@@ -12,7 +12,7 @@ let caller: { readonly script: Script; readonly context: Context } | undefined;
  *
  * @returns whether it has finished
  */
-export function tryInTime(timeoutMs: number, work: () => void): boolean {
+export function tryWithTimeout(timeoutMs: number, work: () => void): boolean {
   caller ??= { script: new Script('work()'), context: createContext() };
   const { script, context } = caller;
   context.work = work;

@@ -25,7 +25,7 @@ const shownIssuesMax = 5;
 const depthMax = 4;
 
 /** If the verdict is a negative report, an error with the schema's message. */
-export function objectionIn(verdict: unknown, command: unknown): Error | undefined {
+export function validationErrorIn(verdict: unknown, command: unknown): Error | undefined {
   if (!isObject(verdict) || verdict === command) return undefined;
   const objection = reportedIn(verdict, command);
   if (objection === undefined) return undefined;

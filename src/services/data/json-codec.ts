@@ -2,8 +2,8 @@
 // that JSON would turn into another value is refused.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
-import { flawIn, isSoundParsed } from '../../base/json-flaws.ts';
-import { changedNumberIn } from '../../base/json-numbers.ts';
+import { flawIn, isParsedJsonValid } from '../../base/json-flaws.ts';
+import { precisionLossIn } from '../../base/json-numbers.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 
 /**
@@ -18,7 +18,7 @@ export const jsonCodec: Codec<unknown> = {
   },
   decode(bytes) {
     const value = jsonIn(bytes);
-    const flaw = isSoundParsed(value, 0) ? undefined : flawIn(value, 0);
+    const flaw = isParsedJsonValid(value, 0) ? undefined : flawIn(value, 0);
     if (flaw !== undefined) throw new MalformedBytesError(`the JSON has ${flaw.what}`);
     return value;
   },
@@ -26,7 +26,7 @@ export const jsonCodec: Codec<unknown> = {
 
 /** For the valid JSON of a client, whose language may have larger numbers. @throws TypeError */
 export function checkClientNumbers(bytes: Uint8Array): void {
-  const change = changedNumberIn(utf8Text(bytes));
+  const change = precisionLossIn(utf8Text(bytes));
   if (change !== undefined) throw new TypeError(change);
 }
 

@@ -37,7 +37,8 @@ export function* partsOf(row: Row): Generator<readonly Part[], undefined> {
       if (kind === 'Array') parts.push({ way: 'item', key: position, value: key });
       else if (kind === 'Set') parts.push({ way: 'values', key: position, value: key });
       else if (kind !== 'Map') parts.push(propertyPart(kind, key as string, cells[at++]));
-      else if (!isObject(key) && !isFunctionOrSymbol(key)) parts.push({ way: 'get', key, value: cells[at++] });
+      else if (!isObject(key) && !isFunctionOrSymbol(key))
+        parts.push({ way: 'get', key, value: cells[at++] });
       else
         parts.push(
           { way: 'keys', key: position, value: key },
@@ -58,7 +59,7 @@ export function labelOf({ way, key }: Part): string {
 }
 
 /** The path with one more step, or with `…` if it would become too long. */
-export function extended(path: string, label: string): string {
+export function extendedPath(path: string, label: string): string {
   if (path.length + label.length <= pathLengthMax && !path.endsWith('…')) return path + label;
   return path.endsWith('…') ? path : `${path}…`;
 }
@@ -74,7 +75,7 @@ export function* pathAlong(root: object, route: Integers, keyLists: KeyLists): S
     try {
       const part = yield* findPart(object, keyLists, isWanted);
       if (part === undefined) break;
-      path = extended(path, labelOf(part));
+      path = extendedPath(path, labelOf(part));
       object = part.value as object;
     } catch (error) {
       // The object itself is not data, so the path ends here.

@@ -15,7 +15,7 @@ export const pause: Uint8Array = new Uint8Array(0);
 export const stepWork = 8_192;
 
 /** Does all steps at once. */
-export function finished<Result>(steps: Steps<Result>): Result {
+export function runSteps<Result>(steps: Steps<Result>): Result {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
@@ -23,7 +23,7 @@ export function finished<Result>(steps: Steps<Result>): Result {
 }
 
 /** Does the steps with a turn of the event loop between them. A single step needs no turn. */
-export async function finishedInTurns<Result>(steps: Steps<Result>): Promise<Result> {
+export async function runStepsYielding<Result>(steps: Steps<Result>): Promise<Result> {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
@@ -33,7 +33,7 @@ export async function finishedInTurns<Result>(steps: Steps<Result>): Promise<Res
 }
 
 /** The same steps without their bytes. */
-export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
+export function* withoutBytes<Result>(steps: Steps<Result>): Steps<Result> {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
@@ -42,7 +42,7 @@ export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
 }
 
 /** Drops the generator at its end, which would otherwise keep a replaced state alive. */
-export function lettingGo(steps: Steps): IterableIterator<Uint8Array> {
+export function releasedAtEnd(steps: Steps): IterableIterator<Uint8Array> {
   let open: Steps | undefined = steps;
   const end = (): IteratorReturnResult<undefined> => {
     open?.return();

@@ -14,7 +14,7 @@ export interface Section {
 }
 
 /** Yields the bytes held after each step. @returns undefined if the sections are not captured */
-export function* capturing(
+export function* captureSections(
   sections: readonly Section[],
   budgetBytes: number,
 ): Generator<number, CapturedState[] | undefined> {

@@ -95,7 +95,8 @@ class SectionReader {
 
   async *take(byteLength: number): AsyncIterable<Uint8Array> {
     for (let remainingBytes = byteLength; remainingBytes > 0; ) {
-      const piece: Uint8Array | undefined = this.#buffered.pop() ?? (await this.#pieces.next()).value;
+      const piece: Uint8Array | undefined =
+        this.#buffered.pop() ?? (await this.#pieces.next()).value;
       if (piece === undefined) throw new MalformedBytesError('the snapshot ends too early');
       if (piece.byteLength > remainingBytes) this.#buffered.push(piece.subarray(remainingBytes));
       const taken = piece.subarray(0, remainingBytes);

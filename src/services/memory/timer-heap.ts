@@ -70,9 +70,9 @@ export class TimerHeap implements TimerTable {
         heap[2 * at + 1],
         heap[2 * at + 2],
       ];
-      const child = left && right && isBefore(right, left) ? right : left;
-      const isUp = parent !== undefined && isBefore(timer, parent);
-      const other = isUp ? parent : child && isBefore(child, timer) ? child : undefined;
+      const child = left && right && firesBefore(right, left) ? right : left;
+      const isUp = parent !== undefined && firesBefore(timer, parent);
+      const other = isUp ? parent : child && firesBefore(child, timer) ? child : undefined;
       if (other === undefined) break;
       heap[at] = other;
       [other.at, at] = [at, other.at];
@@ -86,7 +86,7 @@ function slotOf(key: string, id: string): string {
   return `${key.length}:${key}${id}`;
 }
 
-export function isBefore(one: Timer, other: Timer): boolean {
+export function firesBefore(one: Timer, other: Timer): boolean {
   if (one.dueMs !== other.dueMs) return one.dueMs < other.dueMs;
   return one.key === other.key ? one.id < other.id : one.key < other.key;
 }

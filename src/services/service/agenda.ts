@@ -9,9 +9,9 @@ import { canSplit } from '../validation.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
 import { workflowsKey } from './commands.ts';
-import { blockerOf, isCrowded } from './journal.ts';
-import { isUpgraded } from './journal-watermarks.ts';
-import { lacksRoom } from './messages/outgoing-messages.ts';
+import { blockingConsumerOf, isCrowdedByRefusals } from './journal.ts';
+import { isJournalUpgraded } from './journal-watermarks.ts';
+import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
 export function agendaOf(replica: Replica): Agenda {
@@ -23,7 +23,9 @@ export function agendaOf(replica: Replica): Agenda {
   const { definition } = version;
   const nextTimer = timers.first();
   // Timers wait while commands are refused.
-  const isTimerBlocked = nextTimer && (blockerOf(store, version) || lacksRoom(store, version, nextTimer.command));
+  const isTimerBlocked =
+    nextTimer &&
+    (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
   return {
     version: header.version,
@@ -47,7 +49,8 @@ export function agendaOf(replica: Replica): Agenda {
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
-    ...(currentVersion && currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
+    ...(currentVersion &&
+      currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };
 }
 
@@ -76,8 +79,8 @@ function dropsCommand({ former, commands }: Version): boolean {
 }
 
 function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
-  if (isUpgraded(store.header.marks)) return 'upgraded';
-  return isUpgradeAsked || isCrowded(store, version) ? 'wanted' : 'earlier';
+  if (isJournalUpgraded(store.header.marks)) return 'upgraded';
+  return isUpgradeAsked || isCrowdedByRefusals(store, version) ? 'wanted' : 'earlier';
 }
 
 function isOnDemand(versions: Versions, version: number): boolean {

@@ -1,8 +1,8 @@
 // Computes consumer lag, for findings and metrics: how far each named consumer is behind in one
 // replica's journal (its stored events). `header.marks` has the consumers' acknowledged positions.
 
-import { boundsOf, isBlocking, lowestOf } from './journal.ts';
-import { type Consumer, consumerIn, isUpgraded } from './journal-watermarks.ts';
+import { isBlocking, journalBoundsOf, lowestPositionOf } from './journal.ts';
+import { type Consumer, consumerIn, isJournalUpgraded } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import type { ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
@@ -27,7 +27,7 @@ const noLag = { pendingSinceMs: undefined, fullness: 0, isOvertaken: false, isBl
 /** Failed events outlast their consumer, and are listed under its name. */
 export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
   const { marks } = store.header;
-  if (marks.consumers.length === 0 && !isUpgraded(marks)) return [];
+  if (marks.consumers.length === 0 && !isJournalUpgraded(marks)) return [];
   const { failedCounts } = store.journal.tally;
   const names = new Set([...marks.consumers.map(({ name }) => name), ...failedCounts.keys()]);
   names.delete(failedName);
@@ -45,7 +45,7 @@ function lagOf(
 ): Omit<Backlog, 'name' | 'failedCount'> {
   const { header, journal } = store;
   const { lastPosition } = header.marks;
-  const { lowest, isOvertaken } = lowestOf(header.marks, consumer, 'event');
+  const { lowest, isOvertaken } = lowestPositionOf(header.marks, consumer, 'event');
   if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.after(position, 'event');
@@ -58,7 +58,7 @@ function lagOf(
       : journal.eventBytes(position, lastPosition);
   return {
     pendingSinceMs: pending?.timeMs,
-    fullness: bytes / boundsOf(version).bytesMax,
+    fullness: bytes / journalBoundsOf(version).bytesMax,
     isOvertaken,
     isBlocking: isBlocking(store, version, consumer),
   };

@@ -8,7 +8,11 @@ import type { Instance } from '../instance.ts';
 type WorkDescription = Pick<SlowWork, 'kind' | 'name' | 'unmovable'>;
 
 /** Reports work that has just ended, if it was slow. */
-export function noteHeld(instance: Instance<unknown>, what: WorkDescription, heldMs: number): void {
+export function reportIfSlow(
+  instance: Instance<unknown>,
+  what: WorkDescription,
+  heldMs: number,
+): void {
   const { kind, name, unmovable } = what;
   const isAvoidable = unmovable !== undefined && unmovable !== 'process';
   if (heldMs < (isAvoidable ? thresholds.unmovableMs : thresholds.slowMs)) return;
@@ -18,7 +22,7 @@ export function noteHeld(instance: Instance<unknown>, what: WorkDescription, hel
 }
 
 /** Runs work on the event loop, and reports it if it was slow, even if it has thrown. */
-export function holding<Result>(
+export function runAndReportIfSlow<Result>(
   instance: Instance<unknown>,
   what: WorkDescription,
   run: () => Result,
@@ -27,6 +31,6 @@ export function holding<Result>(
   try {
     return run();
   } finally {
-    noteHeld(instance, what, (instance.clock?.monotonicMs() ?? 0) - beganMs);
+    reportIfSlow(instance, what, (instance.clock?.monotonicMs() ?? 0) - beganMs);
   }
 }

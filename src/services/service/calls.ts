@@ -5,14 +5,14 @@
 import { types } from 'node:util';
 import { invalidArgument, type KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { watch } from '../../base/thenables.ts';
+import { onRejection } from '../../base/thenables.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';
 import type { Call } from '../call.ts';
 import type { Operation } from '../commands/operations.ts';
 import { parsed } from '../commands/schema.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import { jsonCodec } from '../data/json-codec.ts';
-import { passes } from './commands.ts';
+import { passesCheck } from './commands.ts';
 import { consumerCall } from './consumers.ts';
 import { callType, commandType, decodeCall, encodeCall, isKey, keyLengthMax } from './formats.ts';
 import { importCall } from './imports.ts';
@@ -39,7 +39,11 @@ export function keyOf({ options }: Operation, input: unknown): string {
  * The oldest version from which on every version has the operation with the same schema, so that
  * one input serves them all.
  */
-export function sameSince(versions: Versions, kind: 'commands' | 'queries', name: string): number {
+export function sameSchemaSince(
+  versions: Versions,
+  kind: 'commands' | 'queries',
+  name: string,
+): number {
   if (versions.builds !== undefined) return versions.newest.number;
   const { all, newest } = versions;
   const schema = newest[kind].get(name)?.options?.input;
@@ -55,7 +59,7 @@ export function entryOf(versions: Versions, command: unknown): ProposalInput {
   const { oldest, newest } = versions;
   const { apply, check, codec = jsonCodec } = newest.definition;
   if (apply === undefined) return { type: callType, data: encodeCall(callOf(versions, command)) };
-  if (!passes(check, command)) throw new Error('check() refused it');
+  if (!passesCheck(check, command)) throw new Error('check() refused it');
   const data = codec.encode(command);
   if (oldest.isPlain) return { type: commandType, data };
   const span = buildSpanOf(newest) ?? { firstVersion: oldest.number, lastVersion: newest.number };
@@ -71,11 +75,11 @@ function callOf(versions: Versions, command: unknown): Call {
     throw new Error(`it must be { name, input }; the names are ${[...commands.keys()].join(', ')}`);
   const input = parsed(operation.options?.input, given);
   if (types.isPromise(input)) {
-    watch(input, () => {});
+    onRejection(input, () => {});
     throw new Error('its schema is asynchronous, which only node.service() can wait for');
   }
   const { value } = input;
-  const firstVersion = sameSince(versions, 'commands', name);
+  const firstVersion = sameSchemaSince(versions, 'commands', name);
   const span = buildSpanOf(versions.newest) ?? { firstVersion, lastVersion };
   return { name, key: keyOf(operation, value), ...span, inputs: [value] };
 }

@@ -75,7 +75,11 @@ function isolatesKeys({ definition }: Version): boolean {
   return storageOf(definition)?.canSplit ?? definition.keyed === true;
 }
 
-function recordChange({ changes: log, listener }: Instance<unknown>, key: string, isWide: boolean): void {
+function recordChange(
+  { changes: log, listener }: Instance<unknown>,
+  key: string,
+  isWide: boolean,
+): void {
   if (log === undefined) return;
   if (log.length >= keptLength) [log.older, log.newer, log.length] = [log.newer, [], 0];
   log.newer.push(key);

@@ -3,16 +3,16 @@
 // metadata (`header`) records the id of that code, and a replica with other code refuses to
 // continue.
 
-import { FreeKommanderError } from '../../base/errors.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import { codeIdsMax } from '../../ports/service-steps.ts';
 import type { Header } from './header.ts';
-import { beginAnew, findVersion, lackOf, type Versions } from './versions.ts';
+import { findVersion, missingVersionError, startOverAdvice, type Versions } from './versions.ts';
 
 /**
  * Records the id of the state's version. Called after every entry, so that a replica that has
  * stopped in the middle of a migration ends up with the same header as the others.
  */
-export function noteCode(versions: Versions, header: Header): void {
+export function recordCodeId(versions: Versions, header: Header): void {
   const { version } = header;
   if (header.code?.version === version) return;
   const id = idAt(versions, version);
@@ -31,13 +31,13 @@ export function checkCode(versions: Versions, header: Header): void {
   if (versions.newest.definition._code === undefined || header.version === 0) return;
   const problem = (versions.builds ? buildProblemOf : problemOf)(versions, header);
   if (problem !== undefined)
-    throw new FreeKommanderError(`${problem}. ${beginAnew}`, { code: 'APPLY_FAILED' });
+    throw new UntypedKommanderError(`${problem}. ${startOverAdvice}`, { code: 'APPLY_FAILED' });
 }
 
 function buildProblemOf(versions: Versions, { version, code }: Header): string | undefined {
   const isNumbered = version <= (versions.builds?.lastNumber ?? 0);
   if (!isNumbered || findVersion(versions, version) === undefined)
-    return lackOf(versions, version).message;
+    return missingVersionError(versions, version).message;
   return code?.version === version ? otherCodeOf(versions, code) : undefined;
 }
 

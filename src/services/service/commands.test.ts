@@ -12,7 +12,7 @@ import { noOutcomes } from '../commands/recent-outcomes.ts';
 import { messageLengthMax } from '../commands/thrown.ts';
 import type { ApplyBug } from '../instance.ts';
 import { dataCodec } from '../table/data-codec.ts';
-import { outcomeOf, passes } from './commands.ts';
+import { outcomeOf, passesCheck } from './commands.ts';
 
 const codec = outcomeCodec(dataCodec);
 const entry = { partitionId: 1, index: 7, term: 1, timestamp: 0, restored: false };
@@ -170,11 +170,11 @@ test('a negative report of a schema refuses with its message, whatever fields th
   ];
   for (const fields of [{}, { success: false, error: 'own', issues: [{ message: 'own' }] }]) {
     const command = { by: 'x', ...fields };
-    for (const check of checks) assert.throws(() => passes(check, command), /: (by: )?wrong$/);
+    for (const check of checks) assert.throws(() => passesCheck(check, command), /: (by: )?wrong$/);
   }
-  assert.throws(() => passes(() => ({ success: false }), { by: 'x' }), /check\(\) refused it/);
-  for (const check of checks.slice(0, 2)) assert.ok(passes(check, { by: 1 }));
-  assert.ok(passes((value) => ({ value, error: undefined }), 1));
+  assert.throws(() => passesCheck(() => ({ success: false }), { by: 'x' }), /check\(\) refused it/);
+  for (const check of checks.slice(0, 2)) assert.ok(passesCheck(check, { by: 1 }));
+  assert.ok(passesCheck((value) => ({ value, error: undefined }), 1));
 });
 
 test('a parsed command passes although it looks like a negative report', () => {
@@ -187,7 +187,7 @@ test('a parsed command passes although it looks like a negative report', () => {
     { ok: false, value: 1 },
     { issues: [{ message: 'own' }] },
   ])
-    assert.ok(passes(structuredClone, command), JSON.stringify(command));
+    assert.ok(passesCheck(structuredClone, command), JSON.stringify(command));
   const schema = v.object({
     job: v.optional(v.number()),
     success: v.optional(v.boolean(), false),
@@ -199,7 +199,7 @@ test('a parsed command passes although it looks like a negative report', () => {
     { success: false, job: 1, more: 1 },
   ])
     assert.ok(
-      passes((given) => v.parse(schema, given), command),
+      passesCheck((given) => v.parse(schema, given), command),
       JSON.stringify(command),
     );
 });
@@ -213,17 +213,19 @@ test('a part of the command passes, and so does a copy of it with fewer fields',
   ]) {
     const command = { job: 7, runs: [{ result: { ...result, sentBy: 'probe' } }] };
     assert.ok(
-      passes(() => result, command),
+      passesCheck(() => result, command),
       JSON.stringify(result),
     );
-    assert.ok(passes(() => result, { ...result, sentBy: 'probe', at: 3 }));
-    assert.throws(() => passes(() => result, { job: 7, runs: [{ result: { success: true } }] }));
+    assert.ok(passesCheck(() => result, { ...result, sentBy: 'probe', at: 3 }));
+    assert.throws(() =>
+      passesCheck(() => result, { job: 7, runs: [{ result: { success: true } }] }),
+    );
   }
-  assert.ok(passes(({ error }) => error, { error: new Error('own') }));
-  assert.ok(passes(() => ({ ok: false }), { ok: 'false', more: 1 }));
+  assert.ok(passesCheck(({ error }) => error, { error: new Error('own') }));
+  assert.ok(passesCheck(() => ({ ok: false }), { ok: 'false', more: 1 }));
   const cyclic = { result: { success: false }, all: new Map() };
   cyclic.all.set('self', cyclic);
   const safeParse = (command: unknown) =>
     v.safeParse(v.object({ job: v.number('wrong') }), command);
-  assert.throws(() => passes(safeParse, cyclic), /job/);
+  assert.throws(() => passesCheck(safeParse, cyclic), /job/);
 });

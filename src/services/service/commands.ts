@@ -3,11 +3,11 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
-import { watch } from '../../base/thenables.ts';
+import { onRejection } from '../../base/thenables.ts';
 import type { Codec, CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
 import { type Bug, codeOf, type Failure, failureOf } from '../commands/outcome.ts';
 import { errorClassOf, isError, propertyOf, reasonOf } from '../commands/thrown.ts';
-import { objectionIn } from '../commands/verdict.ts';
+import { validationErrorIn } from '../commands/verdict.ts';
 import { copyOf } from '../data/copy.ts';
 import { NotDataError } from '../data/rows.ts';
 import type { AnyDefinition, CommandEntry, MachineDefinition } from '../definition.ts';
@@ -29,17 +29,17 @@ const problems: Readonly<Record<Bug, string>> = {
  *
  * @throws what `check` throws, and the error in a report such as `{ success: false }`
  */
-export function passes<Command>(
+export function passesCheck<Command>(
   check: ((command: Command) => unknown) | undefined,
   command: Command,
 ): boolean {
   if (check === undefined) return true;
   const verdict = check(command);
   if (types.isPromise(verdict)) {
-    watch(verdict, () => {});
+    onRejection(verdict, () => {});
     throw new Error('check() returned a promise, but must be synchronous');
   }
-  const objection = objectionIn(verdict, command);
+  const objection = validationErrorIn(verdict, command);
   if (objection !== undefined) throw objection;
   return verdict === undefined || Boolean(verdict) || (verdict === command && verdict !== false);
 }
@@ -89,7 +89,7 @@ export function copiedResult<Result>(
     if (copy !== undefined) return copy as Result;
   }
   // A promise is refused below; its rejection must not end the process too.
-  if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
+  if (typeof result === 'object' && types.isPromise(result)) onRejection(result, () => {});
   try {
     return resultCodec === undefined
       ? copyOf(result)
@@ -150,7 +150,7 @@ export function failureAt(step: Bug, error: unknown, circumstances: FailureConte
       name: 'entry-skipped',
       fields: { partitionId, index, error },
     });
-  else instance.onBug?.({ partitionId, index, error: reportable(error) });
+  else instance.onBug?.({ partitionId, index, error: loggableError(error) });
   const problem =
     error instanceof UnfinishedStatement
       ? 'the command is incomplete, and only its other changes stay'
@@ -167,7 +167,7 @@ export function isExhaustion(error: unknown): boolean {
 }
 
 /** The error if a logger can read its name, message and stack; else a copy of its message. */
-export function reportable(thrown: unknown): Error {
+export function loggableError(thrown: unknown): Error {
   try {
     const parts = isError(thrown) ? [thrown.name, thrown.message, thrown.stack ?? ''] : [undefined];
     if (parts.every((part) => typeof part === 'string')) return thrown as Error;

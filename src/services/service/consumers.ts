@@ -7,13 +7,13 @@
 // Each entry is idempotent. None has a result, because results pass the application's codec.
 
 import {
-  evenSpans,
   isSpans,
   isWhole,
   overlay,
-  piecesOf,
   type SpanRange,
   type Spans,
+  spansWithin,
+  uniformSpans,
 } from '../../base/hash-spans.ts';
 import { isName } from '../../base/option-table.ts';
 import { Failure } from '../commands/outcome.ts';
@@ -25,7 +25,7 @@ import {
   noteFailure,
   type RecordPosition,
   type RunnerWrite,
-  settleFailed,
+  retryOrRemoveFailed,
 } from './deliveries.ts';
 import { isKey } from './formats.ts';
 import { trimJournal } from './journal.ts';
@@ -33,15 +33,15 @@ import {
   addConsumer,
   type Consumer,
   consumerIn,
+  isJournalUpgraded,
   isListOf,
   isReadKind,
-  isUpgraded,
   type Marks,
   ownedRanges,
   type ReadKind,
 } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
-import { isJournalCursor, type JournalCursor, type Loss, startOf } from './pages.ts';
+import { isJournalCursor, type JournalCursor, type Loss, resumePositionsOf } from './pages.ts';
 import type { ServiceStore } from './store.ts';
 
 /** The name of the call. Those of the application cannot begin with `_`. */
@@ -72,21 +72,25 @@ export type ConsumerStep = { readonly name: string } & (
 const upgradedKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
 
 /** Whether a step is refused, as in earlier releases, only because the journal is not upgraded. */
-export function isEarlyStep({ header }: ServiceStore, step: unknown): boolean {
-  return !isUpgraded(header.marks) && upgradedKinds.includes((step as ConsumerStep | undefined)?.kind);
+export function needsUpgradedJournal({ header }: ServiceStore, step: unknown): boolean {
+  return (
+    !isJournalUpgraded(header.marks) &&
+    upgradedKinds.includes((step as ConsumerStep | undefined)?.kind)
+  );
 }
 
 /** Any program may have written the entry, so the step is checked. */
 export function applyConsumerStep(context: EntryContext, step: unknown): Failure | undefined {
   const { store, version } = context;
-  if (isEarlyStep(store, step) || !isStep(step))
+  if (needsUpgradedJournal(store, step) || !isStep(step))
     return invalid('the step of a consumer is not valid');
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
   const isReader = consumer?.isHold === false || step.name === failedName;
   if (step.kind === 'open') return openConsumer(marks, step);
   if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
-  else if (step.kind === 'settle' && (!step.isRetried || isReader)) settleFailed(context, step);
+  else if (step.kind === 'settle' && (!step.isRetried || isReader))
+    retryOrRemoveFailed(context, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
   else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
@@ -132,10 +136,10 @@ function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Fail
     return invalid(
       `"${name}" is in use as a ${isHold ? 'consumer' : 'hold'}; choose another name, or remove it`,
     );
-  const positions = evenSpans(0);
+  const positions = uniformSpans(0);
   for (const range of ownedRanges(marks, step.range)) {
     const given = isHold || existing === undefined ? step.positions : existing.positions;
-    const start = startOf(marks, { ...step, range, positions: given });
+    const start = resumePositionsOf(marks, { ...step, range, positions: given });
     if (typeof start === 'string') return cursorGone(start, name);
     overlay(positions, range, start.positions);
   }
@@ -200,8 +204,10 @@ export interface ConsumerProgress {
 export function consumersOf({ header: { marks }, journal }: ServiceStore): ConsumerProgress[] {
   return marks.consumers.map(({ name, positions }) => {
     const startAt = (range: SpanRange) =>
-      startOf(marks, { range, positions, from: 'first', refusals: false });
-    const starts = piecesOf(positions).flatMap((piece) => (piece.value > 0 ? startAt(piece) : []));
+      resumePositionsOf(marks, { range, positions, from: 'first', refusals: false });
+    const starts = spansWithin(positions).flatMap((piece) =>
+      piece.value > 0 ? startAt(piece) : [],
+    );
     const lowest = Math.min(
       ...starts.map((start) => (typeof start === 'string' ? 0 : start.lowest)),
     );

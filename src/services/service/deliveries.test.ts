@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { evenSpans } from '../../base/hash-spans.ts';
+import { uniformSpans } from '../../base/hash-spans.ts';
 import { deliveryLimits, forgetFinished, hashRange, isRunnerWrite } from './deliveries.ts';
 import type { Consumer } from './journal-watermarks.ts';
 
@@ -15,7 +15,7 @@ test('a consumer keeps only the latest of very many failures and losses', () => 
     failures: all.map((hash) => ({ hash, position: 2, count: 1, dueMs: 0 })),
     losses: all.map((hash) => ({ ...hashRange(hash), after: 1, through: 2, count: 1 })),
   };
-  const positions = evenSpans(1);
+  const positions = uniformSpans(1);
   const consumer: Consumer = { name: 'mails', isHold: false, positions, claims: [], deliveries };
   forgetFinished(consumer);
   assert.deepEqual(consumer.deliveries, {
@@ -29,7 +29,7 @@ test('an exchange is refused if it reports or takes too much', () => {
     isRunnerWrite({
       runner: 'a',
       leaseMs: 1_000,
-      positions: evenSpans(1),
+      positions: uniformSpans(1),
       failures: hashes(failedCount).map((hash) => ({ hash, position: 2, count: 1, backoffMs: 0 })),
       taken: hashes(takenCount).map((hash) => ({ ...hashRange(hash), after: 1, through: 2 })),
     });

@@ -11,19 +11,19 @@ import {
   advance,
   isSpans,
   isWhole,
-  piecesOf,
   type SpanRange,
   type Spans,
   spanAt,
+  spansWithin,
 } from '../../base/hash-spans.ts';
 import type { CommandEntry } from '../definition.ts';
 import { isKey } from './formats.ts';
-import { addRecord, boundsOf } from './journal.ts';
+import { addRecord, journalBoundsOf } from './journal.ts';
 import {
   type Consumer,
   isListOf,
+  isPositionRange,
   isReadKind,
-  isStretch,
   type LostDelivery,
   type PositionRange,
 } from './journal-watermarks.ts';
@@ -108,7 +108,13 @@ function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Posi
       it.after === after &&
       it.through === through,
   );
-  const loss: LostDelivery = { fromHash, endHash, after, through, count: (sameLoss?.count ?? 0) + 1 };
+  const loss: LostDelivery = {
+    fromHash,
+    endHash,
+    after,
+    through,
+    count: (sameLoss?.count ?? 0) + 1,
+  };
   consumer.deliveries = { failures, losses: [...losses.filter((it) => it !== sameLoss), loss] };
 }
 
@@ -117,7 +123,11 @@ function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Posi
  * attempt, or if failed records have reached their size limit, the record waits for another
  * attempt.
  */
-export function noteFailure(context: EntryContext, consumer: Consumer, report: FailureReport): void {
+export function noteFailure(
+  context: EntryContext,
+  consumer: Consumer,
+  report: FailureReport,
+): void {
   const { hash, position, count, backoffMs } = report;
   const acknowledged = spanAt(consumer.positions, hash).value;
   if (acknowledged === 0 || acknowledged >= position) return;
@@ -137,7 +147,7 @@ function tryStoreAsFailed(
   { position, final }: FailureReport,
 ): boolean {
   const { store, version } = context;
-  if (final === undefined || store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
+  if (final === undefined || store.journal.tally.bytes.failed >= journalBoundsOf(version).bytesMax)
     return false;
   const { key, id, attempt, error } = final;
   const found = recordAt(store, { position, key });
@@ -154,7 +164,7 @@ export function forgetFinished(consumer: Consumer): void {
   const { positions, deliveries } = consumer;
   if (deliveries === undefined) return;
   const isOpen = (range: SpanRange, position: number): boolean =>
-    piecesOf(positions, range).some(({ value }) => value > 0 && value < position);
+    spansWithin(positions, range).some(({ value }) => value > 0 && value < position);
   const { keptCountMax } = deliveryLimits;
   consumer.deliveries = {
     failures: deliveries.failures
@@ -170,7 +180,7 @@ export interface RecordPosition {
 }
 
 /** Removes a failed record, if it is there. A retry appends its event for this consumer alone. */
-export function settleFailed(
+export function retryOrRemoveFailed(
   context: EntryContext,
   { name: consumer, isRetried, ...position }: RecordPosition & { name: string; isRetried: boolean },
 ): void {
@@ -224,7 +234,7 @@ export function isRunnerWrite(step: RunnerWrite): boolean {
     isSpans(positions) &&
     isListOf(failures, isReport) &&
     failures.length <= deliveryLimits.reportedCountMax &&
-    isListOf(taken, isStretch) &&
+    isListOf(taken, isPositionRange) &&
     taken.length <= 2 * deliveryLimits.keyCountMax
   );
 }

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { evenSpans } from '../../base/hash-spans.ts';
+import { uniformSpans } from '../../base/hash-spans.ts';
 import { JournalList } from '../memory/journal-list.ts';
 import { firstHeader } from './header.ts';
 import { checkServiceInvariants } from './invariants.ts';
@@ -10,7 +10,7 @@ import { addConsumer, type Consumer } from './journal-watermarks.ts';
 import type { JournalRecord, Timer, TimerTable } from './store.ts';
 
 const consumer = (name: string): Consumer => {
-  return { name, isHold: false, positions: evenSpans(1), claims: [] };
+  return { name, isHold: false, positions: uniformSpans(1), claims: [] };
 };
 const record = (position: number): JournalRecord => {
   return { position, key: 'k', timeMs: 0, kind: 'event', name: 'sold', data: '1' };

@@ -7,7 +7,7 @@
 import { assert } from '../../base/assert.ts';
 import { recordBytes } from './journal.ts';
 import { JournalTally, type RecordKind } from './journal-tally.ts';
-import { gapCountMax, isMarks, isUpgraded, type Marks } from './journal-watermarks.ts';
+import { gapCountMax, isJournalUpgraded, isMarks, type Marks } from './journal-watermarks.ts';
 import type { ServiceStore } from './store.ts';
 
 type CheckedStore = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
@@ -39,7 +39,10 @@ function checkConsumers(marks: Marks): void {
     const runners = new Set(claims.map(({ runner }) => runner));
     assert(runners.size === claims.length, 'Invariant: a runner has one claim');
     const hasNoAttempts = !guarded && !deliveries && claims.every(({ taken }) => !taken);
-    assert(hasNoAttempts || isUpgraded(marks), 'Invariant: only an upgraded journal has attempts');
+    assert(
+      hasNoAttempts || isJournalUpgraded(marks),
+      'Invariant: only an upgraded journal has attempts',
+    );
   }
 }
 

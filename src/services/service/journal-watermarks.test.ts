@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allHashes, evenSpans } from '../../base/hash-spans.ts';
+import { allHashes, uniformSpans } from '../../base/hash-spans.ts';
 import { Failure } from '../commands/outcome.ts';
 import {
   noOutcomes,
@@ -22,7 +22,7 @@ import {
   noteDropped,
   splitMarks,
 } from './journal-watermarks.ts';
-import { startOf } from './pages.ts';
+import { resumePositionsOf } from './pages.ts';
 
 const range = { fromHash: 0, endHash: 100 };
 const merge = { range, sourceIndex: 5 };
@@ -35,9 +35,9 @@ function awayAndBack(marks: Marks): Marks {
 }
 
 function startAt(marks: Marks, position: number): number | string {
-  const start = startOf(marks, {
+  const start = resumePositionsOf(marks, {
     range,
-    positions: evenSpans(position),
+    positions: uniformSpans(position),
     from: 'first',
     refusals: false,
   });

@@ -8,15 +8,15 @@
 import { assert } from '../../base/assert.ts';
 import {
   allHashes,
-  evenSpans,
   isRange,
   isSpans,
   isWhole,
-  only,
   overlay,
-  piecesOf,
+  restrictedTo,
   type SpanRange,
   type Spans,
+  spansWithin,
+  uniformSpans,
   update,
 } from '../../base/hash-spans.ts';
 import type { LogIndex } from '../../raft/types.ts';
@@ -111,9 +111,9 @@ export function firstMarks(): Marks {
   return {
     lastPosition: firstPosition,
     trimAtMs: 0,
-    origins: evenSpans(0),
-    droppedEvents: evenSpans(firstPosition),
-    droppedRefusals: evenSpans(firstPosition),
+    origins: uniformSpans(0),
+    droppedEvents: uniformSpans(firstPosition),
+    droppedRefusals: uniformSpans(firstPosition),
     leaps: [],
     consumers: [],
   };
@@ -123,7 +123,7 @@ export function firstMarks(): Marks {
  * Whether the journal has the newer format, in which each kind of record has bounds of its own, and
  * consumers may have attempts.
  */
-export function isUpgraded({ trimAtMs }: Marks): boolean {
+export function isJournalUpgraded({ trimAtMs }: Marks): boolean {
   return typeof trimAtMs !== 'number';
 }
 
@@ -169,9 +169,9 @@ export function noteDropped(dropped: Spans, range: SpanRange, position: number):
 
 /** The hashes that no split has taken. A first partition does not know that it began with fewer. */
 export function ownedRanges({ droppedEvents }: Marks, within: SpanRange = allHashes): SpanRange[] {
-  const owned = evenSpans(0);
+  const owned = uniformSpans(0);
   overlay(owned, within, droppedEvents, (_old, value) => Math.sign(value));
-  return piecesOf(owned).flatMap(({ value, ...range }) => (value === 0 ? [] : [range]));
+  return spansWithin(owned).flatMap(({ value, ...range }) => (value === 0 ? [] : [range]));
 }
 
 /** Moves the positions that are at or within a gap to its end, which skips no record. */
@@ -193,17 +193,17 @@ export function splitMarks(
       ]
     : [range];
   const restrict = (spans: Spans): Spans => {
-    const part = evenSpans(0);
+    const part = uniformSpans(0);
     for (const each of keptRanges) overlay(part, each, spans);
     return part;
   };
   return {
     lastPosition: marks.lastPosition,
     trimAtMs: typeof marks.trimAtMs === 'number' ? marks.trimAtMs : { ...marks.trimAtMs },
-    origins: only(marks.origins, allHashes),
+    origins: restrictedTo(marks.origins, allHashes),
     droppedEvents: restrict(marks.droppedEvents),
     droppedRefusals: restrict(marks.droppedRefusals),
-    leaps: marks.leaps.flatMap((gap) => keptRanges.flatMap((each) => stretchWithin(gap, each))),
+    leaps: marks.leaps.flatMap((gap) => keptRanges.flatMap((each) => clippedToHashes(gap, each))),
     consumers: marks.consumers.map(({ name, isHold, positions, claims, guarded, deliveries }) => ({
       name,
       isHold,
@@ -220,11 +220,11 @@ function deliveriesWithin({ failures, losses }: Deliveries, ranges: SpanRange[])
     failures: failures.filter(({ hash }) =>
       ranges.some((it) => it.fromHash <= hash && hash < it.endHash),
     ),
-    losses: losses.flatMap((loss) => ranges.flatMap((range) => stretchWithin(loss, range))),
+    losses: losses.flatMap((loss) => ranges.flatMap((range) => clippedToHashes(loss, range))),
   };
 }
 
-export function stretchWithin<Part extends PositionRange>(gap: Part, range: SpanRange): Part[] {
+export function clippedToHashes<Part extends PositionRange>(gap: Part, range: SpanRange): Part[] {
   const fromHash = Math.max(gap.fromHash, range.fromHash);
   const endHash = Math.min(gap.endHash, range.endHash);
   return fromHash < endHash ? [{ ...gap, fromHash, endHash }] : [];
@@ -238,7 +238,7 @@ export function mergedMarks(
 ): Marks {
   const marks = splitMarks(target, { range, isRest: true });
   const other = splitMarks(source, { range, isRest: false });
-  if (isUpgraded(other)) upgradeMarks(marks);
+  if (isJournalUpgraded(other)) upgradeMarks(marks);
   const highest = Math.max(marks.lastPosition, other.lastPosition);
   // A side that has had no record since a restore has yet to skip the lost positions.
   const through = sourceIndex - highest >= gapLengthMin ? sourceIndex : highest;
@@ -254,7 +254,8 @@ export function mergedMarks(
     else {
       overlay(targetConsumer.positions, range, consumer.positions);
       targetConsumer.claims = joinedClaims([...targetConsumer.claims, ...consumer.claims]);
-      if (consumer.guarded?.length && !targetConsumer.guarded?.length) targetConsumer.guarded = consumer.guarded;
+      if (consumer.guarded?.length && !targetConsumer.guarded?.length)
+        targetConsumer.guarded = consumer.guarded;
       if (consumer.deliveries === undefined) continue;
       const { failures = [], losses = [] } = targetConsumer.deliveries ?? {};
       targetConsumer.deliveries = {
@@ -288,7 +289,7 @@ export function isMarks(value: unknown): value is Marks {
   const isClaim = (claim?: DeliveryLease): boolean =>
     typeof claim?.runner === 'string' &&
     isWhole(claim.untilMs) &&
-    isListOf(claim.taken ?? [], isStretch);
+    isListOf(claim.taken ?? [], isPositionRange);
   const isConsumer = (consumer?: Consumer): boolean =>
     typeof consumer?.name === 'string' &&
     isSpans(consumer.positions) &&
@@ -301,7 +302,7 @@ export function isMarks(value: unknown): value is Marks {
   return (
     [marks.lastPosition, ...trimTimes].every(isWhole) &&
     [marks.origins, marks.droppedEvents, marks.droppedRefusals].every(isSpans) &&
-    isListOf(marks.leaps, isStretch) &&
+    isListOf(marks.leaps, isPositionRange) &&
     isListOf(marks.consumers, isConsumer)
   );
 }
@@ -313,11 +314,11 @@ function isDeliveries(deliveries: Deliveries): boolean {
     failure.hash < allHashes.endHash;
   return (
     isListOf(deliveries?.failures, isFailure) &&
-    isListOf(deliveries.losses, (loss) => isStretch(loss) && isWhole(loss.count))
+    isListOf(deliveries.losses, (loss) => isPositionRange(loss) && isWhole(loss.count))
   );
 }
 
-export function isStretch(positionRange: PositionRange): boolean {
+export function isPositionRange(positionRange: PositionRange): boolean {
   return isRange(positionRange) && [positionRange.after, positionRange.through].every(isWhole);
 }
 

@@ -8,18 +8,18 @@
 
 import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
-import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
+import { allHashes, spansWithin, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
 import {
   type Consumer,
   forgetGaps,
-  isUpgraded,
+  isJournalUpgraded,
   type Marks,
   nextPosition,
   noteDropped,
   type ReadKind,
 } from './journal-watermarks.ts';
-import { startOf } from './pages.ts';
+import { resumePositionsOf } from './pages.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
@@ -41,7 +41,10 @@ export function addRecord(
   { key, kind, name, data, again }: Omit<JournalRecord, 'position' | 'timeMs'>,
 ): void {
   const { marks, timeMs } = store.header;
-  assert(kind !== 'failed' || isUpgraded(marks), 'Invariant: earlier releases know every record');
+  assert(
+    kind !== 'failed' || isJournalUpgraded(marks),
+    'Invariant: earlier releases know every record',
+  );
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
   trimJournal(store, version);
@@ -59,7 +62,7 @@ function originOf({ partitionId, index, timestamp }: CommandEntry): number {
 export function trimJournal(store: ServiceStore, version: Version): void {
   const { marks } = store.header;
   const { trimAtMs } = marks;
-  const bounds = boundsOf(version);
+  const bounds = journalBoundsOf(version);
   if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
   else
     for (const kind of readKinds)
@@ -103,7 +106,9 @@ function trim(
   return timeMs + Math.min(keptMs, trimPauseMs);
 }
 
-export function boundsOf({ definition: { journal = {} } }: Version): Required<JournalBounds> {
+export function journalBoundsOf({
+  definition: { journal = {} },
+}: Version): Required<JournalBounds> {
   const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = journal;
   const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = journal;
   return { keptMs, keptBytes, bytesMax };
@@ -111,19 +116,24 @@ export function boundsOf({ definition: { journal = {} } }: Version): Required<Jo
 
 /** The records above this position are held. */
 function heldPosition(marks: Marks): number {
-  return Math.min(...marks.consumers.map((it) => lowestOf(marks, it, 'event').lowest));
+  return Math.min(...marks.consumers.map((it) => lowestPositionOf(marks, it, 'event').lowest));
 }
 
 /** A consumer holds the records above `lowest`, but none for hashes in which it has lost some. */
-export function lowestOf(
+export function lowestPositionOf(
   marks: Marks,
   { positions }: Consumer,
   kind: ReadKind,
 ): { readonly lowest: number; readonly isOvertaken: boolean } {
   let [lowest, isOvertaken] = [Number.POSITIVE_INFINITY, false];
-  for (const { value, ...range } of piecesOf(positions)) {
+  for (const { value, ...range } of spansWithin(positions)) {
     if (value === 0) continue;
-    const start = startOf(marks, { range, positions, from: 'first', refusals: kind === 'refusal' });
+    const start = resumePositionsOf(marks, {
+      range,
+      positions,
+      from: 'first',
+      refusals: kind === 'refusal',
+    });
     if (typeof start === 'string') isOvertaken = true;
     else lowest = Math.min(lowest, start.lowest);
   }
@@ -133,14 +143,14 @@ export function lowestOf(
 /** For the sake of this consumer, no record of the kind above this position is dropped. */
 function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
   if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
-  return lowestOf(marks, consumer, kind).lowest;
+  return lowestPositionOf(marks, consumer, kind).lowest;
 }
 
 /** Whether the records that a consumer guards fill the journal. */
 export function isBlocking(store: ServiceStore, version: Version, consumer: Consumer): boolean {
   const { header, journal } = store;
   for (const kind of consumer.guarded ?? []) {
-    if (journal.tally.bytes[kind] <= boundsOf(version).bytesMax) continue;
+    if (journal.tally.bytes[kind] <= journalBoundsOf(version).bytesMax) continue;
     const [oldest] = journal.after(0, kind);
     if (oldest && oldest.position > guardedPosition(header.marks, consumer, kind)) return true;
   }
@@ -151,7 +161,7 @@ export function isBlocking(store: ServiceStore, version: Version, consumer: Cons
  * The consumer for whose sake no command may run. A command in memory cannot be undone, so it is
  * refused before it has shown whether it emits anything.
  */
-export function blockerOf(store: ServiceStore, version: Version): Consumer | undefined {
+export function blockingConsumerOf(store: ServiceStore, version: Version): Consumer | undefined {
   for (const consumer of store.header.marks.consumers)
     if (consumer.guarded !== undefined && isBlocking(store, version, consumer)) return consumer;
   return undefined;
@@ -161,7 +171,7 @@ export function blockerOf(store: ServiceStore, version: Version): Consumer | und
  * Whether refusals take so much space that a journal of an earlier release should be upgraded. That
  * prevents a downgrade to such a release, and so is not done without need.
  */
-export function isCrowded({ journal }: ServiceStore, version: Version): boolean {
-  const crowdingBytes = boundsOf(version).bytesMax / 16;
+export function isCrowdedByRefusals({ journal }: ServiceStore, version: Version): boolean {
+  const crowdingBytes = journalBoundsOf(version).bytesMax / 16;
   return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
 }

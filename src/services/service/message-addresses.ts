@@ -24,7 +24,7 @@ const addressKey = Symbol.for('kommander.command');
  * The commands of a definition, each labelled with its service and name. One function may serve
  * several commands, so each label goes on a copy of the function.
  */
-export function placedCommands({
+export function labelledCommands({
   name: service,
   version: number = 1,
   commands = {},
@@ -39,7 +39,7 @@ export function placedCommands({
 }
 
 /** Undefined for anything but a command of `service.commands`. */
-export function placeOf(command: unknown): CommandAddress | undefined {
+export function commandAddressOf(command: unknown): CommandAddress | undefined {
   return typeof command === 'function'
     ? (Reflect.get(command, addressKey) as CommandAddress)
     : undefined;
@@ -64,7 +64,7 @@ export function checkedAddress(
   input: unknown,
   prefix: string,
 ): ReturnType<typeof addressOf> {
-  const address = placeOf(target);
+  const address = commandAddressOf(target);
   const { service, command } = address ?? (Object(target) as Partial<CommandAddress>);
   if (address !== undefined && service === undefined)
     throw new TypeError(`${prefix}the service that has "${command}" needs the option name`);

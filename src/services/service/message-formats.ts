@@ -159,7 +159,7 @@ export interface LogHistory {
 }
 
 /** The content of a message, as far as a recovery needs it. */
-export type Said = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'tag' | 'refusal'>;
+export type MessageContent = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'tag' | 'refusal'>;
 
 /**
  * A message that has arrived, so that its sender may forget it. The fields after `from` serve only
@@ -173,12 +173,12 @@ export type Delivered = readonly [
   key: string,
   hash: number,
   receivedAt: Timestamp,
-  said?: Said,
+  said?: MessageContent,
 ];
 
 /** A message that its sender no longer has, and whose delivery may have been lost. */
 export interface LostMessage
-  extends Said,
+  extends MessageContent,
     Pick<Relayed, 'command' | 'key' | 'position' | 'from' | 'hash'>,
     Pick<Batch, 'service' | 'space'> {}
 
@@ -244,8 +244,8 @@ function isDelivered(given: Delivered): boolean {
   );
 }
 
-function isMessageContent(said: Said): boolean {
-  const { input, refusal = '', tag = '', caller, fromHash } = Object(said) as Said;
+function isMessageContent(said: MessageContent): boolean {
+  const { input, refusal = '', tag = '', caller, fromHash } = Object(said) as MessageContent;
   return (
     [input, refusal, tag].every((text) => typeof text === 'string') &&
     (caller === undefined || isCallerId(caller)) &&

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allHashes, evenSpans, type SpanRange } from '../../base/hash-spans.ts';
+import { allHashes, type SpanRange, uniformSpans } from '../../base/hash-spans.ts';
 import {
   isMessageMarks,
   isReceived,
@@ -20,7 +20,10 @@ const [low, high] = [
 ];
 
 function marksAt(range: SpanRange, position: number): MessageMarks {
-  return { senders: [], receipts: raised([], { space, ...range, positions: evenSpans(position) }) };
+  return {
+    senders: [],
+    receipts: raised([], { space, ...range, positions: uniformSpans(position) }),
+  };
 }
 
 /** How many of the first ten messages to a hash count as received. */
@@ -42,7 +45,11 @@ test('after a merge, each hash has received exactly what it had received before'
 });
 
 test('the marks of one service say nothing about the messages of another', () => {
-  const receiptOf = (own: number) => ({ space: own, ...allHashes, positions: evenSpans(own + 2) });
+  const receiptOf = (own: number) => ({
+    space: own,
+    ...allHashes,
+    positions: uniformSpans(own + 2),
+  });
   const receipts = [2, 0, 1].map(receiptOf).reduce(raised, noMessageMarks().receipts);
   assert.deepEqual(receipts, [0, 1, 2].map(receiptOf));
   assert.equal(receivedCount({ senders: [], receipts }, 0), 3);
@@ -51,7 +58,7 @@ test('the marks of one service say nothing about the messages of another', () =>
 test('marks never sink, leave other hashes alone, and become one where they are equal', () => {
   const receiptOf = (fromHash: number, endHash: number, position: number) => ({
     ...{ space, fromHash, endHash },
-    positions: evenSpans(position),
+    positions: uniformSpans(position),
   });
   const apart = [receiptOf(0, 10, 5), receiptOf(20, 30, 3), receiptOf(40, 50, 3)];
   assert.deepEqual(apart.reduce(raised, noMessageMarks().receipts), apart);

@@ -7,7 +7,6 @@
 import { assert } from '../../base/assert.ts';
 import {
   allHashes,
-  evenSpans,
   isRange,
   isSpans,
   isWhole,
@@ -15,6 +14,7 @@ import {
   type SpanRange,
   type Spans,
   spanAt,
+  uniformSpans,
 } from '../../base/hash-spans.ts';
 import { isKey } from './formats.ts';
 import { isListOf } from './journal-watermarks.ts';
@@ -48,13 +48,17 @@ export function isReceived(
 ): boolean {
   const { position, fromHash: senderHash, hash: receiverHash } = message;
   const watermarks = marks.receipts.find(
-    (each) => each.space === senderSpace && each.fromHash <= receiverHash && receiverHash < each.endHash,
+    (each) =>
+      each.space === senderSpace && each.fromHash <= receiverHash && receiverHash < each.endHash,
   );
   return watermarks !== undefined && position <= spanAt(watermarks.positions, senderHash).value;
 }
 
 /** A copy of `receipts` in which each watermark is at least that in `added`. */
-export function raised(receipts: readonly WatermarkRange[], added: WatermarkRange): WatermarkRange[] {
+export function raised(
+  receipts: readonly WatermarkRange[],
+  added: WatermarkRange,
+): WatermarkRange[] {
   const { space } = added;
   const ofSender = [...receipts.filter((each) => each.space === space), added];
   const bounds = [...new Set(ofSender.flatMap((each) => [each.fromHash, each.endHash]))];
@@ -62,9 +66,11 @@ export function raised(receipts: readonly WatermarkRange[], added: WatermarkRang
   const mergedRanges: WatermarkRange[] = [];
   for (const [at, endHash] of bounds.slice(1).entries()) {
     const fromHash = bounds[at] as number;
-    const covering = ofSender.filter((each) => each.fromHash <= fromHash && endHash <= each.endHash);
+    const covering = ofSender.filter(
+      (each) => each.fromHash <= fromHash && endHash <= each.endHash,
+    );
     if (covering.length === 0) continue;
-    const positions = evenSpans(0);
+    const positions = uniformSpans(0);
     for (const each of covering) overlay(positions, allHashes, each.positions, Math.max);
     const last = mergedRanges.at(-1);
     if (last?.endHash === fromHash && JSON.stringify(last.positions) === JSON.stringify(positions))

@@ -6,13 +6,14 @@
 import {
   isRange,
   isSpans,
-  only,
   overlay,
-  piecesOf,
+  restrictedTo,
   type SpanRange,
   type Spans,
+  spansWithin,
 } from '../../base/hash-spans.ts';
 import {
+  clippedToHashes,
   consumerIn,
   type Deliveries,
   type DeliveryLease,
@@ -20,7 +21,6 @@ import {
   type Marks,
   type PositionGap,
   passGaps,
-  stretchWithin,
 } from './journal-watermarks.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 
@@ -81,16 +81,17 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   const { marks, timeMs } = header;
   const named = request.consumer === undefined ? undefined : consumerIn(marks, request.consumer);
   const consumer = named?.isHold === false ? named : undefined;
-  const positions = only(consumer?.positions ?? request.positions, range);
+  const positions = restrictedTo(consumer?.positions ?? request.positions, range);
   if (request.ahead !== undefined)
     overlay(positions, range, request.ahead, (at, to) => {
       return at && Math.max(at, Math.min(to, marks.lastPosition));
     });
-  const isForeign = piecesOf(request.origins, range).some(
+  const isForeign = spansWithin(request.origins, range).some(
     (piece) =>
-      piece.value > 0 && piecesOf(marks.origins, piece).some(({ value }) => value !== piece.value),
+      piece.value > 0 &&
+      spansWithin(marks.origins, piece).some(({ value }) => value !== piece.value),
   );
-  const start = isForeign ? 'foreign' : startOf(marks, { ...request, positions });
+  const start = isForeign ? 'foreign' : resumePositionsOf(marks, { ...request, positions });
   if (typeof start === 'string') return start;
   const records: JournalRecord[] = [];
   let [through, count, length, isLast] = [start.lowest, 0, 0, !isProbe];
@@ -105,11 +106,11 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     records.push(record);
     length += record.key.length + record.data.length;
   }
-  const isKnown = piecesOf(positions, range).every(({ value }) => value > 0);
+  const isKnown = spansWithin(positions, range).every(({ value }) => value > 0);
   return {
     positions: start.positions,
-    origins: only(marks.origins, range),
-    leaps: marks.leaps.flatMap((gap) => stretchWithin(gap, range)),
+    origins: restrictedTo(marks.origins, range),
+    leaps: marks.leaps.flatMap((gap) => clippedToHashes(gap, range)),
     records,
     through: isLast ? marks.lastPosition : through,
     isLast,
@@ -120,28 +121,28 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
 }
 
 /** The positions at which reading resumes, and the lowest of them. */
-export function startOf(
+export function resumePositionsOf(
   marks: Marks,
   { range, positions: given, from, refusals }: JournalCursor,
 ): { readonly positions: Spans; readonly lowest: number } | Loss {
   const { lastPosition, leaps } = marks;
   const isLost =
-    piecesOf(given, range).some(({ value }) => value > lastPosition) ||
+    spansWithin(given, range).some(({ value }) => value > lastPosition) ||
     leaps
-      .flatMap((gap) => stretchWithin(gap, range))
+      .flatMap((gap) => clippedToHashes(gap, range))
       .some((gap) =>
-        piecesOf(given, gap).some(({ value }) => gap.after < value && value < gap.through),
+        spansWithin(given, gap).some(({ value }) => gap.after < value && value < gap.through),
       );
   if (isLost) return 'lost';
-  const dropped = only(marks.droppedEvents, range);
+  const dropped = restrictedTo(marks.droppedEvents, range);
   if (refusals) overlay(dropped, range, marks.droppedRefusals, Math.max);
-  const positions = only(given, range);
+  const positions = restrictedTo(given, range);
   overlay(positions, range, dropped, (position, oldest) => {
     return position || { first: firstPosition, oldest, now: lastPosition }[from];
   });
   passGaps(positions, leaps);
-  const pieces = piecesOf(positions, range);
-  if (pieces.some((piece) => piecesOf(dropped, piece).some(({ value }) => value > piece.value)))
+  const pieces = spansWithin(positions, range);
+  if (pieces.some((piece) => spansWithin(dropped, piece).some(({ value }) => value > piece.value)))
     return 'dropped';
   return { positions, lowest: pieces.reduce((low, { value }) => Math.min(low, value), Infinity) };
 }

@@ -2,9 +2,9 @@
 // by which the node tells it from whatever a raw state machine may throw. None shows any SQL,
 // because the caller may be a stranger.
 
-import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { causeIn, keptCause, type StoredValue } from '../commands/kept-cause.ts';
+import { deserializeCause, type StoredValue, serializeCause } from '../commands/kept-cause.ts';
 import { reasonOf } from '../commands/thrown.ts';
 
 /**
@@ -32,7 +32,7 @@ export function queryRefused(
   return new KommanderError(`${name} was refused: ${code}`, {
     code: 'COMMAND_REFUSED',
     details: { refusal: code, query: name },
-    cause: causeIn(keptCause(details)),
+    cause: deserializeCause(serializeCause(details)),
   });
 }
 
@@ -106,7 +106,7 @@ export function queryTooLarge(
   { name }: Pick<NamedQuery, 'name'>,
   { details }: KommanderError,
 ): KommanderError {
-  return new FreeKommanderError(
+  return new UntypedKommanderError(
     `the result of the query ${name} does not fit into the memory of node ${details.nodeId}; select fewer columns, read it in pages with LIMIT, or give the node more memory`,
     { code: 'MEMORY_FULL', details: { ...details, query: name } },
   );
@@ -114,7 +114,7 @@ export function queryTooLarge(
 
 /** Too many calls of the query wait for a reader. */
 export function queryQueueFull({ name }: NamedQuery, full: KommanderError): KommanderError {
-  return new FreeKommanderError(`the query ${name} is slow, and ${full.message}`, {
+  return new UntypedKommanderError(`the query ${name} is slow, and ${full.message}`, {
     code: 'QUEUE_FULL',
     details: { ...full.details, query: name },
   });
@@ -127,14 +127,14 @@ export function queryQueueFull({ name }: NamedQuery, full: KommanderError): Komm
 export function throwPacked(error: unknown): never {
   if (!isQueryError(error) || error.code !== 'COMMAND_REFUSED' || error.cause === undefined)
     throw error;
-  const details = { ...error.details, json: JSON.stringify(keptCause(error.cause)) };
-  throw new FreeKommanderError(error.message, { code: error.code, details });
+  const details = { ...error.details, json: JSON.stringify(serializeCause(error.cause)) };
+  throw new UntypedKommanderError(error.message, { code: error.code, details });
 }
 
 /** The reverse of `throwPacked`. */
 export function throwUnpacked(error: unknown): never {
   if (!isQueryError(error) || typeof error.details.json !== 'string') throw error;
   const { json, ...details } = error.details;
-  const cause = causeIn(JSON.parse(json) as StoredValue);
-  throw new FreeKommanderError(error.message, { code: error.code, details, cause });
+  const cause = deserializeCause(JSON.parse(json) as StoredValue);
+  throw new UntypedKommanderError(error.message, { code: error.code, details, cause });
 }

@@ -5,7 +5,7 @@
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { noOutcomes } from '../commands/recent-outcomes.ts';
 import { applyEntry, type Replica } from './apply-entry.ts';
-import { noteCode } from './code-ids.ts';
+import { recordCodeId } from './code-ids.ts';
 import { SchemaRunner } from './messages/schema-runner.ts';
 
 /** @returns as `applyEntry` */
@@ -13,8 +13,14 @@ export function repeatEntry(replica: Replica, entry: CommittedEntry): unknown {
   const { versions, store } = replica;
   const { machine } = replica.instance;
   const instance = { machine, state: store.state, outcomes: noOutcomes() };
-  const silentReplica = { versions, store, instance, failedTimers: {}, schemas: new SchemaRunner() };
+  const silentReplica = {
+    versions,
+    store,
+    instance,
+    failedTimers: {},
+    schemas: new SchemaRunner(),
+  };
   const outcome = applyEntry(silentReplica, entry);
-  if (versions.newest.definition._code !== undefined) noteCode(versions, store.header);
+  if (versions.newest.definition._code !== undefined) recordCodeId(versions, store.header);
   return outcome;
 }

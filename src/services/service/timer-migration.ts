@@ -4,7 +4,7 @@
 
 import { isDeepStrictEqual, types } from 'node:util';
 import { nextTurn } from '../../base/sleep.ts';
-import { watch } from '../../base/thenables.ts';
+import { onRejection } from '../../base/thenables.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Operation } from '../commands/operations.ts';
 import { parsed, type Schema } from '../commands/schema.ts';
@@ -12,7 +12,7 @@ import { reasonOf } from '../commands/thrown.ts';
 import { keyOf } from './calls.ts';
 import { decodeValue, encodeValue } from './formats.ts';
 import type { Timer, TimerTable } from './store.ts';
-import { formerOf, type Version, type Versions, versionsBetween } from './versions.ts';
+import { formerVersionOf, type Version, type Versions, versionsBetween } from './versions.ts';
 
 interface Span {
   readonly from: number;
@@ -32,7 +32,7 @@ export function migrateTimers(versions: Versions, timers: TimerTable, { from, to
         if (next === undefined) timers.delete(timer.key, timer.id);
         else if (next !== timer) timers.set(next);
       }
-    if (addsKeys(version, formerOf(versions, version))) giveKeys(version, timers);
+    if (addsKeys(version, formerVersionOf(versions, version))) giveKeys(version, timers);
   }
 }
 
@@ -81,7 +81,7 @@ export async function checkTimers(
     let timer: Timer | undefined = first;
     for (const version of steps) {
       timer &&= migratedTimer(version, timer);
-      const problem = timer && problemOf(timer, version, formerOf(versions, version));
+      const problem = timer && problemOf(timer, version, formerVersionOf(versions, version));
       if (problem === undefined) continue;
       const force = version.commands.has(first.command) ? ' --force' : '';
       const advice =
@@ -134,7 +134,7 @@ function schemaMismatchOf(
         ? undefined
         : { text: 'would change', value };
     }
-    watch(parsing, () => {});
+    onRejection(parsing, () => {});
     return { text: 'cannot check at once' };
   } catch (error) {
     return { text: `refuses (${reasonOf(error)})` };

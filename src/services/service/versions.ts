@@ -3,7 +3,7 @@
 // service with builds (bundles of its code, which the cluster numbers) come from the cluster
 // instead (`src/frozen/builds`).
 
-import { FreeKommanderError } from '../../base/errors.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import type { BuildFacts, BuildNews } from '../../ports/builds.ts';
 import type { Call } from '../call.ts';
 import { type Operation, plainQuery } from '../commands/operations.ts';
@@ -78,7 +78,7 @@ export function isMeantFor(
 }
 
 /** Ends the advice for a state that does not fit its code. */
-export const beginAnew =
+export const startOverAdvice =
   'While you develop, you can begin again instead: stop the node, and delete its data directory';
 
 export function versionsOf(definition: AnyDefinition): Versions {
@@ -122,12 +122,12 @@ export function lastNumberOf({ builds, newest }: Versions): number {
 export function versionAt(versions: Versions, number: number): Version {
   const version = findVersion(versions, number);
   if (version !== undefined) return version;
-  throw lackOf(versions, number);
+  throw missingVersionError(versions, number);
 }
 
 /** The error for a version that this node lacks, or of which it knows no build. */
-export function lackOf(versions: Versions, number: number): Error {
-  return new FreeKommanderError(
+export function missingVersionError(versions: Versions, number: number): Error {
+  return new UntypedKommanderError(
     `the partition needs version ${number} of its machine, but ${adviceOn(versions, number)} and restart the node. Nothing is lost`,
     { code: 'APPLY_FAILED', details: { version: number } },
   );
@@ -145,7 +145,7 @@ function adviceOn({ builds, oldest, newest }: Versions, number: number): string 
 }
 
 /** The version from which the migration of one of `versionsBetween` begins. */
-export function formerOf(versions: Versions, { former, number }: Version): Version {
+export function formerVersionOf(versions: Versions, { former, number }: Version): Version {
   return former ?? versionAt(versions, number - 1);
 }
 
@@ -156,8 +156,8 @@ export function versionsBetween(versions: Versions, from: number, to: number): V
 }
 
 /** The error for a partition whose first version was another kind of definition. */
-export function otherKind(kind: 'with' | 'without'): Error {
-  return new FreeKommanderError(
+export function otherKindError(kind: 'with' | 'without'): Error {
+  return new UntypedKommanderError(
     `version 1 of this partition is a machine ${kind} \`commands\`, unlike this node's; put that definition back, name it as \`previous\` of a version 2, and restart the node. Nothing is lost`,
     { code: 'APPLY_FAILED', details: { version: 1 } },
   );
@@ -167,9 +167,9 @@ export function otherKind(kind: 'with' | 'without'): Error {
  * The error for a command that its caller's definition of this version had. Skipping it would
  * rewrite history, or make this replica diverge from those that have the command.
  */
-export function editedVersion({ number }: Version, command: string): Error {
-  return new FreeKommanderError(
-    `the log has the command ${JSON.stringify(command.slice(0, 64))} of version ${number}, which this node's definition of that version lacks; restart the node with a definition that has it, and add, rename or remove commands only in a new version. Nothing is lost. ${beginAnew}`,
+export function editedVersionError({ number }: Version, command: string): Error {
+  return new UntypedKommanderError(
+    `the log has the command ${JSON.stringify(command.slice(0, 64))} of version ${number}, which this node's definition of that version lacks; restart the node with a definition that has it, and add, rename or remove commands only in a new version. Nothing is lost. ${startOverAdvice}`,
     { code: 'APPLY_FAILED' },
   );
 }

@@ -5,7 +5,7 @@
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { jsonIn } from '../data/json-codec.ts';
-import { extended, labelLengthMax, pathLengthMax, unprintable } from '../data/paths.ts';
+import { extendedPath, labelLengthMax, pathLengthMax, unprintable } from '../data/paths.ts';
 
 /** An object of the state, and some of its parts. */
 export interface Focus {
@@ -50,7 +50,7 @@ export const rootFocus: Uint8Array = jsonBytes({ path: '$', keys: [], from: 0, e
  * focus if the path can be narrowed further
  * @throws MalformedBytesError
  */
-export function narrowed(
+export function narrowDifference(
   focus: Uint8Array,
   one: Uint8Array,
   other: Uint8Array,
@@ -123,10 +123,10 @@ function narrowedPart(
     // A key that only one replica has tells more than the key that it has displaced.
     const isInBoth = one === undefined || right.some(([, key]) => key === one[1]);
     const [label] = (isInBoth ? (other ?? one) : one) as PartOutline;
-    return { path: extended(path, label) };
+    return { path: extendedPath(path, label) };
   }
   const [label, key, , hasParts] = one;
-  const inner = extended(path, label);
+  const inner = extendedPath(path, label);
   if (!hasParts || !other[3] || keys.length === keysMax) return { path: inner };
   const focus = jsonBytes({ path: inner, keys: [...keys, key], from: 0, end: partsMax });
   return { path: inner, focus };

@@ -7,7 +7,7 @@ import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
 import { labelOf, type Part, partsOf } from '../data/paths.ts';
 import { type KeyLists, rowInSteps } from '../data/rows.ts';
-import { pause, type Steps, silent, stepWork } from '../data/steps.ts';
+import { pause, type Steps, stepWork, withoutBytes } from '../data/steps.ts';
 import { type FoldedGraph, firstEdgeOf, fold } from '../table/graph.ts';
 import { tableOf } from '../table/writer.ts';
 import { type Focus, groupLengthOf, type Outline, type PartOutline } from './outline.ts';
@@ -35,7 +35,7 @@ interface HashedPart {
 
 /** @throws NotDataError */
 export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
-  const { graph, keyLists } = yield* silent(tableOf(state));
+  const { graph, keyLists } = yield* withoutBytes(tableOf(state));
   const walk: OutlineWalk = { graph: yield* fold(graph), keyLists, work: 0 };
   let place: NumberedObject | undefined = { object: state, row: 0 };
   for (const keyHash of focus.keys) {

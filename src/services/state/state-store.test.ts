@@ -11,7 +11,7 @@ import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts
 import type { MachineDefinition } from '../definition.ts';
 import { defineMachine } from '../machine.ts';
 import { dataCodec } from '../table/data-codec.ts';
-import { narrowed, rootFocus } from './outline.ts';
+import { narrowDifference, rootFocus } from './outline.ts';
 
 type State = { value?: unknown };
 type Replica = StateMachine & { readonly state: State };
@@ -46,11 +46,11 @@ async function pathBetween(
   other: Replica,
   between = () => {},
 ): Promise<string | undefined> {
-  let found: ReturnType<typeof narrowed>;
+  let found: ReturnType<typeof narrowDifference>;
   for (let focus: Uint8Array | undefined = rootFocus, round = 0; focus !== undefined; round++) {
     const [left, right] = [await outlineOf(one, focus), await outlineOf(other, focus)];
     assert.ok(left.length <= 65_536 && round < 24);
-    found = narrowed(focus, left, right);
+    found = narrowDifference(focus, left, right);
     focus = found?.focus;
     between();
   }
@@ -242,7 +242,7 @@ test('a focus follows its key while writes go on', async () => {
 test('an outline or a focus of a peer cannot bring control characters into a path', async () => {
   const good = await outlineOf(holding(1), rootFocus);
   const bad = utf8Bytes(Buffer.from(good).toString().replace('.value', '\\u001b'));
-  assert.throws(() => narrowed(rootFocus, good, bad), MalformedBytesError);
+  assert.throws(() => narrowDifference(rootFocus, good, bad), MalformedBytesError);
   await assert.rejects(outlineOf(holding(1), good), MalformedBytesError);
 });
 

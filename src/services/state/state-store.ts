@@ -9,7 +9,13 @@ import type { Codec, MemoryUse, SnapshotData } from '../../ports/state-machine.t
 import { copyOf } from '../data/copy.ts';
 import { Hash } from '../data/hash.ts';
 import { NotDataError } from '../data/rows.ts';
-import { finished, finishedInTurns, lettingGo, type Steps, silent } from '../data/steps.ts';
+import {
+  releasedAtEnd,
+  runSteps,
+  runStepsYielding,
+  type Steps,
+  withoutBytes,
+} from '../data/steps.ts';
 import type { Capture } from '../table/capture.ts';
 import { capturedTableOf } from '../table/captured-rows.ts';
 import { tableIn } from '../table/data-codec.ts';
@@ -109,7 +115,7 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     return {
       snapshot,
       *digest() {
-        yield* silent(snapshot());
+        yield* withoutBytes(snapshot());
         yield must(digest, 'only a state that is compared is asked for its digest');
       },
     };
@@ -123,14 +129,14 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
 
   return {
     first(initial) {
-      stateBytes = finished<WrittenTable>(withCodecAdvice(tableOf(initial))).byteLength;
+      stateBytes = runSteps<WrittenTable>(withCodecAdvice(tableOf(initial))).byteLength;
       return copyOf(initial);
     },
     tryOut(state) {
       const pieces = withCodecAdvice(tableOf(state));
       for (let count = 0; count < dryRunChunksMax; count++) if (pieces.next().done === true) return;
     },
-    snapshot: (state) => lettingGo(snapshotOf(state)),
+    snapshot: (state) => releasedAtEnd(snapshotOf(state)),
     partBytes: (part) => withCodecAdvice(tableOf(part)),
     async restore(data) {
       measure = undefined;
@@ -140,14 +146,14 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
         reader = undefined;
       });
       const state = table.value as State;
-      if (isObject(state)) measure = await finishedInTurns(restoredMeasureOf(state, table));
+      if (isObject(state)) measure = await runStepsYielding(restoredMeasureOf(state, table));
       return state;
     },
     partIn: async (data) => (await tableIn(data, data.byteLength)).value as State,
     *digest(state) {
       const known = snapshotDigest;
       snapshotDigest = undefined;
-      yield known ?? (yield* digestOf(yield* silent(writeTable(state))));
+      yield known ?? (yield* digestOf(yield* withoutBytes(writeTable(state))));
     },
     *outline(state, focus) {
       yield jsonBytes(yield* withCodecAdvice(outlineOf(state, focus)));
@@ -189,7 +195,7 @@ export function codecStore<State extends object>(
   const partIn = async (data: SnapshotData): Promise<State> => codec.decode(await data.bytes());
 
   function* decodedDigest(bytes: Uint8Array): Steps {
-    const { graph } = yield* silent(tableOf(plainViewOf(codec.decode(bytes))));
+    const { graph } = yield* withoutBytes(tableOf(plainViewOf(codec.decode(bytes))));
     yield yield* digestOf(graph);
   }
 

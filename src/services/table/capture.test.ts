@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { finished, type Steps } from '../data/steps.ts';
+import { runSteps, type Steps } from '../data/steps.ts';
 import { Capture } from './capture.ts';
 import { capturedTableOf } from './captured-rows.ts';
 import { fold } from './graph.ts';
@@ -16,7 +16,7 @@ const list = <Item>(length: number, item: (at: number) => Item): Item[] =>
 
 function captureOf(value: object): Capture {
   const capture = new Capture();
-  finished(capture.taking(value));
+  runSteps(capture.taking(value));
   return capture;
 }
 
@@ -24,7 +24,7 @@ function outcomeOf(table: Steps<WrittenTable>): { text: string; digest: number[]
   const pieces: Uint8Array[] = [];
   let step = table.next();
   for (; step.done !== true; step = table.next()) pieces.push(step.value);
-  const { lows, highs } = finished(fold(step.value.graph));
+  const { lows, highs } = runSteps(fold(step.value.graph));
   return { text: Buffer.concat(pieces).toString(), digest: [lows.at(0), highs.at(0)] };
 }
 
@@ -116,7 +116,7 @@ test('a record that is not data is reported with its path, unless it has left th
     [{ value: 1 }, 'the getter or hidden property "b"'],
   ] as const) {
     const value = [{ a: 1 }, Object.defineProperty({ a: 1 }, 'b', flaw)];
-    assert.throws(() => finished(capturedTableOf(captureOf(value))), {
+    assert.throws(() => runSteps(capturedTableOf(captureOf(value))), {
       message: new RegExp(`${what} at \\$\\[1\\]`),
     });
   }

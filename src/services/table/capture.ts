@@ -113,7 +113,8 @@ export class Capture {
     const row = this.#known.get(object);
     if (row === undefined) return false;
     this.heads.push(row);
-    if (this.firstTargets.at(row + 1) > this.firstTargets.at(row)) this.#extraToRemember += extraRememberedCount;
+    if (this.firstTargets.at(row + 1) > this.firstTargets.at(row))
+      this.#extraToRemember += extraRememberedCount;
     return true;
   }
 

@@ -12,7 +12,7 @@ import {
   type Row,
   rowAtOnce,
 } from '../data/rows.ts';
-import { pause, type Steps, silent, stepWork } from '../data/steps.ts';
+import { pause, type Steps, stepWork, withoutBytes } from '../data/steps.ts';
 import type { Capture, Head } from './capture.ts';
 import { FingerprintCounts, Fingerprints, sampleLength } from './fingerprints.ts';
 import { firstCountMax, type Rows } from './row-numbers.ts';
@@ -28,7 +28,7 @@ export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   const root = capture.objects.at(0);
   // An object may have stopped being data only after it left the value, so the value itself
   // decides.
-  if (!(yield* rows.counting())) yield* silent(tableOf(root));
+  if (!(yield* rows.counting())) yield* withoutBytes(tableOf(root));
   return yield* tableOf(root, rows);
 }
 

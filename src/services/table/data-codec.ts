@@ -4,7 +4,7 @@
 // describes the format, and why no library's format is used.
 
 import type { Codec } from '../../ports/state-machine.ts';
-import { finished, finishedInTurns } from '../data/steps.ts';
+import { runSteps, runStepsYielding } from '../data/steps.ts';
 import type { ReadTable } from './builder.ts';
 import { TableReader } from './reader.ts';
 import { smallTableOf, tableOf } from './writer.ts';
@@ -19,8 +19,8 @@ export const dataCodec: Codec<unknown> = {
   },
   decode(bytes) {
     const reader = new TableReader(bytes.byteLength);
-    finished(reader.read(bytes));
-    return finished(reader.end()).value;
+    runSteps(reader.read(bytes));
+    return runSteps(reader.end()).value;
   },
 };
 
@@ -30,6 +30,6 @@ export async function tableIn(
   byteLength: number,
   reader: TableReader = new TableReader(byteLength),
 ): Promise<ReadTable> {
-  for await (const piece of pieces) await finishedInTurns(reader.read(piece));
-  return finishedInTurns(reader.end());
+  for await (const piece of pieces) await runStepsYielding(reader.read(piece));
+  return runStepsYielding(reader.end());
 }

@@ -97,7 +97,10 @@ export class TableReader {
   #peekByte(): number | undefined {
     for (; this.#at < this.#bytes.length; this.#at++) {
       const nextByte = this.#bytes[this.#at] as number;
-      if (nextByte > 0x20 || (nextByte !== 0x20 && nextByte !== 0x0a && nextByte !== 0x0d && nextByte !== 0x09))
+      if (
+        nextByte > 0x20 ||
+        (nextByte !== 0x20 && nextByte !== 0x0a && nextByte !== 0x0d && nextByte !== 0x09)
+      )
         return nextByte;
     }
     return undefined;
@@ -154,7 +157,9 @@ export class TableReader {
     if (isWhole && length <= 15 && (length === 1 || nextByte !== 0x30))
       return length <= 9 ? whole | 0 : whole;
     const word =
-      nextByte < 0x61 ? bytes.toString('latin1', start, end) : this.#shortText(start, end, nextByte);
+      nextByte < 0x61
+        ? bytes.toString('latin1', start, end)
+        : this.#shortText(start, end, nextByte);
     if (word === 'true' || word === 'false') return word === 'true';
     if (word === 'null') return null;
     expect(/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/.test(word), 'a number');

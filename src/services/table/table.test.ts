@@ -9,7 +9,7 @@ import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { copyOf } from '../data/copy.ts';
 import { ObjectTable } from '../data/long-lists.ts';
-import { finished } from '../data/steps.ts';
+import { runSteps } from '../data/steps.ts';
 import { dataCodec, tableIn } from './data-codec.ts';
 import { TableReader } from './reader.ts';
 import { firstCountMax } from './row-numbers.ts';
@@ -195,7 +195,7 @@ test('what is not data is told with its path', () => {
     [deep, '.next.next… is'],
   ] as const)
     assert.throws(
-      () => finished(tableOf(value)),
+      () => runSteps(tableOf(value)),
       (error: Error) => error.message.includes(message),
     );
 });

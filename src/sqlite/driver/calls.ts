@@ -4,7 +4,7 @@
 // logs are replayed with it. So the input of `sqlWrite`, its effects, its results and whether it
 // fails must never change. Whatever can be decided by the caller belongs into `driver.ts`.
 
-import { FreeKommanderError, invalidOption } from '../../base/errors.ts';
+import { invalidOption, UntypedKommanderError } from '../../base/errors.ts';
 import type { Schema } from '../../base/operation-types.ts';
 import { aFlag, settingsOf } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
@@ -72,11 +72,16 @@ export function sqlCalls<IsPublic extends boolean = false>(
     { ...options },
     { owner: 'sqlCalls()' },
   );
-  const callOptions = { ...settings, input: stepsSchema, [fullAccessKey]: true, [sqlCallKey]: true };
+  const callOptions = {
+    ...settings,
+    input: stepsSchema,
+    [fullAccessKey]: true,
+    [sqlCallKey]: true,
+  };
   const sqlWrite = command(callOptions as object, (database: Database, steps: Steps) =>
     // The details of a refusal would be stored, but the texts of errors differ between replicas.
     runAll(database, steps, (details) => {
-      throw new FreeKommanderError(details.reason, {
+      throw new UntypedKommanderError(details.reason, {
         code: 'COMMAND_FAILED',
         details: { ...details },
       });

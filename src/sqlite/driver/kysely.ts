@@ -3,7 +3,7 @@
 
 import { invalidArgument } from '../../base/errors.ts';
 import type { SqlInput } from '../api.ts';
-import { ownPrefix } from '../sql.ts';
+import { libraryPrefix } from '../sql.ts';
 
 interface Introspector {
   getTables(options?: never): Promise<{ readonly name: string }[]>;
@@ -49,7 +49,7 @@ export function kyselyDialect<Module extends KyselyModule>(
       const introspector = new SqliteIntrospector(database);
       const allTables = introspector.getTables.bind(introspector);
       introspector.getTables = async (options) =>
-        (await allTables(options)).filter(({ name }) => !name.startsWith(ownPrefix));
+        (await allTables(options)).filter(({ name }) => !name.startsWith(libraryPrefix));
       return introspector;
     },
     createDriver: () => driverOf(execute),

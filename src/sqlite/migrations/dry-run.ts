@@ -12,7 +12,7 @@ import { inPlace, type Job } from './in-place.ts';
 import type { MigrationSeed } from './remote.ts';
 
 /** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
-export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
+export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> {
   const { database } = job;
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };

@@ -8,7 +8,7 @@
 
 import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
-import { FreeKommanderError } from '../../base/errors.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
 import {
   type MigrationKind,
@@ -17,7 +17,7 @@ import {
 } from '../../ports/service-steps.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { Instance } from '../../services/instance.ts';
-import { holding } from '../../services/service/blocked-loop.ts';
+import { runAndReportIfSlow } from '../../services/service/blocked-loop.ts';
 import {
   lastNumberOf,
   type Version,
@@ -31,7 +31,7 @@ import { tryVersion } from '../open-database.ts';
 import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
 import type { Span } from '../schema.ts';
 import { statementsOf } from '../sql.ts';
-import { tryRemotely } from './dry-run.ts';
+import { dryRunInProcess } from './dry-run.ts';
 import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
@@ -79,7 +79,8 @@ export class Migrator {
     const { migrate = '' } = version.definition;
     if (typeof migrate !== 'string') return 'blocking';
     const isEmpty =
-      this.#isEmptyByVersion.get(version) ?? statementsOf(migrate).every(({ effect }) => effect === 'none');
+      this.#isEmptyByVersion.get(version) ??
+      statementsOf(migrate).every(({ effect }) => effect === 'none');
     this.#isEmptyByVersion.set(version, isEmpty);
     if (isEmpty) return 'none';
     return this.#wantsProcess() && processObstacle() === undefined ? 'concurrent' : 'blocking';
@@ -112,13 +113,13 @@ export class Migrator {
     try {
       const isDone = await this.#runInProcess(span, dryRun.signal, (job) => {
         if (isOvertaken()) throw databaseChangedError();
-        return tryRemotely(job, isLast);
+        return dryRunInProcess(job, isLast);
       });
       if (!isDone) await this.#tryInline(database, to);
     } catch (error) {
       if (isOvertaken()) throw databaseChangedError();
       if (isLocked(error))
-        throw new FreeKommanderError('another program holds the write lock of the database', {
+        throw new UntypedKommanderError('another program holds the write lock of the database', {
           code: 'PARTITION_BUSY',
         });
       this.#file.noteIfDamage(error);
@@ -244,7 +245,7 @@ export class Migrator {
     // A transaction that is still open belongs to a split or merge.
     if (connection.raw.isTransaction) throw databaseChangedError();
     try {
-      holding(this.#instance, { kind: 'migration', name: String(to) }, () =>
+      runAndReportIfSlow(this.#instance, { kind: 'migration', name: String(to) }, () =>
         tryVersion(database, to),
       );
     } catch (error) {
@@ -293,7 +294,7 @@ export class Migrator {
 }
 
 function databaseChangedError(): Error {
-  return new FreeKommanderError('the database has changed during the dry run; try again', {
+  return new UntypedKommanderError('the database has changed during the dry run; try again', {
     code: 'PARTITION_BUSY',
   });
 }

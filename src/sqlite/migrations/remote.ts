@@ -1,7 +1,7 @@
 // Runs the stages of a migration in a child process, one statement after the other. The process has
 // no logic of its own: it is a connection whose statements do not block the event loop.
 
-import { failedAfter, namingFile, noteFile } from '../../base/migration-files.ts';
+import { failedAfter, noteFile, prefixWithFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { CommandEntry } from '../../services/definition.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -113,7 +113,7 @@ export class RemoteConnection {
         } catch (error) {
           // The reason of the signal belongs to its owner.
           if (!this.#signal.aborted) noteFile(error, stage.step as string, tokens[0]?.end ?? 0);
-          throw namingFile(error);
+          throw prefixWithFile(error);
         }
       }
       for (const check of stage.checks()) {

@@ -58,7 +58,10 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
     let isWatched = false;
     const adopt: StandIn = () => {
       own.reload();
-      assert(own.summary.index === switchEntry.entry.index, 'the node sees the commit of its process');
+      assert(
+        own.summary.index === switchEntry.entry.index,
+        'the node sees the commit of its process',
+      );
       own.summary.sums = rehearsal.summary.sums;
       connection.forgetStatements();
       watch(connection, tablesOf(versions, own.summary), own.summary);

@@ -14,7 +14,7 @@ import { isSign, quoted, type Token, wordOf } from '../sql.ts';
 import { columnsOf, hasSubquery } from './needed-rows.ts';
 import { cellValue, hashedValues, hashOf } from './row-changes.ts';
 import { checkValid, selectChecked } from './select.ts';
-import { clausesOf, isNamed, isOneTable, refusal, statementIn } from './statements.ts';
+import { checkedStatement, clausesOf, isNamed, isOneTable, refusal } from './statements.ts';
 
 /** Limits the rows of a `ChangePlan`, because they are parsed on the event loop. */
 const planBytesMax = 16_777_216;
@@ -29,7 +29,7 @@ interface Rewritten {
 }
 
 export async function planChanges(reading: SqlReading, sql: string): Promise<ChangePlan> {
-  const { tokens } = statementIn(sql);
+  const { tokens } = checkedStatement(sql);
   const verb = (['insert', 'update', 'delete'] as const).find((it) => it === wordOf(tokens[0]));
   if (verb === undefined) throw unsupported();
   await checkValid(reading, sql, tokens);

@@ -7,7 +7,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { exportPageOf } from './exports.ts';
 import { runJob } from './process.ts';
-import { readingIn, refusal } from './statements.ts';
+import { checkedReadStatement, refusal } from './statements.ts';
 
 export const pageLimits = { bytesMax: 524_288, keptCountMax: 4, keptMs: 10_000 };
 
@@ -22,7 +22,7 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
   let rows = pendingResults.get(id)?.rows;
   if (!('from' in request)) {
     const { sql, timeoutMs, bytesMax, lastCount, label } = request;
-    readingIn(sql);
+    checkedReadStatement(sql);
     const job = { path: files.path, sql, timeoutMs, bytesMax, lastCount, label };
     // A database that is being closed refuses its connection, and then waits for this read. So the
     // job checks the connection, and ends early.
@@ -38,7 +38,10 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
   if (end < lines.byteLength) {
     const [oldest = ''] = pendingResults.keys();
     if (pendingResults.size >= pageLimits.keptCountMax) drop(oldest);
-    pendingResults.set(id, { rows, timer: systemClock.setTimer(pageLimits.keptMs, () => drop(id)) });
+    pendingResults.set(id, {
+      rows,
+      timer: systemClock.setTimer(pageLimits.keptMs, () => drop(id)),
+    });
   }
   return { columns, lines: new Uint8Array(lines.subarray(from, end)), byteCount: lines.byteLength };
 }

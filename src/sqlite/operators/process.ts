@@ -5,9 +5,9 @@ import { isKommanderError } from '../../base/errors.ts';
 import type { Selection, SqlRows } from '../../services/service/tables.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Thrown } from '../processes/protocol.ts';
-import { readers, watched } from '../processes/readers.ts';
+import { readers, withPeriodicCheck } from '../processes/readers.ts';
 import { ProcessFailure } from '../processes/sql-process.ts';
-import { refusal, tooLate } from './statements.ts';
+import { refusal, statementTimedOut } from './statements.ts';
 
 export interface Job extends Selection {
   /** A database, which is only read. Without it, the job has an empty one in memory. */
@@ -32,10 +32,10 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   const checkedRestMs = (): number => {
     check();
     const restMs = deadlineMs - systemClock.monotonicMs();
-    if (restMs <= 0) throw tooLate();
+    if (restMs <= 0) throw statementTimedOut();
     return restMs;
   };
-  const answer = await watched(checkedRestMs, (signal) =>
+  const answer = await withPeriodicCheck(checkedRestMs, (signal) =>
     readers.lend(partyName, signal, (reader) =>
       reader.ask<SelectResponse>({ ...job, step: 'job' }, signal),
     ),

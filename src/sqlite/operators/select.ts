@@ -16,7 +16,13 @@ import { schemaOf } from '../schema.ts';
 import type { Token } from '../sql.ts';
 import { columnsOf, type Extract, extractsFor } from './needed-rows.ts';
 import { type Job, runJob } from './process.ts';
-import { isNamed, isPlanWanted, readingIn, refusal, tooLate } from './statements.ts';
+import {
+  checkedReadStatement,
+  isNamed,
+  isPlanWanted,
+  refusal,
+  statementTimedOut,
+} from './statements.ts';
 
 type SelectRequest = Omit<Selection, 'timeoutMs'>;
 
@@ -25,14 +31,14 @@ const planBytesMax = 1_048_576;
 /** Runs the statement once, over the rows of all partitions. */
 export async function selectWhole(reading: SqlReading, sql: string): Promise<SqlRows> {
   if (isPlanWanted(sql)) return await planOf(reading, sql);
-  await checkValid(reading, sql, readingIn(sql).tokens);
+  await checkValid(reading, sql, checkedReadStatement(sql).tokens);
   return await selectChecked(reading, { sql, bytesMax: sqlLimits.bytesMax });
 }
 
 /** Runs the statement in each partition, and labels the rows with its id. */
 export async function selectEach(reading: SqlReading, sql: string): Promise<SqlRows> {
   if (isPlanWanted(sql)) return await planOf(reading, sql);
-  readingIn(sql);
+  checkedReadStatement(sql);
   const { columns } = await prepared(reading, sql);
   const parts: Uint8Array[] = [];
   let bytesMax: number = sqlLimits.bytesMax;
@@ -138,7 +144,7 @@ async function selectIn(
   const { columns, lines, byteCount } = await ask({ ...wanted, id, timeoutMs: reading.restMs() });
   const pages = [lines];
   for (let from = lines.byteLength; from < byteCount; ) {
-    if (reading.restMs() <= 0) throw tooLate();
+    if (reading.restMs() <= 0) throw statementTimedOut();
     const page = await ask({ id, from });
     pages.push(page.lines);
     from += page.lines.byteLength;

@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { statementIn } from './statements.ts';
+import { checkedStatement } from './statements.ts';
 
 test('only a statement of the wrong kind is refused with the kinds that an operator may run', () => {
-  assert.throws(() => statementIn('VACUUM'), {
+  assert.throws(() => checkedStatement('VACUUM'), {
     code: 'REQUEST_REFUSED',
     message: /this kind of statement; an operator may run SELECT, .* and DELETE: VACUUM$/,
   });
-  assert.throws(() => statementIn('SELECT 1; SELECT 2'), { message: 'give exactly one statement' });
+  assert.throws(() => checkedStatement('SELECT 1; SELECT 2'), {
+    message: 'give exactly one statement',
+  });
 });

@@ -25,12 +25,12 @@ export function refusal(reason: string): KommanderError {
   return new KommanderError(reason, { code: 'REQUEST_REFUSED', details: { reason } });
 }
 
-export function tooLate(): KommanderError {
+export function statementTimedOut(): KommanderError {
   return refusal('the statement was stopped at its limit of time; narrow it, or allow more time');
 }
 
 /** One statement that concerns nothing but the application's rows. @throws REQUEST_REFUSED */
-export function statementIn(sql: string): SqlStatement {
+export function checkedStatement(sql: string): SqlStatement {
   try {
     const [first, second] = statementsOf(sql);
     if (first === undefined || second !== undefined) throw new Error('give exactly one statement');
@@ -73,8 +73,8 @@ export function isPlanWanted(sql: string): boolean {
 }
 
 /** @throws REQUEST_REFUSED */
-export function readingIn(sql: string): SqlStatement {
-  const statement = statementIn(sql);
+export function checkedReadStatement(sql: string): SqlStatement {
+  const statement = checkedStatement(sql);
   if (statement.effect === 'read') return statement;
   throw refusal('this statement changes rows, which needs --write');
 }

@@ -45,7 +45,7 @@ interface Cursor {
 const ends = new Uint16Array(pageBytes);
 
 /** @throws MalformedBytesError unless `condition` holds */
-export function demand(condition: boolean, rule: string): asserts condition {
+export function requireRule(condition: boolean, rule: string): asserts condition {
   if (!condition) throw new MalformedBytesError(`the file breaks the rule that ${rule}`);
 }
 
@@ -59,12 +59,12 @@ export function checkAndErase(page: Buffer, number: number, rowids?: RowidRange)
   const header = number === 1 ? fileHeaderBytes : 0;
   const isLeaf = page[header] === (rowids ? pageTypes.tableLeaf : pageTypes.indexLeaf);
   const interiorType = rowids ? pageTypes.tableInterior : pageTypes.indexInterior;
-  demand(isLeaf || page[header] === interiorType, 'a page has the type of its tree');
+  requireRule(isLeaf || page[header] === interiorType, 'a page has the type of its tree');
   const cellCount = page.readUInt16BE(header + 3);
   const pointers = header + (isLeaf ? 8 : 12);
   const pointersEnd = pointers + 2 * cellCount;
   const content = page.readUInt16BE(header + 5);
-  demand(pointersEnd <= content && content <= pageBytes, 'the cells follow their pointers');
+  requireRule(pointersEnd <= content && content <= pageBytes, 'the cells follow their pointers');
   const children: BTreePage['children'][number][] = [];
   const overflows: BTreePage['overflows'][number][] = [];
   const cursor = { page, at: 0 };
@@ -72,7 +72,7 @@ export function checkAndErase(page: Buffer, number: number, rowids?: RowidRange)
   ends.fill(0);
   for (let pointer = pointers; pointer < pointersEnd; pointer += 2) {
     const start = page.readUInt16BE(pointer);
-    demand(start <= pageBytes - cellBytesMin, 'a cell begins within its page');
+    requireRule(start <= pageBytes - cellBytesMin, 'a cell begins within its page');
     cursor.at = isLeaf ? start : start + 4;
     const payloadBytes = isLeaf || !rowids ? nextSize(cursor) : undefined;
     const rowid = rowids && nextRowid(cursor);
@@ -80,7 +80,7 @@ export function checkAndErase(page: Buffer, number: number, rowids?: RowidRange)
       const range = rowid !== undefined && { min: BigInt(lastRowid) + 1n, max: BigInt(rowid) };
       children.push({ number: page.readUInt32BE(start), ...(range && { rowids: range }) });
     }
-    demand(rowid === undefined || rowid > lastRowid, 'rowids ascend');
+    requireRule(rowid === undefined || rowid > lastRowid, 'rowids ascend');
     lastRowid = rowid ?? 0;
     if (payloadBytes !== undefined) {
       const localMax = rowids ? localBytes.tableMax : localBytes.indexMax;
@@ -89,7 +89,8 @@ export function checkAndErase(page: Buffer, number: number, rowids?: RowidRange)
     }
     ends[start] = Math.max(cursor.at, start + cellBytesMin);
   }
-  if (rowids) demand(isLeaf ? lastRowid <= rowids.max : lastRowid < rowids.max, 'rowids ascend');
+  if (rowids)
+    requireRule(isLeaf ? lastRowid <= rowids.max : lastRowid < rowids.max, 'rowids ascend');
   if (!isLeaf) {
     const range = rowids && { min: BigInt(lastRowid) + 1n, max: rowids.max };
     children.push({ number: page.readUInt32BE(header + 8), ...(range && { rowids: range }) });
@@ -111,15 +112,18 @@ function skipPayload(
   const isWhole = payloadBytes <= localMax;
   const localEnd = start + (isWhole ? payloadBytes : keptBytes);
   const cellEnd = isWhole ? localEnd : localEnd + 4;
-  demand(cellEnd <= pageBytes, 'a cell ends within its page');
+  requireRule(cellEnd <= pageBytes, 'a cell ends within its page');
   let recordBytes = nextSize(cursor);
   const headerEnd = start + recordBytes;
-  demand(headerEnd <= localEnd, 'the header of a record is in its cell');
+  requireRule(headerEnd <= localEnd, 'the header of a record is in its cell');
   while (cursor.at < headerEnd) {
     const type = nextSize(cursor);
     recordBytes += type < 12 ? (valueBytes[type] as number) : (type - 12) >>> 1;
   }
-  demand(cursor.at === headerEnd && recordBytes === payloadBytes, 'a record fills its payload');
+  requireRule(
+    cursor.at === headerEnd && recordBytes === payloadBytes,
+    'a record fills its payload',
+  );
   cursor.at = cellEnd;
   if (isWhole) return undefined;
   return { number: cursor.page.readUInt32BE(localEnd), byteCount: payloadBytes - keptBytes };
@@ -134,11 +138,11 @@ function eraseBetweenCells(
   let [seenCellCount, fragmentBytes, at] = [0, 0, content];
   while (at < pageBytes) {
     if (at === freeBlock) {
-      demand(at <= pageBytes - 4, 'a free block begins within its page');
+      requireRule(at <= pageBytes - 4, 'a free block begins within its page');
       const end = at + page.readUInt16BE(at + 2);
       freeBlock = page.readUInt16BE(at);
-      demand(end >= at + 4 && end <= pageBytes, 'a free block ends within its page');
-      demand(freeBlock === 0 || freeBlock >= end + 4, 'free blocks ascend, and do not touch');
+      requireRule(end >= at + 4 && end <= pageBytes, 'a free block ends within its page');
+      requireRule(freeBlock === 0 || freeBlock >= end + 4, 'free blocks ascend, and do not touch');
       page.fill(0, at + 4, end);
       at = end;
     } else if (ends[at] === 0) {
@@ -150,8 +154,8 @@ function eraseBetweenCells(
     }
   }
   const isDisjoint = at === pageBytes && seenCellCount === cellCount && freeBlock === 0;
-  demand(isDisjoint, 'no byte of a page has two uses');
-  demand(fragmentBytes === page[header + 7], 'a page counts its fragments');
+  requireRule(isDisjoint, 'no byte of a page has two uses');
+  requireRule(fragmentBytes === page[header + 7], 'a page counts its fragments');
 }
 
 /** A varint below 2^31. */
@@ -160,7 +164,7 @@ function nextSize(cursor: Cursor): number {
   for (let count = 1; ; count++) {
     const byte = cursor.page[cursor.at++] ?? 0xff;
     size = size * 128 + (byte & 0x7f);
-    demand(count <= 5 && size <= 0x7fff_ffff, 'a size is below 2 GiB');
+    requireRule(count <= 5 && size <= 0x7fff_ffff, 'a size is below 2 GiB');
     if (byte < 0x80) return size;
   }
 }

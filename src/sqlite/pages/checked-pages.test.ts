@@ -11,7 +11,7 @@ import { onlyInSoak, sized, testSeed } from '../../../test/support/test-size.ts'
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
 import { loadSqlite } from '../../wal/directory/node-sqlite.ts';
-import { checkPages, shrinkable } from '../copies.ts';
+import { autoVacuumPragma, checkPages } from '../copies.ts';
 import { inlineDisk } from '../disk.ts';
 import { columnsMax, pageBytes } from './b-tree-page.ts';
 import { checkedPages, pageLimits } from './checked-pages.ts';
@@ -32,7 +32,7 @@ const schema = `
   CREATE VIEW texts AS SELECT text FROM plain`;
 
 /** The bytes of a file after `sql`. */
-function fileOf(sql: string, settings = shrinkable): Buffer {
+function fileOf(sql: string, settings = autoVacuumPragma): Buffer {
   fs.rmSync(path, { force: true });
   const database = new (loadSqlite().DatabaseSync)(path);
   database.exec(`PRAGMA synchronous = OFF; ${settings}; PRAGMA journal_mode = WAL`);
@@ -141,7 +141,7 @@ test('other formats, wide tables, and files that are mostly free or too large ar
     `CREATE TABLE wide (${Array.from({ length: count }, (_, at) => `c${at}`).join()})`;
   for (const bytes of [
     fileOf(schema, 'PRAGMA auto_vacuum = NONE'),
-    fileOf(schema, `PRAGMA page_size = 8192; ${shrinkable}`),
+    fileOf(schema, `PRAGMA page_size = 8192; ${autoVacuumPragma}`),
     fileOf(wide(columnsMax + 1)),
     fileOf(`${schema}; INSERT INTO plain VALUES (zeroblob(1e5), 0); DELETE FROM plain`),
     Buffer.concat([fileOf(schema), Buffer.alloc(pageBytes)]),

@@ -6,7 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { type Disk, inlineDisk } from '../disk.ts';
-import { columnsMax, demand, pageBytes } from './b-tree-page.ts';
+import { columnsMax, pageBytes, requireRule } from './b-tree-page.ts';
 import { PageGraph, type Tree } from './page-graph.ts';
 
 export const pageLimits = {
@@ -98,7 +98,7 @@ async function filled(file: FrozenFile, buffer: Buffer, firstNumber: number): Pr
   for (let at = 0; at < buffer.byteLength; ) {
     const position = (firstNumber - 1) * pageBytes + at;
     const byteCount = await file.read(file.descriptor, buffer.subarray(at), position);
-    demand(byteCount > 0, 'it has all of its pages');
+    requireRule(byteCount > 0, 'it has all of its pages');
     at += byteCount;
   }
   return buffer;

@@ -5,7 +5,13 @@
 // are not trusted: each of their entries must be confirmed by one pointer.
 
 import { must } from '../../base/assert.ts';
-import { checkAndErase, demand, overflowBytes, pageBytes, type RowidRange } from './b-tree-page.ts';
+import {
+  checkAndErase,
+  overflowBytes,
+  pageBytes,
+  type RowidRange,
+  requireRule,
+} from './b-tree-page.ts';
 
 /** A table or an index, as the schema describes it. */
 export interface Tree {
@@ -66,7 +72,7 @@ export class PageGraph {
     await this.#loadMaps();
     await this.#loadFreeList(header);
     const lastRoot = trees.reduce((last, { root }) => Math.max(last, root), 0);
-    demand(lastRoot === header.readUInt32BE(52), 'the header names the last root');
+    requireRule(lastRoot === header.readUInt32BE(52), 'the header names the last root');
     for (const tree of trees) {
       this.#trees.set(tree.root, { ...tree, leafDepth: undefined, entryCount: 0 });
       this.#refer(tree.root, { kind: kinds.root, parent: 0, rowids: allRowids });
@@ -95,11 +101,11 @@ export class PageGraph {
 
   /** Called when all pages have passed. */
   end(): void {
-    demand(this.#unreferencedCount === 0, 'every page has a use');
-    demand(this.#unchainedCount === 0, 'every overflow page belongs to a cell');
+    requireRule(this.#unreferencedCount === 0, 'every page has a use');
+    requireRule(this.#unchainedCount === 0, 'every overflow page belongs to a cell');
     for (const { tableRoot, entryCount } of this.#trees.values()) {
       const rowCount = tableRoot && this.#trees.get(tableRoot)?.entryCount;
-      demand(entryCount === (rowCount ?? entryCount), 'an index has an entry for each row');
+      requireRule(entryCount === (rowCount ?? entryCount), 'an index has an entry for each row');
     }
   }
 
@@ -130,13 +136,13 @@ export class PageGraph {
       freeCount += 1 + trunk.readUInt32BE(4);
       number = trunk.readUInt32BE(0);
     }
-    demand(freeCount === header.readUInt32BE(36), 'the header counts the free pages');
+    requireRule(freeCount === header.readUInt32BE(36), 'the header counts the free pages');
   }
 
   /** Only the trunks of the free list have content, and only they are visited. */
   #usedBytesOfFree(page: Buffer, number: number): number {
     const usedBytes = this.#stages[number] === stages.visited ? 8 + 4 * page.readUInt32BE(4) : 0;
-    demand(usedBytes <= pageBytes, 'a list of free pages ends within its page');
+    requireRule(usedBytes <= pageBytes, 'a list of free pages ends within its page');
     return usedBytes;
   }
 
@@ -160,8 +166,8 @@ export class PageGraph {
       : undefined;
     const { isLeaf, cellCount, children, overflows } = checkAndErase(page, number, rowids);
     if (isLeaf) tree.leafDepth ??= depth;
-    demand(isLeaf === (depth === tree.leafDepth), 'the leaves of a tree have one depth');
-    demand(cellCount > 0 || number === 1 || (isLeaf && depth === 0), 'only a root is empty');
+    requireRule(isLeaf === (depth === tree.leafDepth), 'the leaves of a tree have one depth');
+    requireRule(cellCount > 0 || number === 1 || (isLeaf && depth === 0), 'only a root is empty');
     if (this.#stages[number] === stages.visited) return [];
     this.#stages[number] = stages.visited;
     if (isLeaf || !tree.hasRowids) tree.entryCount += cellCount;
@@ -176,8 +182,8 @@ export class PageGraph {
 
   #positionOf(number: number): { readonly tree: TreeTally; readonly depth: number } {
     const kind = this.#kinds[number];
-    demand(kind === kinds.root || kind === kinds.child, 'a cell is in a tree');
-    demand(this.#stages[number] !== stages.unreferenced, 'every page has a use');
+    requireRule(kind === kinds.root || kind === kinds.child, 'a cell is in a tree');
+    requireRule(this.#stages[number] !== stages.unreferenced, 'every page has a use');
     // This ends, because a page is referred to only after its parent.
     let [root, depth] = [number, 0];
     for (; this.#kinds[root] === kinds.child; depth++) root = this.#parents[root] as number;
@@ -191,14 +197,17 @@ export class PageGraph {
   async #endChain(last: number): Promise<number> {
     let [first, length] = [last, 1];
     for (; this.#kinds[first] === kinds.laterOverflow; length++) {
-      demand(length < this.#pageCount, 'a chain has a beginning');
+      requireRule(length < this.#pageCount, 'a chain has a beginning');
       first = this.#parents[first] as number;
     }
-    demand(this.#kinds[first] === kinds.firstOverflow, 'a chain has a beginning');
+    requireRule(this.#kinds[first] === kinds.firstOverflow, 'a chain has a beginning');
     const owner = this.#parents[first] as number;
     if (this.#stages[owner] === stages.referenced) this.#visit(await this.#read(owner), owner);
     const lastBytes = (this.#chainBytes[first] as number) - (length - 1) * overflowBytes;
-    demand(lastBytes > 0 && lastBytes <= overflowBytes, 'a chain has the length of its record');
+    requireRule(
+      lastBytes > 0 && lastBytes <= overflowBytes,
+      'a chain has the length of its record',
+    );
     this.#unchainedCount -= length;
     return lastBytes;
   }
@@ -208,8 +217,8 @@ export class PageGraph {
     { kind, parent, rowids }: { kind: number; parent: number; rowids?: RowidRange | undefined },
   ): void {
     const isMapped = this.#kinds[number] === kind && this.#parents[number] === parent;
-    demand(isMapped, 'a pointer agrees with the pointer map');
-    demand(this.#stages[number] === stages.unreferenced, 'no page has two uses');
+    requireRule(isMapped, 'a pointer agrees with the pointer map');
+    requireRule(this.#stages[number] === stages.unreferenced, 'no page has two uses');
     this.#stages[number] = stages.referenced;
     this.#unreferencedCount -= 1;
     if (rowids === undefined) return;

@@ -159,14 +159,14 @@ class Readers {
 /** The readers of this process. */
 export const readers: Readers = new Readers();
 
-/** How often `watched` calls its `check`. */
+/** How often `withPeriodicCheck` calls its `check`. */
 const checkMs = 100;
 
 /**
  * Runs `work` with a signal that fires with whatever `check` throws. `check` returns the
  * milliseconds that are left. It is called every `checkMs`, and when that time has run out.
  */
-export async function watched<Result>(
+export async function withPeriodicCheck<Result>(
   check: () => number,
   work: (signal: AbortSignal) => Promise<Result>,
   outer?: AbortSignal,

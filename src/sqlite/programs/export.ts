@@ -6,7 +6,7 @@ import { DatabaseSync } from 'node:sqlite';
 import type { ExportScope } from '../../services/service/tables.ts';
 import { replaceFunctions } from '../functions.ts';
 import { thrownOf } from '../processes/protocol.ts';
-import { ownPrefix, quoted } from '../sql.ts';
+import { libraryPrefix, quoted } from '../sql.ts';
 import { serve } from './serve.ts';
 
 /** A database, or the schema that it would begin with. */
@@ -22,7 +22,7 @@ type Column = { readonly name: string; readonly hidden: number; readonly pk: num
 type Value = null | bigint | number | Uint8Array;
 
 const tablesSql = `SELECT name, type, wr FROM pragma_table_list
-  WHERE schema = 'main' AND type IN ('table', 'shadow') AND name NOT GLOB '${ownPrefix}*'
+  WHERE schema = 'main' AND type IN ('table', 'shadow') AND name NOT GLOB '${libraryPrefix}*'
     AND (name NOT GLOB 'sqlite_*' OR name = 'sqlite_sequence') ORDER BY name`;
 
 let lines: Iterator<object>;

@@ -11,17 +11,17 @@ import type { Clock } from '../../ports/clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
-import { bytesOf, forCells, rowIn, type Select, type SelectRunner } from '../rows.ts';
+import { bytesOf, configuredStatement, rowIn, type Select, type SelectRunner } from '../rows.ts';
 import {
   type Relation,
   rowFunction,
   rowsPerTick,
   tickFunction,
-  withTicks,
+  withInterruptPoints,
 } from './interrupt-points.ts';
 import { type Trust, trustLimits } from './known-quick-statements.ts';
-import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
-import { withHiddenValues } from './parameters.ts';
+import { type CheckHeap, memoryLimits, memoryShortageOf } from './memory.ts';
+import { withValuesHiddenFromPlanner } from './parameters.ts';
 
 export const guardLimits = {
   /** The time that the statements of a query may take without yielding. */
@@ -43,7 +43,9 @@ const rowsPerClockCheck = 32;
  * What a stopped statement throws. The query may catch it, so only `Guard.stop` tells reliably
  * whether this run of the query was stopped.
  */
-export const stopped: Error = new Error('the query is slow, and begins again in another process');
+export const queryStoppedError: Error = new Error(
+  'the query is slow, and begins again in another process',
+);
 
 /** A statement of the application as the guard runs it. */
 interface Guarded {
@@ -108,7 +110,7 @@ export class Guard implements SelectRunner {
   first(select: Select): object | undefined {
     const guarded = this.#guardedOrStop(select);
     const cells = this.#timed(select, guarded, () =>
-      forCells(guarded.prepared, select).get(...select.values),
+      configuredStatement(guarded.prepared, select).get(...select.values),
     ) as unknown[] | undefined;
     if (cells === undefined) return undefined;
     this.#noteRow(select, cells, 0);
@@ -120,7 +122,7 @@ export class Guard implements SelectRunner {
     return this.#timed(select, guarded, () => {
       const rows: object[] = [];
       let byteCount = 0;
-      const found = forCells(guarded.prepared, select).iterate(...select.values);
+      const found = configuredStatement(guarded.prepared, select).iterate(...select.values);
       // The scope resets the statement even if the time limit of a brief attempt ends this loop.
       const scope = must(this.connection.scope, 'a statement runs within its query');
       scope.iterators ??= new Set();
@@ -145,7 +147,9 @@ export class Guard implements SelectRunner {
     const { raw } = this.connection;
     const statement = raw.prepare(guarded.prepared.statement.sourceSQL);
     const separateStatement = { ...guarded.prepared, statement, readsBigInts: undefined };
-    const rows = this.#timed(select, guarded, () => forCells(separateStatement, select).iterate(...select.values));
+    const rows = this.#timed(select, guarded, () =>
+      configuredStatement(separateStatement, select).iterate(...select.values),
+    );
     let isDone = false;
     const end = (): IteratorResult<object> => {
       isDone = true;
@@ -155,7 +159,7 @@ export class Guard implements SelectRunner {
     const iterator: IterableIterator<object> = {
       [Symbol.iterator]: () => iterator,
       next: () => {
-        if (this.stop !== undefined) throw stopped;
+        if (this.stop !== undefined) throw queryStoppedError;
         if (isDone) return end();
         // A statement that has failed or ended would begin again.
         isDone = true;
@@ -192,14 +196,14 @@ export class Guard implements SelectRunner {
     this.#uncheckedBytes += byteCount;
     if (this.#uncheckedBytes < memoryLimits.pieceBytes) return byteCount;
     this.#uncheckedBytes = 0;
-    const shortage = shortageOf(this.#checkHeap, heldBytes + byteCount);
+    const shortage = memoryShortageOf(this.#checkHeap, heldBytes + byteCount);
     if (shortage === undefined) return byteCount;
     this.stop ??= { select, shortage };
-    throw stopped;
+    throw queryStoppedError;
   }
 
   #guardedOrStop(select: Select): Guarded {
-    if (this.stop !== undefined) throw stopped;
+    if (this.stop !== undefined) throw queryStoppedError;
     const guarded = this.#guardedFor(select.sql);
     if (this.#isOverBudget(this.#spentMs)) throw this.#stopAt(undefined);
     this.#rowCount += guardLimits.statementRowCount;
@@ -242,7 +246,7 @@ export class Guard implements SelectRunner {
     if (this.#rowCount - this.#rowCountAtClockCheck < rowsPerClockCheck) return 1;
     this.#rowCountAtClockCheck = this.#rowCount;
     this.#isOverdue = this.#isOverBudget(this.#spentMs + this.#clock.monotonicMs() - this.#beganMs);
-    if (this.#isOverdue) throw stopped;
+    if (this.#isOverdue) throw queryStoppedError;
     return 1;
   }
 
@@ -253,7 +257,7 @@ export class Guard implements SelectRunner {
 
   #stopAt(select: Select | undefined): Error {
     this.stop ??= { select };
-    return stopped;
+    return queryStoppedError;
   }
 
   #guardedFor(sql: string): Guarded {
@@ -277,13 +281,13 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   const unmodified: Guarded = { prepared: original, gap: 'any' };
   const plan = planOf(raw, sourceSQL);
   if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...unmodified, gap: 'none' };
-  const ticked = withTicks(sourceSQL, (name) => {
+  const ticked = withInterruptPoints(sourceSQL, (name) => {
     if (!relations.has(name)) relations.set(name, relationOf(connection, name));
     return relations.get(name);
   });
   if (ticked === undefined) return unmodified;
   const partial = connection.own('SELECT 1 FROM pragma_index_list(?) WHERE partial');
-  const sql = withHiddenValues(ticked.sql, {
+  const sql = withValuesHiddenFromPlanner(ticked.sql, {
     compared: [...relations.keys()].every((name) => partial.get(name) === undefined),
     limits: !plan.some((step) => step.includes('TEMP B-TREE')),
   });

@@ -3,12 +3,12 @@
 // calls a function which may throw. SQLite has the last word: `guard.ts` uses the new text only if
 // its plan is the same.
 
-import { isSign, ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
+import { isSign, libraryPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
 /** Is called for some of the rows of a loop, and returns 1. */
-export const tickFunction: string = `${ownPrefix}_tick`;
+export const tickFunction: string = `${libraryPrefix}_tick`;
 /** Like `tickFunction`, but called for every row, in loops that have no rowid to choose rows by. */
-export const rowFunction: string = `${ownPrefix}_row`;
+export const rowFunction: string = `${libraryPrefix}_row`;
 
 /**
  * Two in every `stride` rowids call `tickFunction`. The stride is a prime, because the rowids of a
@@ -66,7 +66,7 @@ const outerTick = `${rowFunction}()`;
  * @param sql one statement that SQLite has accepted
  * @returns undefined if it has a loop that cannot be given a condition
  */
-export function withTicks(
+export function withInterruptPoints(
   sql: string,
   relationOf: StatementDraft['relationOf'],
 ): TickedSql | undefined {
@@ -187,7 +187,7 @@ function tickOf(draft: StatementDraft, { start, end }: Span): string | undefined
       return `${rowFunction}() OR ${alias}.${quoted(relation.keyColumn)}`;
     case 'view': {
       const body = name === start ? bodyOf(relation.definition) : undefined;
-      const view = body === undefined ? undefined : withTicks(body, relationOf);
+      const view = body === undefined ? undefined : withInterruptPoints(body, relationOf);
       if (view === undefined) return undefined;
       draft.hasShortcut ||= view.hasShortcut;
       draft.hasSearch ||= view.hasSearch;

@@ -20,7 +20,10 @@ export const memoryLimits = {
 export type CheckHeap = (imminentBytes: number) => void;
 
 /** The MEMORY_FULL of a node that has no memory for so many further bytes. */
-export function shortageOf(checkHeap: CheckHeap, byteCount: number): KommanderError | undefined {
+export function memoryShortageOf(
+  checkHeap: CheckHeap,
+  byteCount: number,
+): KommanderError | undefined {
   try {
     checkHeap(byteCount);
     return undefined;

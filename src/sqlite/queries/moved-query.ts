@@ -16,7 +16,7 @@ import { describedStatement } from '../plans.ts';
 import { readers } from '../processes/readers.ts';
 import { Guard } from './guard.ts';
 import type { Trust } from './known-quick-statements.ts';
-import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
+import { type CheckHeap, memoryLimits, memoryShortageOf } from './memory.ts';
 import { type Fetched, Replay, type RowRequest, type Stop } from './replay.ts';
 import type { Session } from './session.ts';
 
@@ -134,7 +134,7 @@ export class MovedQuery<Result> {
   #mayKeep(byteCount: number): boolean {
     if (byteCount > memoryLimits.keptBytesMax) return false;
     if (byteCount < memoryLimits.pieceBytes) return true;
-    return shortageOf(this.#runner.checkHeap, byteCount) === undefined;
+    return memoryShortageOf(this.#runner.checkHeap, byteCount) === undefined;
   }
 
   #fetch(wanted: RowRequest): Promise<Fetched> {
@@ -150,10 +150,14 @@ export class MovedQuery<Result> {
         throw new CannotMove('rows');
       if (isIterated || statementBytes < memoryLimits.pieceBytes) return;
       // The event loop would need the rows of this statement too, but not those that are kept.
-      const shortage = shortageOf(checkHeap, Math.max(0, pieceBytes + statementBytes - keptBytes));
+      const shortage = memoryShortageOf(
+        checkHeap,
+        Math.max(0, pieceBytes + statementBytes - keptBytes),
+      );
       if (shortage !== undefined) throw queryTooLarge(job, shortage);
       if (keptBytes < memoryLimits.pieceBytes) return;
-      if (shortageOf(checkHeap, pieceBytes + statementBytes + keptBytes)) throw new CannotMove('rows');
+      if (memoryShortageOf(checkHeap, pieceBytes + statementBytes + keptBytes))
+        throw new CannotMove('rows');
     });
   }
 

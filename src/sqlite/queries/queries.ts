@@ -24,7 +24,7 @@ import type { Connection, Scope } from '../connection.ts';
 import type { DatabaseFile } from '../database-file.ts';
 import { isDamage, isFull } from '../health.ts';
 import type { OpenDatabase } from '../open-database.ts';
-import { readers, watched } from '../processes/readers.ts';
+import { readers, withPeriodicCheck } from '../processes/readers.ts';
 import { ProcessFailure, processObstacle, type SqlProcess } from '../processes/sql-process.ts';
 import { Guard, guardLimits } from './guard.ts';
 import { Trust } from './known-quick-statements.ts';
@@ -133,7 +133,7 @@ export class Queries {
         : this.#inDatabase(call, { reader, signal });
     };
     try {
-      return await watched(
+      return await withPeriodicCheck(
         checkedRestMs,
         (signal) => readers.lend(job.name, signal, (reader) => withReader(reader, signal)),
         job.limits.signal,
@@ -180,7 +180,8 @@ export class Queries {
   async #inInitialState<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
     const { file, instance } = this.#host;
     const { job, source } = call;
-    if (instance.restoring || file.found()?.own.summary.header.version) throw new DatabaseReplaced();
+    if (instance.restoring || file.found()?.own.summary.header.version)
+      throw new DatabaseReplaced();
     const run: QueryRun<Result> = job.prepare();
     const { trust } = this.#guardOf(source);
     let directory: string | undefined;

@@ -8,7 +8,7 @@ import { assert, must } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { errorOf, type Thrown } from '../processes/protocol.ts';
 import { bytesOf, type Select, type SelectRunner } from '../rows.ts';
-import { type Guard, guardLimits, stopped } from './guard.ts';
+import { type Guard, guardLimits, queryStoppedError } from './guard.ts';
 import { trustLimits } from './known-quick-statements.ts';
 
 /** `iterate` reads so many rows ahead, and this many times more whenever they are used up. */
@@ -132,7 +132,7 @@ export class Replay implements SelectRunner {
       if (givenCount === rowCountMax) {
         this.#aheadCounts.set(at, rowCountMax * aheadFactor);
         this.stop ??= { at, wanted: undefined, isInVain: false };
-        throw stopped;
+        throw queryStoppedError;
       }
       const cells = known.rows()[givenCount++];
       return cells === undefined ? end() : { value: rowIn(known, cells) };
@@ -141,7 +141,7 @@ export class Replay implements SelectRunner {
   }
 
   #next(select: Select, rowCountMax: number): Answered {
-    if (this.stop !== undefined) throw stopped;
+    if (this.stop !== undefined) throw queryStoppedError;
     const at = this.#at++;
     const wanted = { ...select, rowCountMax };
     const known = this.#known[at];
@@ -160,7 +160,7 @@ export class Replay implements SelectRunner {
     const { at, wanted } = stop;
     this.stop = stop;
     if (wanted !== undefined) this.#keep(at, { wanted, byteCount: statementBytes });
-    return stopped;
+    return queryStoppedError;
   }
 
   /** Runs a statement here, unless it is slow, or the run is late before it begins. */

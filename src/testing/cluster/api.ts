@@ -7,7 +7,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 
 /** The options that a test cluster sets itself. */
-export const ownOptions = [
+export const reservedOptions = [
   'nodeId',
   'listen',
   'advertise',
@@ -23,7 +23,7 @@ export const ownOptions = [
 
 /** Options of `openNode`, such as `machines`. The value `undefined` unsets an earlier value. */
 export type TestNodeOptions = {
-  readonly [Name in Exclude<keyof NodeOptions, (typeof ownOptions)[number]>]?:
+  readonly [Name in Exclude<keyof NodeOptions, (typeof reservedOptions)[number]>]?:
     | NodeOptions[Name]
     | undefined;
 };

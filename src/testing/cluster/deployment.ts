@@ -113,7 +113,9 @@ async function deploy<From extends DefinedMachine, To extends DefinedMachine>(
   }
 }
 
-async function rollBackAndForward(run: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<void> {
+async function rollBackAndForward(
+  run: DeploymentRun<DefinedMachine, DefinedMachine>,
+): Promise<void> {
   const { check } = run;
   if (!(await canStart(run, check.from))) return;
   run.isSwitched = false;
@@ -155,7 +157,10 @@ function optionsFor(
   const [{ cluster }, name] = [check, nameOf(check)];
   return {
     machines: { ...cluster?.machines, [name]: machine },
-    holdVersions: { ...cluster?.holdVersions, ...(heldVersion !== undefined && { [name]: heldVersion }) },
+    holdVersions: {
+      ...cluster?.holdVersions,
+      ...(heldVersion !== undefined && { [name]: heldVersion }),
+    },
   };
 }
 

@@ -31,7 +31,7 @@ import {
 } from './recorded-outcomes.ts';
 import { checkWithoutBuilds, replayedVersions } from './replayed-builds.ts';
 import { type BackupCheck, commandsIn, openTraffic } from './traffic.ts';
-import { callIn, isMeant, translated } from './translation.ts';
+import { callIn, isAcceptedByDeployed, translateEntry } from './translation.ts';
 
 /** The result of `replayBackup`: where the new code behaves otherwise than the deployed code. */
 export interface ReplayReport {
@@ -106,7 +106,7 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
       for await (const content of contents(from.oldest.number)) {
         const { copy } = content;
         const partition = partitions.get(copy);
-      // `pieces`: a partition begins. `entries`: its log continues. Otherwise it has ended.
+        // `pieces`: a partition begins. `entries`: its log continues. Otherwise it has ended.
         if ('pieces' in content) {
           const old = recorderOf(from, copy.partitionId);
           partitions.set(copy, { copy, old, next: undefined, index: copy.baseIndex });
@@ -196,7 +196,9 @@ function applyOld(
   { old, copy }: Partition,
   entries: readonly CommittedEntry[],
 ): Promise<Applied[]> {
-  return runDeployedCode(from, `at the replay of partition ${copy.partitionId}`, () => old.apply(entries));
+  return runDeployedCode(from, `at the replay of partition ${copy.partitionId}`, () =>
+    old.apply(entries),
+  );
 }
 
 async function playCommands(
@@ -232,20 +234,28 @@ async function playCommands(
   if (next === undefined || rest.length === 0) return;
   const before = await applyOld(replay, partition, rest);
   const sent: (CommittedEntry | Applied)[] = [];
-  for (const entry of rest) sent.push(await translated(replay, entry));
-  const after = await withFailureContext(`at the replay of partition ${copy.partitionId} with to`, () =>
-    next.apply(sent.filter((each) => 'index' in each)),
+  for (const entry of rest) sent.push(await translateEntry(replay, entry));
+  const after = await withFailureContext(
+    `at the replay of partition ${copy.partitionId} with to`,
+    () => next.apply(sent.filter((each) => 'index' in each)),
   );
   after.reverse();
   for (const [at, entry] of rest.entries()) {
     const translation = must(sent[at], 'each entry is translated');
-    const outcomes = [before[at], 'index' in translation ? after.pop() : translation] as [Applied, Applied];
+    const outcomes = [before[at], 'index' in translation ? after.pop() : translation] as [
+      Applied,
+      Applied,
+    ];
     compare(replay, entry, outcomes);
   }
 }
 
 /** Gives the new code the present state of the old, and switches it to the new version. */
-async function migrate(replay: Replay, partition: Partition, position: EntryPosition): Promise<void> {
+async function migrate(
+  replay: Replay,
+  partition: Partition,
+  position: EntryPosition,
+): Promise<void> {
   const { file, to } = replay;
   const { old } = partition;
   if ((await versionOf(old)) === 0) return;
@@ -284,7 +294,7 @@ function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applie
   }
   if ([serviceStepType, messagesType].includes(entry.type) || isConsumerStep(entry)) return;
   const call = callIn(entry);
-  if (call !== undefined && !isMeant(call, replay.from)) return;
+  if (call !== undefined && !isAcceptedByDeployed(call, replay.from)) return;
   note({ from: before.outcome, to: after.outcome }, () =>
     call?.name
       ? { command: call.name, key: call.key, input: inputAt(call, replay.from.newest.number) }
@@ -332,7 +342,10 @@ function runDeployedCode<Result>(
   });
 }
 
-async function withFailureContext<Result>(where: string, work: () => Promise<Result>): Promise<Result> {
+async function withFailureContext<Result>(
+  where: string,
+  work: () => Promise<Result>,
+): Promise<Result> {
   try {
     return await work();
   } catch (cause) {

@@ -49,7 +49,10 @@ function checkFollows({ newest: { number } }: Versions, to: Versions): void {
 }
 
 /** Does what partition 0 would do before the switch. */
-function assignVersionNumber(builds: Builds | undefined, { space, history: first }: BuildNews): void {
+function assignVersionNumber(
+  builds: Builds | undefined,
+  { space, history: first }: BuildNews,
+): void {
   const { problem, adoption, proposal } = builds?.facts() ?? {};
   if (problem !== undefined) throw new Error(`the check has failed at the start: to ${problem}`);
   const next = adoption ?? proposal;

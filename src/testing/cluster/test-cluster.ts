@@ -17,7 +17,7 @@ import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
 import { advance } from './advance-time.ts';
 import {
-  ownOptions,
+  reservedOptions,
   type TestCluster,
   type TestClusterOptions,
   type TestNodeOptions,
@@ -177,8 +177,9 @@ async function start(
   if (slot.running !== undefined || slot.change !== undefined)
     throw invalidArgument('nodeId', `"${nodeId}" is not stopped`);
   const options = { ...slot.options, ...overrides };
-  const reserved = ownOptions.find((name) => name in options);
-  if (reserved !== undefined) throw invalidOption(reserved, 'is set by the test cluster; leave it out');
+  const reserved = reservedOptions.find((name) => name in options);
+  if (reserved !== undefined)
+    throw invalidOption(reserved, 'is set by the test cluster; leave it out');
   const others = [...seats.values()].filter((other) => other !== slot);
   const membership = Object.hasOwn(members, nodeId)
     ? { members }
@@ -265,7 +266,8 @@ function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | unde
 }
 
 function isSettled(cluster: Cluster): boolean {
-  if ([...cluster.seats.values()].some((slot) => awaitsPartitions(slot) || isSending(slot))) return false;
+  if ([...cluster.seats.values()].some((slot) => awaitsPartitions(slot) || isSending(slot)))
+    return false;
   const replicas = connected(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
     const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);

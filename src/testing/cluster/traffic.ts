@@ -4,8 +4,8 @@ import { invalidOption } from '../../base/errors.ts';
 import { historyOf } from '../../cluster/builds.ts';
 import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
 import { originalEntry } from '../../node/shared/formats/gaps.ts';
-import { applicationEntries, hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
+import { applicationEntries, hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
 import { millisecondsOf, openSource } from '../../offline/backup/open-backup.ts';
 import {

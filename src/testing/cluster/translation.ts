@@ -5,14 +5,14 @@ import { messageOf } from '../../base/thrown.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { Call } from '../../services/call.ts';
 import { parsed } from '../../services/commands/schema.ts';
-import { isConsumerStep, keyOf, sameSince } from '../../services/service/calls.ts';
+import { isConsumerStep, keyOf, sameSchemaSince } from '../../services/service/calls.ts';
 import { callType, decodeCall, encodeCall, inputAt } from '../../services/service/formats.ts';
 import {
   decodeMessageStep,
   encodeMessageStep,
   messagesType,
 } from '../../services/service/message-formats.ts';
-import { awaited, parsing } from '../../services/service/messages/receiver-input.ts';
+import { parseMessage, runParsing } from '../../services/service/messages/receiver-input.ts';
 import { isMeantFor, type Versions } from '../../services/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
@@ -20,7 +20,7 @@ import type { Applied } from './recorded-outcomes.ts';
  * The entry that the same call would make after the upgrade, or, if it would make none, the outcome
  * of that call.
  */
-export async function translated(
+export async function translateEntry(
   { from, to }: { readonly from: Versions; readonly to: Versions },
   entry: CommittedEntry,
 ): Promise<CommittedEntry | Applied> {
@@ -32,8 +32,8 @@ export async function translated(
     const held = { firstVersion: lastVersion + 1, inputs: undefined };
     const messages = await Promise.all(
       relayed.messages.map(async (each) =>
-        isMeant({ ...each, lastVersion: relayed.lastVersion }, from)
-          ? await awaited(parsing(to, each))
+        isAcceptedByDeployed({ ...each, lastVersion: relayed.lastVersion }, from)
+          ? await runParsing(parseMessage(to, each))
           : { ...each, ...held },
       ),
     );
@@ -41,7 +41,7 @@ export async function translated(
   }
   const call = callIn(entry);
   if (call === undefined) return entry;
-  if (!isMeant(call, from)) return { outcome: {}, firings: new Map() };
+  if (!isAcceptedByDeployed(call, from)) return { outcome: {}, firings: new Map() };
   const { number, commands } = to.newest;
   const { name, caller } = call;
   let { key } = call;
@@ -52,7 +52,7 @@ export async function translated(
     if (operation !== undefined) {
       // The log has what the old schema has returned, which that schema may not accept as input. So
       // the input is parsed again only if the command's schema has changed.
-      if (sameSince(to, 'commands', name) > from.newest.number)
+      if (sameSchemaSince(to, 'commands', name) > from.newest.number)
         input = (await parsed(operation.options?.input, input)).value;
       key = keyOf(operation, input);
     }
@@ -73,7 +73,7 @@ export function callIn(entry: CommittedEntry): Call | undefined {
 }
 
 /** Whether the deployed version takes the call. If not, it has refused it with MACHINE_VERSION. */
-export function isMeant(
+export function isAcceptedByDeployed(
   span: Pick<Call, 'firstVersion' | 'lastVersion'>,
   { newest }: Versions,
 ): boolean {

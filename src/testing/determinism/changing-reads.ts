@@ -2,7 +2,7 @@
 // others.
 
 import type { StateMachine } from '../../ports/state-machine.ts';
-import { differenceOf, type Specimen, stepOf } from './differences.ts';
+import { differenceOf, pathSegmentOf, type Specimen } from './differences.ts';
 
 const remedy =
   'A read runs on one replica only. Copy before you change, for example with toSorted() instead of sort().';
@@ -67,7 +67,7 @@ function withWriteTracking(state: object, paths: string[]): object {
       const set = (target: object, key: string, newValue: unknown): boolean => {
         // Methods of arrays set the length even if they remove nothing.
         if (key !== 'length' || Reflect.get(target, key) !== newValue)
-          paths.push(path + stepOf(target, key));
+          paths.push(path + pathSegmentOf(target, key));
         return Reflect.set(target, key, newValue);
       };
       seen.set(value, isPlain ? new Proxy(value, { set }) : value);
@@ -78,10 +78,10 @@ function withWriteTracking(state: object, paths: string[]): object {
   const root = wrap(state, '$') as object;
   for (const [value, path] of waiting) {
     if (value instanceof Map)
-      for (const [key, part] of value) value.set(key, wrap(part, path + stepOf(value, key)));
+      for (const [key, part] of value) value.set(key, wrap(part, path + pathSegmentOf(value, key)));
     else
       for (const [key, part] of Object.entries(value))
-        Reflect.set(value, key, wrap(part, path + stepOf(value, key)));
+        Reflect.set(value, key, wrap(part, path + pathSegmentOf(value, key)));
   }
   return root;
 }

@@ -41,9 +41,10 @@ export async function differenceOf(
 ): Promise<string | undefined> {
   const [one, other] = states;
   if (isDeepStrictEqual(one, other)) return undefined;
-  if (!(one instanceof Uint8Array && other instanceof Uint8Array)) return placeOf(states);
+  if (!(one instanceof Uint8Array && other instanceof Uint8Array))
+    return describeDifference(states);
   const typed = [await typedState(specimen, one), await typedState(specimen, other)] as const;
-  if (typed[0] !== undefined && typed[1] !== undefined) return placeOf(typed);
+  if (typed[0] !== undefined && typed[1] !== undefined) return describeDifference(typed);
   const found = one.findIndex((byte, at) => byte !== other[at]);
   const at = found < 0 ? one.byteLength : found;
   const excerpts = [one, other].map((bytes) =>
@@ -53,7 +54,7 @@ export async function differenceOf(
 }
 
 /** One step of a path, in the way of JavaScript. */
-export function stepOf(container: unknown, key: unknown): string {
+export function pathSegmentOf(container: unknown, key: unknown): string {
   if (container instanceof Map) return `.get(${shown(key)})`;
   if (Array.isArray(container) || container instanceof Set) return `[${String(key)}]`;
   return /^[A-Za-z_$][\w$]*$/.test(String(key)) ? `.${String(key)}` : `[${shown(key)}]`;
@@ -77,7 +78,7 @@ async function typedState(specimen: Specimen, bytes: Uint8Array): Promise<unknow
 }
 
 /** Where two plain values differ. */
-export function placeOf([one, other]: readonly [unknown, unknown]): string {
+export function describeDifference([one, other]: readonly [unknown, unknown]): string {
   let path = '$';
   for (let depth = 0; depth < depthMax; depth++) {
     const [ours, theirs] = [partsOf(one), partsOf(other)];
@@ -86,7 +87,7 @@ export function placeOf([one, other]: readonly [unknown, unknown]): string {
       (each) => ours.has(each) !== theirs.has(each) || !isAlike(ours.get(each), theirs.get(each)),
     );
     if (key === undefined) break;
-    path += stepOf(one, key);
+    path += pathSegmentOf(one, key);
     [one, other] = [ours.get(key), theirs.get(key)];
   }
   return `at ${path}: ${shown(one)} and ${shown(other)}`;

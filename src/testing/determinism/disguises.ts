@@ -93,12 +93,18 @@ function replaceSources(): void {
     replaceFunction(owner, { name, kind: 'randomness' }, fake);
   clock(Date, 'Date.now', (machineCall, real) => timeOf(machineCall, Number(real)));
   clock(performance, 'performance.now', (machineCall, real) => timeOf(machineCall, Number(real)));
-  clock(process, 'process.uptime', (machineCall, real) => timeOf(machineCall, 1_000 * Number(real)) / 1_000);
+  clock(
+    process,
+    'process.uptime',
+    (machineCall, real) => timeOf(machineCall, 1_000 * Number(real)) / 1_000,
+  );
   clock(process.hrtime, 'process.hrtime.bigint', (machineCall, real) =>
     machineCall.isGentle ? real : BigInt(timeOf(machineCall, 0)) * 1_000_000n,
   );
   clock(process, 'process.hrtime', (_visit, real) => real);
-  randomness(Math, 'Math.random', (machineCall, real) => (machineCall.isGentle ? real : fakeFraction(machineCall)));
+  randomness(Math, 'Math.random', (machineCall, real) =>
+    machineCall.isGentle ? real : fakeFraction(machineCall),
+  );
   randomness(crypto, 'crypto.randomInt', fakeInteger);
   for (const owner of [crypto, crypto.webcrypto]) randomness(owner, 'crypto.randomUUID', fakeId);
   randomness(crypto, 'crypto.randomBytes', fakeBytes);
@@ -126,7 +132,8 @@ function replaceFunction(
 function replaceDate(): void {
   function construct(target: DateConstructor, args: unknown[], subclass: AnyFunction): Date {
     const date = Reflect.construct(target, args, subclass) as Date;
-    const machineCall = args.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
+    const machineCall =
+      args.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
     if (machineCall) date.setTime(timeOf(machineCall, date.getTime()));
     return date;
   }

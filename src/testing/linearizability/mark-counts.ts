@@ -66,12 +66,12 @@ export function markOfState<State>(
 }
 
 /** Takes an operation that was placed out of the counts. */
-export function place(counts: MarkCounts<unknown>, operation: number): void {
+export function countAsPlaced(counts: MarkCounts<unknown>, operation: number): void {
   add(counts, operation, -1);
 }
 
-/** Undoes `place`. */
-export function takeBack(counts: MarkCounts<unknown>, operation: number): void {
+/** Undoes `countAsPlaced`. */
+export function countAsUnplaced(counts: MarkCounts<unknown>, operation: number): void {
   add(counts, operation, 1);
 }
 

@@ -22,14 +22,14 @@ import {
 } from './event-list.ts';
 import type { HistoryOperation } from './history.ts';
 import {
+  countAsPlaced,
+  countAsUnplaced,
   isHopelessAfter,
   isHopelessFrom,
   type MarkCounts,
   markCounts,
   markOfState,
   marksError,
-  place,
-  takeBack,
 } from './mark-counts.ts';
 import { type Configuration, type Memo, memoBytes, mix, openMemo, tryRemember } from './memo.ts';
 import { numberOfState, type StateTable, stateTable } from './state-table.ts';
@@ -277,7 +277,7 @@ function push(search: Search<unknown, unknown, unknown>, operation: number, stat
   now.state = state;
   lift(events, operation);
   flip(search, operation);
-  if (marks !== undefined) place(marks, operation);
+  if (marks !== undefined) countAsPlaced(marks, operation);
   if (operation < search.task.requiredCount) {
     search.placedRequiredCount += 1;
     search.placedCountMax = Math.max(search.placedCountMax, search.placedRequiredCount);
@@ -297,7 +297,7 @@ function pop(search: Search<unknown, unknown, unknown>): number {
   now.lastWord = search.stackLastWords[depth] as number;
   putBack(events, operation);
   flip(search, operation);
-  if (marks !== undefined) takeBack(marks, operation);
+  if (marks !== undefined) countAsUnplaced(marks, operation);
   if (operation < task.requiredCount) search.placedRequiredCount -= 1;
   search.kind = kindOf(task, operation);
   search.cursor = operation;

@@ -279,7 +279,7 @@ export function partitionIds({ ranges, settings }: World): PartitionId[] {
 }
 
 /** Whether a fault that was begun earlier must not strike now. */
-export function isSpared({ isOver, trial }: World): boolean {
+export function areFaultsSuppressed({ isOver, trial }: World): boolean {
   return isOver || trial !== undefined;
 }
 
@@ -322,7 +322,7 @@ export function leaderOf(world: World, partitionId: PartitionId): NodeProcess | 
   return found;
 }
 
-export function tellMoment(
+export function announceFaultPoint(
   world: World,
   moment: FaultPoint,
   partitionId: PartitionId,
@@ -332,8 +332,8 @@ export function tellMoment(
 }
 
 /** Every error that a caller gets must be a KommanderError. */
-export function checkTyped(world: World, error: unknown): void {
-  if (!isKommanderError(error)) world.violation ??= notTyped(error);
+export function checkIsKommanderError(world: World, error: unknown): void {
+  if (!isKommanderError(error)) world.violation ??= untypedErrorViolation(error);
 }
 
 /** Makes a call inside a process, and checks only that a failure is a KommanderError. */
@@ -344,7 +344,7 @@ export function callNode(
 ): void {
   nodeProcess?.clock.input(() => {
     if (nodeProcess.node !== undefined)
-      call(nodeProcess.node).catch((error: unknown) => checkTyped(world, error));
+      call(nodeProcess.node).catch((error: unknown) => checkIsKommanderError(world, error));
   });
 }
 
@@ -355,7 +355,7 @@ export function failRun(world: World): (error: unknown) => void {
   };
 }
 
-export function notTyped(error: unknown): ViolationError {
+export function untypedErrorViolation(error: unknown): ViolationError {
   const what = error instanceof Error ? (error.stack ?? error.message) : inspect(error);
   const rule = 'Every error that a caller gets is a KommanderError';
   return new ViolationError(rule, what, undefined, error);

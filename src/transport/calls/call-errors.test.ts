@@ -6,7 +6,7 @@ import { Code, ConnectError } from '@connectrpc/connect';
 import {
   type ErrorCode,
   errorCatalogue,
-  FreeKommanderError as KommanderError,
+  UntypedKommanderError as KommanderError,
 } from '../../base/errors.ts';
 import { callError } from './call-errors.ts';
 

@@ -21,7 +21,7 @@ import { must } from '../../base/assert.ts';
 import { fingerprintOf } from '../../net/tls/certificate-owner.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { directRequestBytesMax, noClusterId } from '../../ports/transport.ts';
-import { type NodeWish, transportBench } from '../../testing/contracts/transport/bench.ts';
+import { type BenchNodeOptions, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../grpc.ts';
@@ -47,7 +47,7 @@ const introduction = { ':path': introduceRoute, [nodeIdHeader]: 'a' };
  */
 async function open(
   t: TestContext,
-  wish: NodeWish & { security?: SecurityOptions | undefined; clock?: Clock },
+  wish: BenchNodeOptions & { security?: SecurityOptions | undefined; clock?: Clock },
 ) {
   const { security, clock = virtualClock({ wallMs: systemClock.wallMs() }) } = wish;
   const make = () => grpcTransport({ keepAliveMs: 60_000, ...(security && { security }) });

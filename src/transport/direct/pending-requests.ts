@@ -46,12 +46,12 @@ export class PendingRequests {
     send: (settle: Settle) => void,
   ): Promise<NodeAnswer> {
     checkRequest(endpoint, request);
-    if (this.#isClosed) throw notOpen(endpoint);
+    if (this.#isClosed) throw transportClosedError(endpoint);
     if (this.#open.size >= pendingRequestsMax)
-      throw unanswered(endpoint, `${pendingRequestsMax} other requests are waiting`);
+      throw noAnswerError(endpoint, `${pendingRequestsMax} other requests are waiting`);
     const { promise, resolve: settle } = Promise.withResolvers<NodeAnswer | KommanderError>();
     const deadline = setDeadline(this.#clock, this.#timeoutMs, () =>
-      settle(unanswered(endpoint, `${this.#timeoutMs} ms have passed`)),
+      settle(noAnswerError(endpoint, `${this.#timeoutMs} ms have passed`)),
     );
     this.#open.set(settle, endpoint);
     try {
@@ -68,7 +68,7 @@ export class PendingRequests {
   /** Ends all requests, and refuses new ones. */
   close(): void {
     this.#isClosed = true;
-    for (const [settle, endpoint] of this.#open) settle(notOpen(endpoint));
+    for (const [settle, endpoint] of this.#open) settle(transportClosedError(endpoint));
   }
 }
 
@@ -79,7 +79,7 @@ export async function answerOf(
   request: Uint8Array,
 ): Promise<Uint8Array | KommanderError> {
   const { nodeId } = context.identity;
-  if (context.answer === undefined) return earlierVersion(`node ${nodeId}`);
+  if (context.answer === undefined) return earlierVersionError(`node ${nodeId}`);
   let problem: string;
   try {
     const bytes = await context.answer(from, request);
@@ -97,7 +97,7 @@ export async function answerOf(
 }
 
 /** The error for a request that got no answer. */
-export function unanswered(endpoint: Endpoint, reason: string): KommanderError {
+export function noAnswerError(endpoint: Endpoint, reason: string): KommanderError {
   return new KommanderError(`no answer from ${endpoint}: ${reason}`, {
     code: 'TRANSPORT_FAILED',
     details: { endpoint },
@@ -105,12 +105,12 @@ export function unanswered(endpoint: Endpoint, reason: string): KommanderError {
 }
 
 /** The error for a request before `open` or after `close`. */
-export function notOpen(endpoint: Endpoint): KommanderError {
-  return unanswered(endpoint, 'the transport of this node is closed');
+export function transportClosedError(endpoint: Endpoint): KommanderError {
+  return noAnswerError(endpoint, 'the transport of this node is closed');
 }
 
 /** The error for a node that takes no requests. */
-export function earlierVersion(who: string): KommanderError {
+export function earlierVersionError(who: string): KommanderError {
   return new KommanderError(`${who} runs an earlier version, which no node can join: upgrade it`, {
     code: 'PROTOCOL_VERSION',
     details: { protocolVersionMin, protocolVersionMax },

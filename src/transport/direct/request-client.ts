@@ -17,17 +17,17 @@ import {
 import { PeerAddresses } from '../outbound/peer-addresses.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
 import { malformed, notAuthenticated } from '../protocol/errors.ts';
-import { atMost, readWhole } from '../rest/streams.ts';
+import { bodySizeLimit, readWholeBody } from '../rest/streams.ts';
 import { drawProofNonce } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import {
-  earlierVersion,
+  earlierVersionError,
+  noAnswerError,
   PendingRequests,
   pendingRequestsMax,
   type Settle,
-  unanswered,
 } from './pending-requests.ts';
 import {
   askRoute,
@@ -150,7 +150,7 @@ async function introduce({
   const who = `the node at ${endpoint}`;
   if (reply.headers[nodeIdHeader] === undefined)
     throw isOfEarlierVersion(reply)
-      ? earlierVersion(who)
+      ? earlierVersionError(who)
       : malformed(`a server that is not a node answered with status ${reply.status}`);
   if (reply.status !== 200)
     throw notAuthenticated(`${who} refused: ${decodeFailure(reply.body).message}`);
@@ -189,10 +189,10 @@ function post(
       ...sent,
     });
     const closed = (): void => reject(new Error('the connection was closed'));
-    const mayHold = atMost(directRequestBytesMax, 'an answer', reject);
+    const mayHold = bodySizeLimit(directRequestBytesMax, 'an answer', reject);
     stream.on('error', reject).on('close', closed);
     stream.on('response', (headers) =>
-      readWhole(stream, mayHold, (body) => {
+      readWholeBody(stream, mayHold, (body) => {
         // A stream that is cut off ends too.
         if (body.byteLength < Number(headers['content-length'])) closed();
         else resolve({ status: Number(headers[':status']), headers, body });
@@ -213,9 +213,9 @@ function toTransportError(endpoint: Endpoint, error: Error): KommanderError {
     );
   }
   if (isKommanderError(error) && code !== 'MALFORMED_MESSAGE') return error;
-  const plain = unanswered(endpoint, reason);
+  const plain = noAnswerError(endpoint, reason);
   if (unreachedCodes.test(code)) return plain;
-  return withNotes(unanswered(endpoint, `${reason}; ${portAdvice}`), {
+  return withNotes(noAnswerError(endpoint, `${reason}; ${portAdvice}`), {
     ofWrongPort: plain.message,
   });
 }

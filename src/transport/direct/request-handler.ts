@@ -10,11 +10,11 @@ import { directRequestBytesMax } from '../../ports/transport.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import { malformed, notAuthenticated } from '../protocol/errors.ts';
-import { atMost, readWhole } from '../rest/streams.ts';
-import { drawProofNonce, notProven, withoutNonce } from '../security/challenge.ts';
+import { bodySizeLimit, readWholeBody } from '../rest/streams.ts';
+import { drawProofNonce, missingNonceError, secretNotProvenError } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
-import { widen } from '../shared/network-node.ts';
+import { widenFlowControl } from '../shared/network-node.ts';
 import { answerOf } from './pending-requests.ts';
 import {
   digestHeader,
@@ -79,7 +79,7 @@ export class DirectHandler {
     const socket = tlsSocketOf(session.socket);
     const problem = socket && security.tls?.peerProblem(socket, client.nodeId);
     if (problem !== undefined) throw notAuthenticated(problem.message);
-    if (security.secrets !== undefined && client.nonce === undefined) throw withoutNonce();
+    if (security.secrets !== undefined && client.nonce === undefined) throw missingNonceError();
     const server = { nodeId: context.identity.nodeId, nonce: security.secrets && drawProofNonce() };
     this.#introduced.set(session, { client, server, channelBinding: channelBindingOf(session) });
     const deadline = setDeadline(context.clock, requestTimeoutMs(settings), () =>
@@ -100,7 +100,8 @@ export class DirectHandler {
     const transcript = { ...introduced, digest: String(headers[digestHeader]) };
     const secrets = this.#gate.node.security.secrets?.current();
     const secret = secrets?.find((each) => hasProof(headers, requestProof(each, transcript)));
-    if (secrets !== undefined && secret === undefined) throw notProven(transcript.client.nodeId);
+    if (secrets !== undefined && secret === undefined)
+      throw secretNotProvenError(transcript.client.nodeId);
     return { ...exchange, transcript, secret };
   }
 
@@ -119,11 +120,11 @@ export class DirectHandler {
         this.#answeringCount -= 1;
       });
     });
-    widen(session, settings);
-    const mayHold = atMost(directRequestBytesMax, 'a request', (error) =>
+    widenFlowControl(session, settings);
+    const mayHold = bodySizeLimit(directRequestBytesMax, 'a request', (error) =>
       this.#refuse(exchange, error),
     );
-    readWhole(stream, mayHold, (request) => {
+    readWholeBody(stream, mayHold, (request) => {
       if (!this.#gate.isClosed && !stream.closed) answering = this.#answer(exchange, request);
     });
   }
@@ -131,7 +132,7 @@ export class DirectHandler {
   async #answer(exchange: Required<DirectRequestContext>, request: Uint8Array): Promise<void> {
     const { secret, transcript } = exchange;
     const { nodeId } = transcript.client;
-    if (this.#gate.isRemoved(secret)) return this.#refuse(exchange, notProven(nodeId));
+    if (this.#gate.isRemoved(secret)) return this.#refuse(exchange, secretNotProvenError(nodeId));
     if (secret !== undefined && digestOf(request) !== transcript.digest)
       return this.#refuse(exchange, notAuthenticated('the request was changed on the way'));
     this.#reply(exchange, await answerOf(this.#gate.node.context, nodeId, request));

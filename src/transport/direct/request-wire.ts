@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isNodeId } from '../../base/endpoint.ts';
-import { FreeKommanderError, isErrorCode, type KommanderError } from '../../base/errors.ts';
+import { isErrorCode, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { malformed } from '../protocol/errors.ts';
 import { refusalFields } from '../rest/handshake-json.ts';
@@ -112,7 +112,7 @@ export function decodeFailure(bytes: Uint8Array): KommanderError {
   const { code, message, ...rest } = readBody(bytes, 'an error', (json) =>
     failureCodec.read(json, 'the body'),
   );
-  return new FreeKommanderError(message, {
+  return new UntypedKommanderError(message, {
     ...rest,
     code: isErrorCode(code) ? code : 'TRANSPORT_FAILED',
   });

@@ -91,7 +91,7 @@ const elementBytesMin = 8;
  *
  * @throws MalformedBytesError
  */
-export function checkListed(count: number, byteLength: number): void {
+export function checkElementCount(count: number, byteLength: number): void {
   if (count > shortElementsMax + byteLength / elementBytesMin)
     throw new MalformedBytesError(`${count} elements in ${byteLength} bytes`);
 }
@@ -182,7 +182,7 @@ export class FieldReader {
         this.#ranges[this.#rangesEnd++] = reader.at;
         this.#ranges[this.#rangesEnd++] = reader.at + length;
         reader.skip(length);
-        checkListed(this.#rangesEnd / 3, end - start);
+        checkElementCount(this.#rangesEnd / 3, end - start);
       } else reader.skipField(tag);
     }
   }

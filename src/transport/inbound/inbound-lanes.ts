@@ -8,7 +8,7 @@ import type { KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import { copiedNode, type Handshake } from '../protocol/handshake.ts';
+import { copiedNodeError, type Handshake } from '../protocol/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import type { Link } from '../shared/link.ts';
 
@@ -57,7 +57,7 @@ export class InboundLanes {
     const rival = this.#rivalOf(handshake);
     if (rival === undefined) return decide(undefined);
     this.#challenge(rival, (isAlive) => {
-      if (isAlive) return decide(copiedNode(handshake, rival.handshake));
+      if (isAlive) return decide(copiedNodeError(handshake, rival.handshake));
       const { nodeId, startId } = rival.handshake;
       this.endWhere(
         (lane) => lane.handshake.nodeId === nodeId && lane.handshake.startId === startId,

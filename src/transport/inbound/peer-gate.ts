@@ -7,11 +7,11 @@ import type { KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type DecodedFrame, FrameDecoder } from '../frames/frame-decoder.ts';
 import { type Handshake, handshakeProblem, isPostponed } from '../protocol/handshake.ts';
-import { notProven } from '../security/challenge.ts';
+import { secretNotProvenError } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
 import type { Link } from '../shared/link.ts';
-import { type NetworkNode, widen } from '../shared/network-node.ts';
+import { type NetworkNode, widenFlowControl } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 import { remoteEndpoint } from './listener.ts';
 
@@ -74,7 +74,9 @@ export class PeerGate {
       handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
     if (error !== undefined) return decide(error);
     this.lanes.admit(handshake, (refusal) =>
-      decide(refusal ?? (this.isRemoved(secret) ? notProven(handshake.nodeId) : undefined)),
+      decide(
+        refusal ?? (this.isRemoved(secret) ? secretNotProvenError(handshake.nodeId) : undefined),
+      ),
     );
   }
 
@@ -92,7 +94,7 @@ export class PeerGate {
 
   /** Prepares the session of an admitted peer for its frames, and for pauses of any length. */
   keepSession(session: Http2Session): void {
-    widen(session, this.node.settings);
+    widenFlowControl(session, this.node.settings);
     this.node.sessions.keep(session);
   }
 

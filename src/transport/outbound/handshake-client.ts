@@ -3,7 +3,7 @@
 // all.
 
 import { assert } from '../../base/assert.ts';
-import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
+import { isErrorCode, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { malformed } from '../protocol/errors.ts';
 import { type Handshake, handshakeWith } from '../protocol/handshake.ts';
 import { drawProofNonce, nonceBytes } from '../security/challenge.ts';
@@ -72,7 +72,7 @@ export class HandshakeClient {
       const said = `${code}: ${message}`.slice(0, 512);
       return this.#notShared(`refused without a proof that it has the shared secret: ${said}`);
     }
-    return new FreeKommanderError(`the peer refused: ${message.slice(0, 512)}`, {
+    return new UntypedKommanderError(`the peer refused: ${message.slice(0, 512)}`, {
       code: isErrorCode(code) ? code : 'TRANSPORT_FAILED',
       details: { refusedBy: 'peer', code: code.slice(0, 64) },
     });

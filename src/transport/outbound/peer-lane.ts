@@ -14,7 +14,7 @@ import {
   type AcceptedHandshake,
   isPostponed,
   sameClusterAdvice,
-  wrongNode,
+  wrongNodeError,
 } from '../protocol/handshake.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import type { PeerAddresses } from './peer-addresses.ts';
@@ -212,7 +212,7 @@ export class PeerLane {
         { code: 'WRONG_CLUSTER', details: { expected, actual: clusterId.slice(0, 256) } },
       );
     }
-    if (nodeId !== peer) return wrongNode(peer, nodeId.slice(0, 64));
+    if (nodeId !== peer) return wrongNodeError(peer, nodeId.slice(0, 64));
     if (protocolVersion >= protocolVersionMin && protocolVersion <= protocolVersionMax)
       return undefined;
     return new KommanderError(

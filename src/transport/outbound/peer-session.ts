@@ -9,11 +9,11 @@ import {
   firstHttp2Settings,
   type NetworkNode,
   sessionMemory,
-  widen,
+  widenFlowControl,
 } from '../shared/network-node.ts';
 import {
   certificateProblem,
-  destroyWithSecret,
+  destroyWhenSecretRemoved,
   openPeerSocket,
   type SocketTarget,
 } from './peer-socket.ts';
@@ -50,7 +50,7 @@ export function openPeerSession(
     if (session.destroyed || session.closed) return;
     const problem = certificateProblem(node, session.socket, target.peer);
     if (problem !== undefined) return events.refused(problem);
-    widen(session, node.settings);
+    widenFlowControl(session, node.settings);
     events.connected();
   });
   session.on('error', (error: Error) => {
@@ -61,7 +61,7 @@ export function openPeerSession(
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();
     else events.lost('the peer is going away');
   });
-  destroyWithSecret(node, session);
+  destroyWhenSecretRemoved(node, session);
   session.on('close', () =>
     events.lost(withFaultCode('the connection was closed', ConnectionFault.closed)),
   );

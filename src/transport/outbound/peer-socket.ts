@@ -64,7 +64,7 @@ export function certificateProblem(
  * Destroys a new connection when the secret that it authenticates with is removed. That secret may
  * have been stolen, and this peer may be the thief.
  */
-export function destroyWithSecret(
+export function destroyWhenSecretRemoved(
   { security: { secrets } }: Pick<NetworkNode, 'security'>,
   connection: Pick<Link, 'destroy'> & EventEmitter,
 ): void {

@@ -20,7 +20,7 @@ import type { NetworkTransport, NetworkTransportOptions } from '../grpc.ts';
 import { restTransport } from '../rest.ts';
 import { encodeAnswer, handshakeRoute } from './handshake-json.ts';
 import { requestsUnderWayMax } from './requests.ts';
-import { answerJson, readWhole } from './streams.ts';
+import { answerJson, readWholeBody } from './streams.ts';
 
 const timeout = 20_000;
 
@@ -54,7 +54,7 @@ async function openServer(t: TestContext, settings: Settings, take: (posted: Pos
     const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 1 };
     const isGreeting = headers[':path'] === handshakeRoute;
     const sequence = Number(headers['kommander-sequence']);
-    readWhole(
+    readWholeBody(
       stream,
       () => true,
       ({ byteLength }) => {

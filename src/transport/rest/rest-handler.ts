@@ -10,7 +10,7 @@ import type { PeerGate } from '../inbound/peer-gate.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import { malformed } from '../protocol/errors.ts';
 import { commonVersion, type Handshake } from '../protocol/handshake.ts';
-import { Challenge, type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
+import { Challenge, missingNonceError, type ProvenHandshake } from '../security/challenge.ts';
 import {
   acceptedAnswer,
   hexOf,
@@ -21,7 +21,7 @@ import {
 import { itemRoutes } from './frame-json.ts';
 import { decodeHandshake, decodeProof, encodeAnswer, handshakeRoute } from './handshake-json.ts';
 import { RestLane } from './rest-lane.ts';
-import { answerJson, atMost, readWhole } from './streams.ts';
+import { answerJson, bodySizeLimit, readWholeBody } from './streams.ts';
 
 /** Bytes of a handshake or a proof. */
 const handshakeBytesMax = 4_096;
@@ -90,10 +90,10 @@ export class RestHandler {
       deadline.cancel();
       arrived();
     });
-    const mayHold = atMost(handshakeBytesMax, 'a handshake', (error) =>
+    const mayHold = bodySizeLimit(handshakeBytesMax, 'a handshake', (error) =>
       this.#refuse(exchange, error),
     );
-    readWhole(stream, mayHold, (body) => {
+    readWholeBody(stream, mayHold, (body) => {
       arrived();
       this.#handleHandshake(exchange, body);
     });
@@ -113,7 +113,7 @@ export class RestHandler {
       }
       const { nonce, ...handshake } = decodeHandshake(body);
       if (secrets === undefined) return this.#judge(exchange, handshake);
-      if (nonce === undefined) throw withoutNonce();
+      if (nonce === undefined) throw missingNonceError();
       const newChallenge = new Challenge(session, handshake, Buffer.from(nonce, 'hex'));
       this.#challenges.set(session, newChallenge);
       answerJson(stream, 200, encodeAnswer({ challenged: { nonce: hexOf(newChallenge.nonce) } }));

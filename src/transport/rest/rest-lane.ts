@@ -25,7 +25,7 @@ import {
   requestSignature,
   requestsUnderWayMax,
 } from './requests.ts';
-import { answerJson, readWhole } from './streams.ts';
+import { answerJson, readWholeBody } from './streams.ts';
 
 /** A request that was received completely. */
 interface ReceivedRequest {
@@ -96,7 +96,7 @@ export class RestLane implements InboundLane {
       this.#early.set(sequence, { stream, request, signature });
       this.#deliverDue();
     };
-    readWhole(stream, mayHold, onBody);
+    readWholeBody(stream, mayHold, onBody);
   }
 
   #deliverDue(): void {

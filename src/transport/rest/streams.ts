@@ -11,7 +11,7 @@ import { malformed } from '../protocol/errors.ts';
  * @param mayHold called for every chunk, with its size and the size so far; after false the rest is
  *   ignored
  */
-export function readWhole(
+export function readWholeBody(
   stream: Http2Stream,
   mayHold: (chunkBytes: number, bytes: number) => boolean,
   take: (body: Uint8Array) => void,
@@ -31,10 +31,10 @@ export function readWhole(
 }
 
 /**
- * The `mayHold` of `readWhole` for a body of at most `bytesMax` bytes.
+ * The `mayHold` of `readWholeBody` for a body of at most `bytesMax` bytes.
  * @param what the body, for the error
  */
-export function atMost(
+export function bodySizeLimit(
   bytesMax: number,
   what: string,
   refuse: (error: KommanderError) => void,

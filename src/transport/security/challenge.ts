@@ -46,12 +46,12 @@ export class Challenge {
   check(secrets: SecretRing, proof: Uint8Array): ProvenHandshake {
     const secret = findSecret(secrets, this.#transcript, proof);
     if (secret !== undefined) return { secret, transcript: this.#transcript };
-    throw notProven(this.handshake.nodeId);
+    throw secretNotProvenError(this.handshake.nodeId);
   }
 }
 
 /** The error for a caller that claims to be node `nodeId` but has none of our secrets. */
-export function notProven(nodeId: NodeId): KommanderError {
+export function secretNotProvenError(nodeId: NodeId): KommanderError {
   return new KommanderError(
     'the caller did not prove that it has the shared secret: give all nodes the same one',
     { code: 'NOT_AUTHENTICATED', details: { nodeId: nodeId.slice(0, 64) } },
@@ -59,7 +59,7 @@ export function notProven(nodeId: NodeId): KommanderError {
 }
 
 /** The error for a caller without a secret, where there is a shared one. */
-export function withoutNonce(): KommanderError {
+export function missingNonceError(): KommanderError {
   return notAuthenticated(
     'the caller does not offer to prove itself with a shared secret: give all nodes the same security',
   );

@@ -8,7 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isError } from '../../base/thrown.ts';
-import { writtenText } from '../../base/written-text.ts';
+import { decodeTextFile } from '../../base/written-text.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 
@@ -253,7 +253,7 @@ function problem(text: string, mode = 0): LoadedSecrets {
 
 /** @throws MalformedBytesError the encoding is not UTF-8 */
 function linesOf(bytes: Uint8Array): string[] {
-  return writtenText(bytes)
+  return decodeTextFile(bytes)
     .split('\n')
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'));

@@ -69,7 +69,7 @@ export interface NetworkNode {
 
 /**
  * The first settings of every HTTP/2 session. Flow-control windows stay at the standard's 64 KiB
- * until the handshake, which needs no more; then see `widen`.
+ * until the handshake, which needs no more; then see `widenFlowControl`.
  */
 export const firstHttp2Settings: Settings & { readonly maxConcurrentStreams: number } = {
   enablePush: false,
@@ -88,7 +88,7 @@ export function sessionMemory(waitingBytesMax: number): { readonly maxSessionMem
 }
 
 /** Enlarges the flow-control windows for a peer's frames. 16 MiB was fastest in measurements. */
-export function widen(session: Http2Session, { windowBytes }: NetworkSettings): void {
+export function widenFlowControl(session: Http2Session, { windowBytes }: NetworkSettings): void {
   if (session.destroyed) return;
   session.settings({ initialWindowSize: windowBytes });
   session.setLocalWindowSize(windowBytes);

@@ -8,7 +8,11 @@ import { isKommanderError } from '../../base/errors.ts';
 import { connectionReasonOf } from '../../base/thrown.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
-import { certificateProblem, destroyWithSecret, openPeerSocket } from '../outbound/peer-socket.ts';
+import {
+  certificateProblem,
+  destroyWhenSecretRemoved,
+  openPeerSocket,
+} from '../outbound/peer-socket.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import { handshakeHeaders } from '../stream/grpc-framing.ts';
@@ -43,7 +47,7 @@ export function connectSocket(
     stage = 'asking';
   });
   socket.on(security.tls === undefined ? 'connect' : 'secureConnect', ask);
-  destroyWithSecret(node, socket);
+  destroyWhenSecretRemoved(node, socket);
   socket.on('error', fail);
   socket.on('close', () =>
     lose(withFaultCode('the connection was closed', ConnectionFault.closed)),

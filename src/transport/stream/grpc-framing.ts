@@ -15,7 +15,7 @@ import {
 } from '../generated/kommander/v1/raft_pb.ts';
 import { malformed } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
-import { type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
+import { missingNonceError, type ProvenHandshake } from '../security/challenge.ts';
 import {
   acceptedAnswer,
   hexOf,
@@ -258,7 +258,7 @@ export function readHandshake(headers: IncomingHttpHeaders): Handshake {
  * @throws MALFORMED_MESSAGE
  */
 export function readNonce(headers: IncomingHttpHeaders): Uint8Array {
-  if (headers['kommander-nonce'] === undefined) throw withoutNonce();
+  if (headers['kommander-nonce'] === undefined) throw missingNonceError();
   const text = headerText(headers, 'nonce');
   if (!/^[0-9a-f]{32}$/.test(text)) throw badHandshake('nonce');
   return Buffer.from(text, 'hex');

@@ -8,7 +8,7 @@ import { checksumAfter } from '../../ports/checksum.ts';
 import type { SnapshotFacts, SnapshotReader, SnapshotStore } from '../../ports/snapshot-store.ts';
 import { closedDirectoryFiles } from '../directory/node-files.ts';
 import { unlessMissing } from '../files/files.ts';
-import { fileSnapshots, finishedEnd, finishedFacts } from '../snapshots/snapshot-files.ts';
+import { fileSnapshots, finishedFacts, finishedSuffix } from '../snapshots/snapshot-files.ts';
 
 const directoryName = 'snapshots';
 const chunkBytesMax = 262_144;
@@ -80,5 +80,5 @@ async function* chunksOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {
 
 /** The file of a snapshot, relative to the store's directory. */
 export function snapshotFileOf(name: string): string {
-  return `${directoryName}/${name}${finishedEnd}`;
+  return `${directoryName}/${name}${finishedSuffix}`;
 }

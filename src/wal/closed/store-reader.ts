@@ -9,7 +9,7 @@ import { readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import type { StoreDamage, StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import { decoded, unlessMalformed } from '../engine/damage.ts';
+import { decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 
 export type { StoreDamage, StoreItem };
 
@@ -57,7 +57,7 @@ export function recordItem<Item>(
   decode: () => Item,
 ): Item | StoreItem {
   try {
-    return decoded({}, decode);
+    return decodeOrThrowCorrupt({}, decode);
   } catch (error) {
     if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
     return damageItem(`the ${record} is damaged: ${error.message}`, extent);

@@ -205,7 +205,8 @@ function settlePending(
   let expected = partition.nextIndex;
   for (const damage of partition.pending) {
     const index = damage.index ?? expected;
-    if (index > expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
+    if (index > expected)
+      noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
     const lastIndex = Math.max(index, Math.min(damage.lastIndex ?? firstIndex - 1, firstIndex - 1));
     noteDamage(survey, { ...damage, index, lastIndex });
     expected = Math.max(expected, lastIndex + 1);
@@ -233,13 +234,15 @@ function finish(survey: OngoingSurvey, partition: PartitionSurvey): void {
   let expected = partition.nextIndex;
   for (const damage of pending) {
     const index = damage.index ?? expected;
-    if (index > expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
+    if (index > expected)
+      noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
     noteDamage(survey, { ...damage, index });
     expected = Math.max(expected, (damage.lastIndex ?? Number.MAX_SAFE_INTEGER - 1) + 1);
   }
   if (base === undefined) return;
   // There may have been entries after the base. Their number is unknown.
-  if (base.index >= expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: undefined });
+  if (base.index >= expected)
+    noteMissingEntries(survey, partition, { index: expected, lastIndex: undefined });
   if (base.index < compactedIndex) {
     const what = `the base at ${base.index} lies below the compaction mark at ${compactedIndex}`;
     const extent = { partitionId, index: base.index, lastIndex: base.index, file: undefined };

@@ -79,7 +79,8 @@ export async function holdsStore(path: string, format: StoreFormat): Promise<boo
     }
     if (names.includes(unfinishedName)) throw unfinishedStoreError(path);
     const foreign = names.filter((name) => name !== draftName);
-    if (foreign.length > 0) throw (await storesBelowError(path)) ?? foreignFilesError(path, foreign);
+    if (foreign.length > 0)
+      throw (await storesBelowError(path)) ?? foreignFilesError(path, foreign);
     return false;
   } catch (cause) {
     throw cause instanceof KommanderError ? cause : unusableDirectoryError(path, cause);
@@ -128,7 +129,8 @@ function unusableDirectoryError(path: string, cause: unknown): KommanderError {
  */
 export async function readStoreFormat(path: string): Promise<StoreFormat> {
   const format = await readMark(path).catch((cause: unknown) => throwUnreadable(path, cause));
-  if (format === undefined) throw (await storesBelowError(path)) ?? wrongVersion(path, 'no log store');
+  if (format === undefined)
+    throw (await storesBelowError(path)) ?? wrongVersion(path, 'no log store');
   return format;
 }
 

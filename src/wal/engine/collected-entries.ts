@@ -5,7 +5,7 @@
 import type { ReadRange } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import { payloadBytes } from '../../raft/types.ts';
-import { missing } from './damage.ts';
+import { missingEntryError } from './damage.ts';
 
 export interface CollectedEntries {
   readonly entries: Entry[];
@@ -31,7 +31,7 @@ export function collectRun(
   for (const entry of run) {
     if (entry.index < nextIndex) continue;
     if (entry.index >= runEndIndex) break;
-    if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
+    if (entry.index > nextIndex) throw missingEntryError(partitionId, nextIndex);
     found.bytes += payloadBytes(entry);
     if (found.bytes > bytesMax && entries.length > 0) return true;
     entries.push(entry);

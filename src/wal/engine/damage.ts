@@ -21,7 +21,7 @@ export interface RecordPosition {
  *
  * @throws WAL_CORRUPT in place of MalformedBytesError
  */
-export function decoded<T>(where: RecordPosition, decode: () => T): T {
+export function decodeOrThrowCorrupt<T>(where: RecordPosition, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
@@ -41,7 +41,7 @@ export function unlessMalformed<T>(decode: () => T): T | undefined {
 }
 
 /** The error for an entry that should be stored, but is not. */
-export function missing(partitionId: PartitionId, index: LogIndex): KommanderError {
+export function missingEntryError(partitionId: PartitionId, index: LogIndex): KommanderError {
   return corrupt('the entry is missing', { partitionId, index, record: 'run' });
 }
 

@@ -7,7 +7,7 @@ import { readRunHeader } from '../../ports/run.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId, StoredPartition } from '../../ports/wal.ts';
 import type { LogIndex, TermRun } from '../../raft/types.ts';
-import { corrupt, decoded, missing } from './damage.ts';
+import { corrupt, decodeOrThrowCorrupt, missingEntryError } from './damage.ts';
 import type { IndexedPartition } from './run-index.ts';
 import { addRun, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
 import { emptyPartition } from './stored-partition.ts';
@@ -61,13 +61,15 @@ export function addScannedRun<Place extends string>(
   const { stored, lastIndex, runs, termRuns } = partition;
   const { partitionId, compactedIndex, compactedTerm } = stored;
   const where = { partitionId, index: indexed.firstIndex, record: 'run' };
-  const { firstIndex, term, entryCount, totalBytes } = decoded(where, () => readRunHeader(bytes));
+  const { firstIndex, term, entryCount, totalBytes } = decodeOrThrowCorrupt(where, () =>
+    readRunHeader(bytes),
+  );
   if (firstIndex !== indexed.firstIndex) throw corrupt(`run of index ${firstIndex}`, where);
   if (totalBytes !== bytes.byteLength)
     throw corrupt(`run of ${totalBytes} bytes in ${bytes.byteLength}`, where);
   const isFirst = lastRun(runs) === undefined;
   const joins = isFirst ? firstIndex <= lastIndex + 1 : firstIndex === lastIndex + 1;
-  if (!joins) throw missing(partitionId, lastIndex + 1);
+  if (!joins) throw missingEntryError(partitionId, lastIndex + 1);
   const runLastIndex = firstIndex + entryCount - 1;
   if (runLastIndex <= compactedIndex) throw corrupt('run below the compaction mark', where);
   const lastTerm = termRuns.at(-1)?.term;
@@ -91,6 +93,6 @@ export function finishScan<Place extends string>(
   const { partitionId, base, compactedIndex } = stored;
   if (base.index < compactedIndex)
     throw corrupt('base below the compaction mark', { partitionId, index: base.index });
-  if (base.index > lastIndex) throw missing(partitionId, lastIndex + 1);
+  if (base.index > lastIndex) throw missingEntryError(partitionId, lastIndex + 1);
   return { stored, runs };
 }

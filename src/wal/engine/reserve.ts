@@ -26,7 +26,7 @@ function metadataBytes(meta: WalBatch['meta']): number {
 }
 
 /** The error for a batch or snapshot that would use the reserve. */
-export function noRoom(
+export function diskFullError(
   path: string,
   space: { readonly freeBytes: number; readonly neededBytes: number },
 ): KommanderError {

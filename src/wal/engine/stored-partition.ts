@@ -186,7 +186,11 @@ function termRunsAfter(stored: StoredPartition, entries: readonly Entry[]): read
   const lastTermRun = stored.termRuns.at(-1);
   const last = entries[entries.length - 1] as Entry;
   // The common case: the entries extend the last run, and the list does not change.
-  if (lastTermRun?.term === first.term && lastTermRun.term === last.term && lastTermRun.firstIndex < first.index)
+  if (
+    lastTermRun?.term === first.term &&
+    lastTermRun.term === last.term &&
+    lastTermRun.firstIndex < first.index
+  )
     return stored.termRuns;
   assert(first.term >= storedTerm(stored, first.index - 1), 'terms never fall along the log');
   const runs = stored.termRuns.filter((run) => run.firstIndex < first.index);

@@ -19,7 +19,7 @@ import {
   provenBatch,
   unreadableEnd,
 } from './recovery.ts';
-import { fillReserve, makeRoomToOpen } from './reserve.ts';
+import { fillReserve, freeReserveIfNeeded } from './reserve.ts';
 
 /**
  * What the RocksDB engine does with its directory itself, such as locking it. A test can replace it
@@ -95,7 +95,7 @@ export function fileDirectory(path: string): RocksDbDirectory {
     freeBytes: () => freeBytesAt(path),
     logBytes: () => logBytes(path),
     reserve: {
-      makeRoomToOpen: (freeBytes) => makeRoomToOpen(path, freeBytes),
+      makeRoomToOpen: (freeBytes) => freeReserveIfNeeded(path, freeBytes),
       fill: (room) => fillReserve(path, room),
     },
   };

@@ -6,7 +6,7 @@ import type { PartitionId, ReadRange } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import type { CollectedEntries } from '../engine/collected-entries.ts';
 import { collectRun } from '../engine/collected-entries.ts';
-import { decoded, missing } from '../engine/damage.ts';
+import { decodeOrThrowCorrupt, missingEntryError } from '../engine/damage.ts';
 import { type RunIndex, runOf } from '../engine/run-index.ts';
 import { runKey } from './keys.ts';
 import type { RocksDbHandle } from './library.ts';
@@ -22,7 +22,7 @@ export async function readEntries(
 ): Promise<Entry[]> {
   const { partitionId, fromIndex, endIndex, bytesMax } = range;
   const run = runOf(runs, fromIndex);
-  if (run === undefined) throw missing(partitionId, fromIndex);
+  if (run === undefined) throw missingEntryError(partitionId, fromIndex);
   const scan = handle.scan({
     from: runKey(partitionId, run.firstIndex),
     end: runKey(partitionId, endIndex),
@@ -33,7 +33,7 @@ export async function readEntries(
     for (let rows = await scan.next(); rows.length > 0; rows = await scan.next()) {
       if (rows.some(({ value }) => collect(found, value, range))) return found.entries;
     }
-    throw missing(partitionId, fromIndex + found.entries.length);
+    throw missingEntryError(partitionId, fromIndex + found.entries.length);
   } finally {
     await scan.close();
   }
@@ -43,7 +43,7 @@ export async function readEntries(
 export function entriesIn(runs: readonly Uint8Array[], range: ReadRange): Entry[] {
   const found: CollectedEntries = { entries: [], bytes: 0 };
   if (runs.some((run) => collect(found, run, range))) return found.entries;
-  throw missing(range.partitionId, range.fromIndex + found.entries.length);
+  throw missingEntryError(range.partitionId, range.fromIndex + found.entries.length);
 }
 
 function collect(found: CollectedEntries, run: Uint8Array, range: ReadRange): boolean {
@@ -72,5 +72,5 @@ export function decodedRun(
   bytes: Uint8Array,
   { partitionId, index }: { readonly partitionId: PartitionId; readonly index: LogIndex },
 ): Entry[] {
-  return decoded({ partitionId, index, record: 'run' }, () => decodeRun(bytes));
+  return decodeOrThrowCorrupt({ partitionId, index, record: 'run' }, () => decodeRun(bytes));
 }

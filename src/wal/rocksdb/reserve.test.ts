@@ -5,7 +5,7 @@ import { readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { bytesToOpen, fillReserve, makeRoomToOpen, reserveBytesFor } from './reserve.ts';
+import { bytesToOpen, fillReserve, freeReserveIfNeeded, reserveBytesFor } from './reserve.ts';
 
 const mebibyte = 1_048_576;
 
@@ -21,9 +21,9 @@ test('the reserve is freed only if the store could not be opened without it', as
   await writeFile(join(path, '000004.log'), new Uint8Array(mebibyte));
   const room = { wantedBytes: 2 * mebibyte, freeBytes: 100 * mebibyte };
   assert.equal(await fillReserve(path, room), 2 * mebibyte);
-  assert.equal(await makeRoomToOpen(path, bytesToOpen(mebibyte)), false);
+  assert.equal(await freeReserveIfNeeded(path, bytesToOpen(mebibyte)), false);
   assert.equal((await stat(join(path, 'RESERVE'))).size, 2 * mebibyte);
-  assert.equal(await makeRoomToOpen(path, bytesToOpen(mebibyte) - 1), true);
+  assert.equal(await freeReserveIfNeeded(path, bytesToOpen(mebibyte) - 1), true);
   assert.deepEqual(await readdir(path), ['000004.log']);
 });
 

@@ -39,7 +39,7 @@ export function reserveBytesFor(loggedBytes: number): number {
  * Frees the space if the closed store in `path` could not be opened without it.
  * @returns whether the space was freed
  */
-export async function makeRoomToOpen(path: string, freeBytes: number): Promise<boolean> {
+export async function freeReserveIfNeeded(path: string, freeBytes: number): Promise<boolean> {
   if (freeBytes >= bytesToOpen(await logBytes(path))) return false;
   await rm(join(path, reserveName), { force: true });
   return true;

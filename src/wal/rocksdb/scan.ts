@@ -2,7 +2,7 @@
 // full, runs (contiguous entries of one term, encoded) only by their headers (`partition-scan.ts`).
 
 import type { PartitionId } from '../../ports/wal.ts';
-import { decoded } from '../engine/damage.ts';
+import { decodeOrThrowCorrupt } from '../engine/damage.ts';
 import {
   addScannedRecord,
   addScannedRun,
@@ -58,7 +58,7 @@ export async function scanStore(handle: Pick<RocksDbHandle, 'scan'>): Promise<Sc
 }
 
 function takeRow(store: StoreScan, { key: keyBytes, value }: RocksDbRow): void {
-  const key = decoded({ record: 'key' }, () => parseKey(keyBytes));
+  const key = decodeOrThrowCorrupt({ record: 'key' }, () => parseKey(keyBytes));
   if (key.kind === KeyKind.run) {
     const partition = partitionIn(store.partitions, key.partitionId, newScan);
     addScannedRun(partition, key, value);
@@ -69,7 +69,7 @@ function takeRow(store: StoreScan, { key: keyBytes, value }: RocksDbRow): void {
   const name = recordName(key);
   const where =
     'partitionId' in key ? { partitionId: key.partitionId, record: name } : { record: name };
-  const record = decoded(where, () => decodeRecord(key, value));
+  const record = decodeOrThrowCorrupt(where, () => decodeRecord(key, value));
   if (record.kind === 'batch') store.lastBatch = record.batchNumber;
   else if (record.kind === 'metadata') store.meta.set(record.name, record.value);
   else addScannedRecord(partitionIn(store.partitions, record.partitionId, newScan), record);

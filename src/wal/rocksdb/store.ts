@@ -151,7 +151,7 @@ export function batchMark(store: OpenStore, batchNumber: number): RocksDbOperati
 }
 
 /** Whether the logs have grown beyond the reserved space. */
-export function isShortOfRoom(store: OpenStore, reserveBytes: number): boolean {
+export function isReserveTooSmall(store: OpenStore, reserveBytes: number): boolean {
   return store.keptBytes < wantedBytesOf(store, reserveBytes);
 }
 
@@ -160,7 +160,7 @@ function wantedBytesOf({ loggedBytes }: OpenStore, reserveBytes: number): number
 }
 
 /** Starts to reserve more space. Only `closeStore` waits for the result. */
-export function keepRoom(store: OpenStore, location: StorePlace): void {
+export function startGrowingReserve(store: OpenStore, location: StorePlace): void {
   store.keeping ??= fillReserve(store, location).finally(() => {
     store.keeping = undefined;
   });

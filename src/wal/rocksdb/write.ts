@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { PartitionId, PartitionWrite, StoredPartition, WalBatch } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
-import { missing } from '../engine/damage.ts';
+import { missingEntryError } from '../engine/damage.ts';
 import { encodeBase, encodeHardState, encodeMeta } from '../engine/record.ts';
 import type { IndexedPartition } from '../engine/run-index.ts';
 import { emptyRunIndex } from '../engine/run-index.ts';
@@ -100,7 +100,7 @@ async function shorten(
   const bytes =
     pending.findLast((operation) => Buffer.compare(operation.key, key) === 0)?.value ??
     (await readValue(store.handle, key));
-  if (bytes === undefined) throw missing(partitionId, index);
+  if (bytes === undefined) throw missingEntryError(partitionId, index);
   const run = decodedRun(bytes, { partitionId, index });
   return { key, value: shortenedRun(run, (entries[0] as Entry).index) };
 }

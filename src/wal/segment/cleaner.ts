@@ -7,7 +7,7 @@ import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId, WalEvents } from '../../ports/wal.ts';
-import { decoded } from '../engine/damage.ts';
+import { decodeOrThrowCorrupt } from '../engine/damage.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/record.ts';
 import { runOf } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
@@ -194,7 +194,7 @@ function checkSurvivor(survivor: Survivor, bytes: Uint8Array, file: string): voi
   const { kind, partitionId, index, offset } = survivor;
   const isRun = kind === StreamKind.run;
   const where = { partitionId, index, record: isRun ? 'run' : 'base', file, offset };
-  decoded(where, () => (isRun ? decodeRun(bytes) : decodeBase(bytes)));
+  decodeOrThrowCorrupt(where, () => (isRun ? decodeRun(bytes) : decodeBase(bytes)));
 }
 
 /** Copies that are written with a batch, before it in the stream. */

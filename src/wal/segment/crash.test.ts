@@ -15,7 +15,7 @@ import {
   contentsOf,
   copyModel,
   emptyModel,
-  factsOf,
+  entryText,
   lastIndexOf,
   randomBatch,
   type WalModel,
@@ -150,6 +150,6 @@ async function checkEntries(wal: Wal, model: WalModel): Promise<void> {
     const endIndex = lastIndexOf(partition) + 1;
     if (fromIndex === endIndex) continue;
     const range = { partitionId, fromIndex, endIndex, bytesMax: Number.POSITIVE_INFINITY };
-    assert.deepEqual((await wal.read(range)).map(factsOf), partition.entries.map(factsOf));
+    assert.deepEqual((await wal.read(range)).map(entryText), partition.entries.map(entryText));
   }
 }

@@ -8,7 +8,7 @@ import type { ReadRange } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import type { CollectedEntries } from '../engine/collected-entries.ts';
 import { collectRun } from '../engine/collected-entries.ts';
-import { corrupt, decoded, missing } from '../engine/damage.ts';
+import { corrupt, decodeOrThrowCorrupt, missingEntryError } from '../engine/damage.ts';
 import { positionsOf } from '../engine/run-index.ts';
 import { partitionToRead } from '../engine/stored-partition.ts';
 import { segmentName } from './names.ts';
@@ -29,14 +29,14 @@ export async function readEntries(store: SegmentStore, range: ReadRange): Promis
   let fromIndex = range.fromIndex;
   while (found.bytes <= bytesMax) {
     const wanted = runsFrom(runs, { fromIndex, endIndex, bytesMax: bytesMax - found.bytes });
-    if (wanted.length === 0) throw missing(partitionId, fromIndex);
+    if (wanted.length === 0) throw missingEntryError(partitionId, fromIndex);
     const read = await Promise.all(groupNeighbours(wanted).map((group) => readGroup(store, group)));
     for (const { run, bytes } of read.flat()) {
       const runEndIndex = Math.min(run.endIndex, endIndex);
       const entries = decodedEntries(partitionId, run, bytes);
       if (collectRun(found, entries, range, runEndIndex)) return found.entries;
       fromIndex = range.fromIndex + found.entries.length;
-      if (fromIndex < runEndIndex) throw missing(partitionId, fromIndex);
+      if (fromIndex < runEndIndex) throw missingEntryError(partitionId, fromIndex);
     }
   }
   return found.entries;
@@ -110,7 +110,7 @@ async function readGroup(
 function decodedEntries(partitionId: number, run: WantedRun, bytes: Uint8Array): Entry[] {
   const { firstIndex: index, segmentNumber, offset } = run;
   const where = { partitionId, index, record: 'run', file: segmentName(segmentNumber), offset };
-  const entries = decoded(where, () => decodeRun(bytes));
+  const entries = decodeOrThrowCorrupt(where, () => decodeRun(bytes));
   if (entries[0]?.index !== index) throw corrupt(`run of index ${entries[0]?.index}`, where);
   return entries;
 }

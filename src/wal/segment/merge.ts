@@ -5,7 +5,7 @@
 
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex } from '../../raft/types.ts';
-import { corrupt, missing } from '../engine/damage.ts';
+import { corrupt, missingEntryError } from '../engine/damage.ts';
 import type { PartitionScan } from '../engine/partition-scan.ts';
 import { addScannedRecord, finishScan, newPartitionScan } from '../engine/partition-scan.ts';
 import type { CompactionMark } from '../engine/record.ts';
@@ -13,7 +13,12 @@ import { lastRun } from '../engine/run-index.ts';
 import { partitionIn } from '../engine/stored-partition.ts';
 import type { PlacedBase, PlacedMetadata, RunLocation, SegmentPartition } from './places.ts';
 import { addPlacedRun, emptyPlacedRuns } from './places.ts';
-import { type PartitionSummary, placeOf, type SegmentSummary, type SummaryRun } from './summary.ts';
+import {
+  firstRunPositionFrom,
+  type PartitionSummary,
+  type SegmentSummary,
+  type SummaryRun,
+} from './summary.ts';
 
 export interface SummedSegment {
   readonly number: number;
@@ -81,7 +86,7 @@ function mergeChanges(
     partition.compaction = mark;
     partition.compactionAt = segmentNumber;
   }
-  if (cutIndex > 0) partition.runs.length = placeOf(partition.runs, cutIndex);
+  if (cutIndex > 0) partition.runs.length = firstRunPositionFrom(partition.runs, cutIndex);
   if (moved.length > 0) partition.runs = withMoved(partition.runs, moved, segmentNumber);
   for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
 }
@@ -164,7 +169,8 @@ function joinRuns(
     const run = runs[i] as MergedRun;
     const endIndex = liveEnd(run, { next: runs[i + 1], compaction });
     if (endIndex <= compaction.index + 1) continue;
-    if (run.firstIndex > scan.lastIndex + 1) throw missing(partitionId, scan.lastIndex + 1);
+    if (run.firstIndex > scan.lastIndex + 1)
+      throw missingEntryError(partitionId, scan.lastIndex + 1);
     if (run.term < lastTerm) {
       throw corrupt(`term falls to ${run.term}`, { partitionId, index: run.firstIndex });
     }

@@ -8,7 +8,7 @@ import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import type { LogBase, PartitionId, UnreadableEnd } from '../../ports/wal.ts';
-import { corrupt, decoded, unlessMalformed } from '../engine/damage.ts';
+import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
 import { erase } from '../files/erase.ts';
 import { type FileEntry, type Files, readingAhead, type StoredFile } from '../files/files.ts';
@@ -287,7 +287,7 @@ async function readBases(
         const bytes = await read({ position: offset, byteLength });
         const where = { partitionId, index, record: 'base', file: name, offset };
         // The bytes are copied, because the base keeps them.
-        const base = decoded(where, () => decodeBase(bytes.slice()));
+        const base = decodeOrThrowCorrupt(where, () => decodeBase(bytes.slice()));
         if (base.index !== index) throw corrupt(`base of index ${base.index}`, where);
         bases.set(partitionId, base);
       }
@@ -299,5 +299,5 @@ async function readBases(
 /** The value of metadata. @throws WAL_CORRUPT */
 export function metadataValue(name: string, { record, segmentNumber }: PlacedMetadata): Uint8Array {
   const file = segmentName(segmentNumber);
-  return decoded({ record: `metadata ${name}`, file }, () => decodeMeta(record));
+  return decodeOrThrowCorrupt({ record: `metadata ${name}`, file }, () => decodeMeta(record));
 }

@@ -6,7 +6,7 @@
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { noRoom } from '../engine/reserve.ts';
+import { diskFullError } from '../engine/reserve.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { isOutOfSpace, type StoredFile } from '../files/files.ts';
 import { allocateEnds, isHoleRefused, wantsHoles } from './holes.ts';
@@ -47,14 +47,17 @@ const footerBytesPerRecord = 148;
 let zeros: Uint8Array | undefined;
 
 /** The space that a batch needs. */
-export interface Need {
+export interface SpaceNeed {
   readonly byteLength: number;
   /** The size of the batch plus its likely share of the footer. */
   readonly roomBytes: number;
   readonly mayUseReserve: boolean;
 }
 
-export function needOf(records: readonly StreamRecord[], mayUseReserve: boolean): Need {
+export function spaceNeededFor(
+  records: readonly StreamRecord[],
+  mayUseReserve: boolean,
+): SpaceNeed {
   let byteLength = 0;
   let footerBytes = 0;
   for (const { kind, body } of records) {
@@ -73,7 +76,7 @@ export function checkFreeSpace(
   const freeBytes = files.freeBytes?.();
   const neededBytes = freeBytesMin + byteLength;
   if (freeBytes !== undefined && freeBytes < neededBytes)
-    throw noRoom(path, { freeBytes, neededBytes });
+    throw diskFullError(path, { freeBytes, neededBytes });
 }
 
 /** Runs `task` after the earlier changes of the directory. */
@@ -87,7 +90,7 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
  * Whether the last segment can take the batch. Until the next file is prepared, the end of the
  * segment is the reserve.
  */
-export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Need): boolean {
+export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: SpaceNeed): boolean {
   const keptBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
   return roomBytes + keptBytes <= leftBytesOf(store);
 }
@@ -97,7 +100,7 @@ export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Need)
  *
  * @throws DISK_FULL nothing was changed
  */
-export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
+export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<void> {
   if (hasRoom(store, need)) return;
   const { segmentBytes } = store;
   if (need.roomBytes <= leftBytesOf(store)) return prepare(store, segmentBytes);

@@ -5,7 +5,12 @@
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/bytes.ts';
 import { readRunHeader } from '../../ports/run.ts';
-import { corrupt, decoded, type RecordPosition, unlessMalformed } from '../engine/damage.ts';
+import {
+  corrupt,
+  decodeOrThrowCorrupt,
+  type RecordPosition,
+  unlessMalformed,
+} from '../engine/damage.ts';
 import {
   type ReadRecord,
   recordAlignment,
@@ -50,7 +55,7 @@ export function scanSegment(
   let unsyncedCount = 0;
   for (const batch of wholeBatches(bytes, { number, from: 0, before, areRunsChecked: true })) {
     for (const record of batch.records) {
-      decoded(positionOf(bytes, record, name), () =>
+      decodeOrThrowCorrupt(positionOf(bytes, record, name), () =>
         noteRecord(summary, record, bodyOf(bytes, record)),
       );
       unsyncedCount = record.batchNumber - record.syncedBatch;

@@ -162,24 +162,24 @@ export function noteRun(
   const { firstIndex } = run;
   summary.runCount += 1;
   if (isMoved === true) {
-    const position = placeOf(partition.moved, firstIndex);
+    const position = firstRunPositionFrom(partition.moved, firstIndex);
     const isReplacing = partition.moved[position]?.firstIndex === firstIndex;
     partition.moved.splice(position, isReplacing ? 1 : 0, run);
     return;
   }
   const last = partition.runs.at(-1);
   if (last !== undefined && last.firstIndex >= firstIndex) {
-    partition.runs.length = placeOf(partition.runs, firstIndex);
+    partition.runs.length = firstRunPositionFrom(partition.runs, firstIndex);
   }
   if (partition.runs.length === 0) {
     partition.cutIndex = firstIndex;
-    partition.moved.length = placeOf(partition.moved, firstIndex);
+    partition.moved.length = firstRunPositionFrom(partition.moved, firstIndex);
   }
   partition.runs.push(run);
 }
 
 /** Position of the first run that begins at or after `index`. */
-export function placeOf(runs: readonly SummaryRun[], index: LogIndex): number {
+export function firstRunPositionFrom(runs: readonly SummaryRun[], index: LogIndex): number {
   return countBefore(runs, (run) => run.firstIndex < index);
 }
 

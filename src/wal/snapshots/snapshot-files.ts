@@ -34,7 +34,7 @@ import {
 } from './snapshot-format.ts';
 
 /** The ending of files with finished snapshots. */
-export const finishedEnd = '.snapshot';
+export const finishedSuffix = '.snapshot';
 const draftSuffix = '.draft';
 /**
  * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an
@@ -105,7 +105,7 @@ export function fileSnapshots(
     open: (name, expected) =>
       withTypedErrors(name, async () => {
         await claim(name);
-        const opened = await unlessMissing(files.open(name + finishedEnd, { create: false }));
+        const opened = await unlessMissing(files.open(name + finishedSuffix, { create: false }));
         if (opened === undefined) throw damaged(name, 'it is missing');
         const file = opened.byteLength <= loadedBytesMax ? await loadIntoMemory(opened) : opened;
         try {
@@ -128,7 +128,7 @@ export function fileSnapshots(
         // The draft is removed first, because a snapshot of the same name may be started while the
         // old file is removed.
         await files.remove(name + draftSuffix);
-        await files.remove(name + finishedEnd);
+        await files.remove(name + finishedSuffix);
       }),
   };
 }
@@ -140,7 +140,7 @@ export function fileSnapshots(
  */
 export function finishedFacts(files: Files, name: string): Promise<SnapshotFacts> {
   return withTypedErrors(name, async () => {
-    const file = await unlessMissing(files.open(name + finishedEnd, { create: false }));
+    const file = await unlessMissing(files.open(name + finishedSuffix, { create: false }));
     if (file === undefined) throw damaged(name, 'it is missing');
     try {
       const position = Math.max(0, file.byteLength - footBytes);
@@ -168,7 +168,7 @@ async function loadIntoMemory(file: StoredFile): Promise<ReadFile> {
 
 function storedSnapshot(fileName: string): StoredSnapshot[] {
   for (const [end, isFinished] of [
-    [finishedEnd, true],
+    [finishedSuffix, true],
     [draftSuffix, false],
   ] as const) {
     if (fileName.endsWith(end)) return [{ name: fileName.slice(0, -end.length), isFinished }];
@@ -245,7 +245,7 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
         await file.write([encodeFoot(facts)], fileBytes(byteLength) - footBytes);
         await syncDraft(draft);
         await end();
-        await files.rename(name + draftSuffix, name + finishedEnd);
+        await files.rename(name + draftSuffix, name + finishedSuffix);
         await files.syncNames();
         return facts;
       }),
@@ -333,7 +333,9 @@ function readerOf(name: string, file: ReadFile, byteLength: number): SnapshotRea
           byteLength: blockHeadBytes + expectedBytes,
         };
         const bytes = await file.read(range, buffer);
-        const content = decodeOrThrowDamaged(name, number, () => decodeBlock(number, bytes, expectedBytes));
+        const content = decodeOrThrowDamaged(name, number, () =>
+          decodeBlock(number, bytes, expectedBytes),
+        );
         const from = offset - number * blockBytes;
         return content.subarray(from, from + byteLengthMax);
       }),

@@ -33,7 +33,7 @@ import {
 import { isKommanderError } from '../../base/errors.ts';
 import { encodeRuns } from '../../ports/run.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { factsOf, laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
+import { entryText, laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
 import { encodeBase, encodeBatchMark } from '../engine/record.ts';
 import { sqliteWal } from '../sqlite.ts';
 import { keptJournalName } from './recovery.ts';
@@ -45,7 +45,7 @@ test('a damaged payload is found when it is read, with partition, index and file
     await flipBlob(path, { table: 'runs', column: 'run', where: 'first_index = 6' }, -1);
     const wal = await opened(path);
     const intact = await wal.read({ partitionId: 1, fromIndex: 1, endIndex: 6, bytesMax: 1_000 });
-    assert.deepEqual(intact.map(factsOf), entriesFrom(1, 1, 5).map(factsOf));
+    assert.deepEqual(intact.map(entryText), entriesFrom(1, 1, 5).map(entryText));
     const range = { partitionId: 1, fromIndex: 1, endIndex: 16, bytesMax: 1_000 };
     await assert.rejects(wal.read(range), (error) => {
       assert.ok(isKommanderError(error, 'WAL_CORRUPT'));

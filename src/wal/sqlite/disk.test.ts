@@ -11,7 +11,7 @@ import { batchOf, entriesFrom, inDirectory, opened } from '../../../test/support
 import { isKommanderError } from '../../base/errors.ts';
 import type { WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { factsOf, laidOut, numbered } from '../../testing/contracts/wal/model.ts';
+import { entryText, laidOut, numbered } from '../../testing/contracts/wal/model.ts';
 import { sqliteWal } from '../sqlite.ts';
 import {
   closeDatabase,
@@ -87,7 +87,7 @@ test('a batch that the disk has no room for is refused whole, and can be handed 
         const isFull = (error: unknown): boolean => isKommanderError(error, 'DISK_FULL');
         await assert.rejects(writing, isFull);
         const read = await wal.read(range);
-        assert.deepEqual(read.map(factsOf), entriesFrom(1, 1, 5).map(factsOf));
+        assert.deepEqual(read.map(entryText), entriesFrom(1, 1, 5).map(entryText));
       }
       const appended = batchOf({ entries: numbered(laidOut([payload]), { index: 6, term: 1 }) });
       await assert.rejects(wal.write(appended), (error) => isKommanderError(error, 'DISK_FULL'));

@@ -1,7 +1,7 @@
 // The messages between the SQLite engine and its worker thread. Each request gets one answer, in
 // order. A notice is sent without a request.
 
-import { type ErrorCode, FreeKommanderError, KommanderError } from '../../base/errors.ts';
+import { type ErrorCode, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { BatchMark } from '../engine/record.ts';
 import type { PackedOperations } from './operations.ts';
 import type { ScannedSqliteStore } from './scan.ts';
@@ -48,5 +48,5 @@ export function plainError(error: unknown): PlainError {
 }
 
 export function errorOf({ code, message, details }: PlainError): KommanderError {
-  return new FreeKommanderError(message, { code, details });
+  return new UntypedKommanderError(message, { code, details });
 }

@@ -17,7 +17,7 @@ import {
   type StoreItem,
   type StoreReader,
 } from '../closed/store-reader.ts';
-import { decoded } from '../engine/damage.ts';
+import { decodeOrThrowCorrupt } from '../engine/damage.ts';
 import {
   decodeBase,
   decodeBatchMark,
@@ -123,8 +123,9 @@ function* batchItems(source: SqliteSource): Generator<StoreItem> {
   let isFound = false;
   yield* itemsInRows(stepsOf(source, 'SELECT mark FROM batch'), function* (row) {
     isFound = true;
-    const { identity, batchNumber } = decoded({ record: 'batch mark in table batch' }, () =>
-      decodeBatchMark(blob(row.mark)),
+    const { identity, batchNumber } = decodeOrThrowCorrupt(
+      { record: 'batch mark in table batch' },
+      () => decodeBatchMark(blob(row.mark)),
     );
     const proven = provenBatch(source.path, identity);
     if (proven <= batchNumber) return;
@@ -239,7 +240,9 @@ function runOf(
     const entries = decodeRun(bytes);
     // The checksum of the run covers its own index, so the index in the column is wrong.
     if (BigInt(entries[0]?.index ?? 0) !== firstIndex)
-      return damageAtUnknownIndex(`a run of index ${entries[0]?.index} under index ${String(firstIndex)}`);
+      return damageAtUnknownIndex(
+        `a run of index ${entries[0]?.index} under index ${String(firstIndex)}`,
+      );
     return { kind: 'run', partitionId, entries, byteLength: bytes.byteLength };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;

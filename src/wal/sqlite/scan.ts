@@ -7,7 +7,7 @@
 import { errorCodeOf } from '../../base/thrown.ts';
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { corrupt, decoded, missing } from '../engine/damage.ts';
+import { corrupt, decodeOrThrowCorrupt, missingEntryError } from '../engine/damage.ts';
 import {
   addScannedRecord,
   addScannedRun,
@@ -73,7 +73,7 @@ export function readBatchMark({ path, database }: SqliteStore): BatchMark {
     const batch = database.prepare('SELECT mark FROM batch').get();
     if (batch === undefined)
       throw corrupt('the row is missing', { record: 'batch mark', file: databaseName });
-    return decoded({ record: 'batch mark', file: databaseName }, () =>
+    return decodeOrThrowCorrupt({ record: 'batch mark', file: databaseName }, () =>
       decodeBatchMark(blob(batch.mark)),
     );
   });
@@ -90,7 +90,7 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
     const partitionId = partitionIdOf(row);
     const { partition } = scanOfPartition(gathered, partitionId);
     const where = { partitionId, record: 'base', file: databaseName };
-    const base = decoded(where, () => decodeBase(blob(row.base)));
+    const base = decodeOrThrowCorrupt(where, () => decodeBase(blob(row.base)));
     addScannedRecord(partition, { kind: 'base', partitionId, base });
   }
   const lastRowId = addRuns(gathered, rows(runsInOrder));
@@ -99,7 +99,7 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
     const { name } = row;
     if (typeof name !== 'string') throw corrupt('metadata without a name', { file: databaseName });
     const where = { record: `metadata ${name}`, file: databaseName };
-    const value = decoded(where, () => decodeMeta(blob(row.value)));
+    const value = decodeOrThrowCorrupt(where, () => decodeMeta(blob(row.value)));
     meta.set(name, value);
   }
   const partitions = [...gathered.values()].map(scannedPartition);
@@ -113,12 +113,12 @@ function scanOfRow(partitionId: PartitionId, row: SqliteRow): SqlitePartitionSca
   const partition = newPartitionScan(partitionId, emptyRunIndex('rowId'));
   if (row.hard_state !== null) {
     const where = { partitionId, record: 'hard state', file: databaseName };
-    const hardState = decoded(where, () => decodeHardState(blob(row.hard_state)));
+    const hardState = decodeOrThrowCorrupt(where, () => decodeHardState(blob(row.hard_state)));
     addScannedRecord(partition, { kind: 'hardState', partitionId, hardState });
   }
   if (row.compaction !== null) {
     const where = { partitionId, record: 'compaction mark', file: databaseName };
-    const mark = decoded(where, () => decodeCompactionMark(blob(row.compaction)));
+    const mark = decodeOrThrowCorrupt(where, () => decodeCompactionMark(blob(row.compaction)));
     addScannedRecord(partition, { kind: 'compaction', partitionId, mark });
   }
   return { partition, lastIndex: Number(row.last_index) };
@@ -148,7 +148,7 @@ function scannedPartition({
   const scanned = finishScan(partition);
   const { stored } = scanned;
   const { partitionId } = stored;
-  if (stored.lastIndex < lastIndex) throw missing(partitionId, stored.lastIndex + 1);
+  if (stored.lastIndex < lastIndex) throw missingEntryError(partitionId, stored.lastIndex + 1);
   if (stored.lastIndex > lastIndex)
     throw corrupt(`the log should end at ${lastIndex}`, { partitionId, index: stored.lastIndex });
   return scanned;
@@ -167,7 +167,7 @@ function checkLastRun(
   const last = runOf(runs, lastIndex);
   if (last === undefined) return;
   const where = { partitionId, index: last.firstIndex, record: 'run', file: databaseName };
-  decoded(where, () => decodeRun(blob(bytesOf(last.rowId))));
+  decodeOrThrowCorrupt(where, () => decodeRun(blob(bytesOf(last.rowId))));
 }
 
 /** @throws WAL_CORRUPT it is not a valid partition id */

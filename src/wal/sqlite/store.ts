@@ -11,7 +11,7 @@ import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
-import { corrupt, decoded, unlessMalformed } from '../engine/damage.ts';
+import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { encodeBatchMark } from '../engine/record.ts';
 import { shortenedRun } from '../engine/run-rows.ts';
 import { isOutOfSpace } from '../files/files.ts';
@@ -360,7 +360,9 @@ function carryOut(statements: Statements, operation: SqliteOperation): void {
 /** The run of a row without its entries from `endIndex` on. */
 function storedRunBelow(statements: Statements, rowId: number, endIndex: number): Uint8Array {
   const row = must(statements.selectRun.get(rowId), 'a run that is cut is stored');
-  const run = decoded({ record: 'run', index: endIndex }, () => decodeRun(blob(row.run)));
+  const run = decodeOrThrowCorrupt({ record: 'run', index: endIndex }, () =>
+    decodeRun(blob(row.run)),
+  );
   return shortenedRun(run, endIndex);
 }
 

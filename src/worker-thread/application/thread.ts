@@ -3,9 +3,9 @@
 
 import { Worker } from 'node:worker_threads';
 import {
-  FreeKommanderError,
   isKommanderError,
   KommanderError,
+  UntypedKommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
 import type { WaitOptions } from '../../node/shared/api/calls.ts';
@@ -105,7 +105,7 @@ export class Thread {
       .catch((error: unknown) => {
         if (!isKommanderError(error, 'ABORTED')) throw error;
         const { message, code, details, mayHaveCommitted } = error;
-        throw new FreeKommanderError(message, {
+        throw new UntypedKommanderError(message, {
           code,
           details,
           mayHaveCommitted,

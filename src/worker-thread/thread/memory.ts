@@ -3,7 +3,7 @@
 
 import type { Layers } from '../../node/layers.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
-import { refusalOf } from '../../node/replica/memory/admission.ts';
+import { memoryRefusalOf } from '../../node/replica/memory/admission.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import type { MemoryUse, ProposalInput } from '../../ports/state-machine.ts';
@@ -74,7 +74,7 @@ export function withFreeing<Result>(
   const partition = layers.replicas.partitions.get(id);
   if (
     partition?.machine?.freesMemory === undefined ||
-    refusalOf(layers.replicas, partition) === undefined
+    memoryRefusalOf(layers.replicas, partition) === undefined
   )
     return write(...given);
   const [first, second, third] = given;

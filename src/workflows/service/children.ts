@@ -5,7 +5,7 @@
 // A pinned child is exempt from retention limits, because its parent may still undo it. `turn` is
 // the scope of the running command: its shard (a hash bucket of runs), context and service version.
 
-import { ownProblem } from '../problems.ts';
+import { kommanderProblem } from '../problems.ts';
 import { isSameValue } from '../values.ts';
 import { keyBaseFrom } from './key-base.ts';
 import {
@@ -17,10 +17,10 @@ import {
   sendAnswer,
   sendRelease,
 } from './messages.ts';
-import { remainingOf } from './remaining-effects.ts';
+import { remainingEffectsOf } from './remaining-effects.ts';
 import { hasFailedUndos, obstacleToRetry } from './retry-history.ts';
 import { cancel, newRun, remove, resume } from './run-commands.ts';
-import { type End, endRun, keep, reopen, setStatus, unkeep } from './runs.ts';
+import { type End, endRun, keep, reopen, setStatus, unretainRun } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 
@@ -55,7 +55,7 @@ function obstacleToNewRun(
     return hasRun
       ? `its earlier run may have left effects, and is no longer kept; ${advice}`
       : undefined;
-  if (earlier.status !== 'completed' && remainingOf(earlier).length === 0) return undefined;
+  if (earlier.status !== 'completed' && remainingEffectsOf(earlier).length === 0) return undefined;
   return `its input has changed, and its earlier run has left effects; ${advice}`;
 }
 
@@ -81,12 +81,13 @@ function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
  * still had undos to finish. It goes forward again at once, because reporting its old failure would
  * fail the parent's retry.
  */
-export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): void {
+export function endOrResume(turn: Turn, run: Run, end: End, resultSize: number): void {
   const { isToGoOn, isPinned = false, isRetryForced = false, followsUndone } = run;
   if (!isToGoOn) return endRun(turn, run, end, resultSize);
   run.isToGoOn = false;
   const retryOptions = { version: turn.version, isForced: isRetryForced, followsUndone };
-  const resumes = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run, retryOptions) === undefined);
+  const resumes =
+    !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run, retryOptions) === undefined);
   endRun(turn, run, { ...end, isKeptFromParent: resumes }, resultSize);
   if (!resumes) return;
   resume(turn, run, retryOptions);
@@ -128,12 +129,12 @@ export function release(turn: Turn, { workflow, ids }: Release): void {
 }
 
 function setPinned(turn: Turn, run: Run, isPinned: boolean): void {
-  if (isEnd(run.status)) unkeep(turn.shard, run);
+  if (isEnd(run.status)) unretainRun(turn.shard, run);
   run.isPinned = isPinned;
   if (isEnd(run.status)) keep(turn, run);
 }
 
 function refuse(turn: Turn, { workflow, parent }: ChildCall, problem: string): void {
-  const error = ownProblem('WORKFLOW_FAILED', `the child ${workflow} ${problem}`);
+  const error = kommanderProblem('WORKFLOW_FAILED', `the child ${workflow} ${problem}`);
   sendAnswer(turn, { ...parent, state: 'failed', error });
 }

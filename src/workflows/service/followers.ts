@@ -7,7 +7,7 @@
 // - A wait has followed if it ended after the undone step had begun, because a signal can overtake
 //   the result of the step that caused it. So has every signal that is still unread.
 
-import { type Account, accountsOf } from './remaining-effects.ts';
+import { accountsOf, type EffectAccount } from './remaining-effects.ts';
 import { type Entry, isEffectNote, isOutcome, isStop, isUndo, type Run, stepOf } from './state.ts';
 
 /** Something that has followed an undone step. */
@@ -124,7 +124,10 @@ function firstBegun(spans: readonly NameHistory[]): Threshold {
   return earliest(spans, ({ beginRound }) => beginRound);
 }
 
-function earliest(spans: readonly NameHistory[], roundOf: (span: NameHistory) => number): Threshold {
+function earliest(
+  spans: readonly NameHistory[],
+  roundOf: (span: NameHistory) => number,
+): Threshold {
   let first: Threshold = { round: Infinity, after: undefined };
   for (const span of spans)
     if (roundOf(span) < first.round) first = { round: roundOf(span), after: span.name };
@@ -135,7 +138,7 @@ function earliest(spans: readonly NameHistory[], roundOf: (span: NameHistory) =>
  * What has failed runs again. But if it may have taken effect, it has its old idempotency key then,
  * and so the other system would answer with that effect.
  */
-function resultIn({ name, entries }: NameHistory, account: Account): string | undefined {
+function resultIn({ name, entries }: NameHistory, account: EffectAccount): string | undefined {
   const { isTaken, isInDoubt, isUndone } = account;
   if (isTaken && !isUndone) return `the result of "${name}"`;
   if (isInDoubt && !isUndone) return `whatever "${name}" may have done`;

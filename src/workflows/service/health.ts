@@ -13,7 +13,7 @@ import { countsOf, type RunCounts } from './views.ts';
  * After how many milliseconds a delay causes a finding. The times are long enough that a deployment
  * causes none.
  */
-export const patience = {
+export const findingThresholds = {
   readyMs: 60_000,
   /** For a step without a timeout. */
   stepMs: 600_000,
@@ -61,7 +61,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       problem: 'that no worker takes',
       flags: '--status ready',
       advice: 'Start a worker that has this workflow, or raise the concurrency of the workers.',
-      concerns: (counts) => delayOf(counts) >= patience.readyMs,
+      concerns: (counts) => delayOf(counts) >= findingThresholds.readyMs,
     },
     {
       cause: 'runs-stranded',
@@ -183,7 +183,9 @@ function withSlowSteps(state: Shards, timeMs: number): Set<string> {
     for (const [key, { steps }] of shard.leases) {
       const oldest = steps?.find(({ hasTimeout }) => !hasTimeout);
       if (oldest === undefined) continue;
-      const limitMs = indexedRun(shard, key).isStopping ? patience.stoppingStepMs : patience.stepMs;
+      const limitMs = indexedRun(shard, key).isStopping
+        ? findingThresholds.stoppingStepMs
+        : findingThresholds.stepMs;
       if (timeMs - oldest.sinceMs >= limitMs) workflows.add(nameOf(key).workflow);
     }
   return workflows;

@@ -95,7 +95,8 @@ export function recalledId(
   if (found === undefined) return undefined;
   const line = found.text.slice(found.at, endOf(found.text, found.at));
   if (untilMsAt(line, 0) <= timeMs) return undefined;
-  const hasInput = (input: unknown): boolean => line.startsWith(inputHashOf(input), fieldOffsets.input);
+  const hasInput = (input: unknown): boolean =>
+    line.startsWith(inputHashOf(input), fieldOffsets.input);
   return { outcome: outcomeIn(line), hasInput };
 }
 
@@ -128,15 +129,26 @@ function pageAndPrefixOf(key: string): { readonly page: number; readonly head: s
 }
 
 function inputHashOf(input: unknown): string {
-  return hash('sha256', canonicalText(input), 'base64').slice(0, fieldOffsets.until - fieldOffsets.input);
+  return hash('sha256', canonicalText(input), 'base64').slice(
+    0,
+    fieldOffsets.until - fieldOffsets.input,
+  );
 }
 
 function lineOf(head: string, { input, untilMs, status, result }: Remembered): string {
   const until = Math.ceil(untilMs / 1_000).toString(36);
-  assert(until.length <= fieldOffsets.status - fieldOffsets.until, 'a life ends before the year 4000');
+  assert(
+    until.length <= fieldOffsets.status - fieldOffsets.until,
+    'a life ends before the year 4000',
+  );
   const text = result === undefined ? '' : shortTextOf(result);
   const outcome = text === undefined ? partialLetter : statusLetters[status] + text;
-  return head + inputHashOf(input) + until.padStart(fieldOffsets.status - fieldOffsets.until, '0') + outcome;
+  return (
+    head +
+    inputHashOf(input) +
+    until.padStart(fieldOffsets.status - fieldOffsets.until, '0') +
+    outcome
+  );
 }
 
 /**

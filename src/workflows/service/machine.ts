@@ -7,12 +7,12 @@ import { command, defineMachine, query, type Refusal } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
 import { abandon, release, startChild, undoChild } from './children.ts';
 import { healthOf } from './health.ts';
-import { type Forcible, inputs, laterInputs, type Retry } from './inputs.ts';
+import { type Forcible, inputs, type Retry, version3Inputs } from './inputs.ts';
 import type { Entering, Leaving } from './messages.ts';
-import { enter, leave } from './places.ts';
+import { releasePlace, requestPlace } from './places.ts';
 import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
-import { cancel, free, retry, start } from './run-commands.ts';
+import { cancel, freeRunId, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { signal, signalOnce } from './signals.ts';
 import {
@@ -30,7 +30,7 @@ import {
 } from './state.ts';
 import { firstDefinition } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
-import { answer, due, reply } from './waits.ts';
+import { answer, onTimerDue, reply } from './waits.ts';
 import { check, late, renew, review, save, take } from './worker-commands.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
@@ -82,7 +82,7 @@ function commandsOf(version: number, versionInputs: typeof inputs) {
       versionInputs.retry,
       withRun((turn, run, given: Retry) => retry(turn, run, given)),
     ),
-    remove: command({ ...inputs.named, frees: true }, inShard(free)),
+    remove: command({ ...inputs.named, frees: true }, inShard(freeRunId)),
     take: command(inputs.take, withValues(take)),
     save: command(versionInputs.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
@@ -90,15 +90,15 @@ function commandsOf(version: number, versionInputs: typeof inputs) {
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
     sweep: command({ key: (shard: string) => shard }, inShard(sweep)),
-    due: command(byRun, inShard(due)),
+    due: command(byRun, inShard(onTimerDue)),
     startChild: command(byName, inShard(startChild)),
     undoChild: command(byName, inShard(undoChild)),
     abandon: command(byName, inShard(abandon)),
     release: command(byShard, inShard(release)),
     answer: command(byRun, inShard(answer)),
     reply: command(byRun, inShard(reply)),
-    enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
-    leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
+    enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(requestPlace)),
+    leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(releasePlace)),
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
     confirmPlace: command(byRun, inShard(confirmPlace)),
   };
@@ -131,7 +131,7 @@ function definitionOf(version: number, versionInputs: typeof inputs) {
 const firstVersion = defineMachine({ ...firstDefinition, health: healthOf, queries });
 const secondVersion = defineMachine({ ...definitionOf(2, inputs), previous: firstVersion });
 const machine = defineMachine({
-  ...definitionOf(serviceVersion, laterInputs),
+  ...definitionOf(serviceVersion, version3Inputs),
   previous: secondVersion,
 });
 

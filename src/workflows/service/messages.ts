@@ -4,8 +4,8 @@
 // A place is a slot under a limit of concurrency. An undo is a compensation. `turn` is the scope of
 // the running command: its shard (a hash bucket of runs), context and service version.
 
-import { ownProblem, type Problem, problemOf } from '../problems.ts';
-import { remainingOf, worstOf } from './remaining-effects.ts';
+import { kommanderProblem, type Problem, problemOf } from '../problems.ts';
+import { remainingEffectsOf, worstReasonOf } from './remaining-effects.ts';
 import { firstKeptOf, obstacleToRetry } from './retry-history.ts';
 import {
   type Address,
@@ -81,7 +81,7 @@ export interface Leaving {
 }
 
 /** The `error` in the entry of a call or child that is `done` without its result. */
-export const unavailable: Problem = ownProblem(
+export const resultUnavailable: Problem = kommanderProblem(
   'RESULT_UNAVAILABLE',
   'it has taken effect, but its result is not data, or is too large for a message',
 );
@@ -93,7 +93,7 @@ const releasedCountMax = 1_000;
  * Sends the message that begins a call or a child, or that asks for a place. @returns why it cannot
  * be sent
  */
-export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined {
+export function sendMessageForWait(turn: Turn, run: Run, wait: Entry): Problem | undefined {
   const { name, kind, target = '', command = '', key = '', version = 1, value: input } = wait;
   const from = { run: run.key, stamp: run.stamp, name };
   try {
@@ -109,13 +109,14 @@ export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined 
     }
     return undefined;
   } catch (error) {
-    return ownProblem('INVALID_ARGUMENT', problemOf(error).message);
+    return kommanderProblem('INVALID_ARGUMENT', problemOf(error).message);
   }
 }
 
 function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const child = childOf(wait);
-  if (isUndo(wait.name)) return sendToWorkflowService(turn, 'undoChild', keyOf(child), { ...child, parent });
+  if (isUndo(wait.name))
+    return sendToWorkflowService(turn, 'undoChild', keyOf(child), { ...child, parent });
   const wasRetried = run.stamp !== (run.continuation ?? run).uid;
   const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
   const hasRun = notes.some(({ kind }) => kind === 'lost');
@@ -162,7 +163,11 @@ export function sendRelease(turn: Turn, children: readonly RunName[]): void {
   if (first === undefined) return;
   const ids = children.map(({ id }) => id);
   const key = keyOf(first);
-  sendToWorkflowService(turn, 'release', key, { shard: shardOf(key), workflow: first.workflow, ids });
+  sendToWorkflowService(turn, 'release', key, {
+    shard: shardOf(key),
+    workflow: first.workflow,
+    ids,
+  });
 }
 
 /** Frees the place that a run holds or awaits, if any. */
@@ -188,7 +193,7 @@ export function answerParent(turn: Turn, run: Run): void {
     sendAnswer(turn, { ...done, value: run.result });
   } catch {
     // The result is too large for a message.
-    sendAnswer(turn, { ...done, error: unavailable });
+    sendAnswer(turn, { ...done, error: resultUnavailable });
   }
 }
 
@@ -198,13 +203,13 @@ export function answerParent(turn: Turn, run: Run): void {
  */
 export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
   const hasTold = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
-  const before = hasTold ? worstOf(remainingOf(run)) : undefined;
+  const before = hasTold ? worstReasonOf(remainingEffectsOf(run)) : undefined;
   change();
-  if (hasTold && worstOf(remainingOf(run)) !== before) answerParent(turn, run);
+  if (hasTold && worstReasonOf(remainingEffectsOf(run)) !== before) answerParent(turn, run);
 }
 
 function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): WaitOutcome {
-  const left = worstOf(remainingOf(run));
+  const left = worstReasonOf(remainingEffectsOf(run));
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
   const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run), hasUndone };
@@ -212,7 +217,7 @@ function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): Wait
   const { workflow, id } = nameOf(run.key);
   const what = run.status === 'failed' ? `has failed: ${run.error}` : 'was cancelled';
   const error = {
-    ...ownProblem('WORKFLOW_FAILED', `the child ${workflow} ${what}`),
+    ...kommanderProblem('WORKFLOW_FAILED', `the child ${workflow} ${what}`),
     fields: { workflow, runId: id, runStatus: run.status },
   };
   const value = run.history.find(isStop)?.error;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { packed, packLimits, unpacked } from './packed-runs.ts';
+import { packLimits, packRun, unpackRun } from './packed-runs.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { type Entry, type Run, type Shard, shardIn, type Turn } from './state.ts';
 
@@ -46,7 +46,7 @@ const packedCountOf = ({ shard }: Turn): number =>
 
 test('the form of a packed run stays', () => {
   assert.equal(
-    packed(sleeping()),
+    packRun(sleeping()),
     '"u"\n"b\\n"\n[10,2,400,24,[["a","step","done",150,1,{"value":null}],["b\\n","sleep","waiting",130,2,{"dueMs":99}]],[1],{"input":7}]',
   );
 });
@@ -58,7 +58,7 @@ test('a packed run comes back with all its fields, and its waits are entries of 
     repeats: new Map([['a', 1]]),
     signalKeys: new Set(['k']),
   };
-  const run = unpacked('w/a', packed(sleeping('w/a', more)) ?? '');
+  const run = unpackRun('w/a', packRun(sleeping('w/a', more)) ?? '');
   assert.deepEqual(run, sleeping('w/a', more));
   assert.equal(run.waits?.[0], run.history[1]);
 });
@@ -71,7 +71,7 @@ test('a run that does not simply wait, or is large, is not packed', () => {
     { input: new Array(packLimits.valueCountMax).fill(0) },
     { history: [] },
   ];
-  for (const more of others) assert.equal(packed(sleeping('w/a', more)), undefined);
+  for (const more of others) assert.equal(packRun(sleeping('w/a', more)), undefined);
 });
 
 test('what a command changes in a run stays, even if it throws, and a query unpacks nothing', () => {

@@ -34,7 +34,7 @@ type Fields = [
  * The run as a string; undefined if it must stay an object. In the text, times count from the run's
  * start, and waits are positions in its history.
  */
-export function packed(run: Run): PackedRun | undefined {
+export function packRun(run: Run): PackedRun | undefined {
   if (run.status !== 'waiting' || run.lossCount > 0 || run.size > packLimits.sizeMax)
     return undefined;
   const {
@@ -67,8 +67,8 @@ export function packed(run: Run): PackedRun | undefined {
   return text && [JSON.stringify(uid), JSON.stringify(waits[0]?.name ?? ''), text].join('\n');
 }
 
-/** The reverse of `packed`, except that a field which was undefined is absent. */
-export function unpacked(key: string, text: PackedRun): Run {
+/** The reverse of `packRun`, except that a field which was undefined is absent. */
+export function unpackRun(key: string, text: PackedRun): Run {
   // The uid is parsed to get a new string. A slice would keep the whole text alive, for as long as
   // a timer has the uid in its id.
   const uid = JSON.parse(text.slice(0, text.indexOf('\n'))) as string;
@@ -84,7 +84,9 @@ export function unpacked(key: string, text: PackedRun): Run {
       ...more,
     }),
   );
-  const waits = waitPositions.map((at) => must(history[at], 'the waits of a run are in its history'));
+  const waits = waitPositions.map((at) =>
+    must(history[at], 'the waits of a run are in its history'),
+  );
   return {
     key,
     uid,

@@ -7,7 +7,7 @@ import { type Entering, type Leaving, sendAnswer } from './messages.ts';
 import { type Address, limits, type Turn } from './state.ts';
 
 /** Queues a run for a place. One that has continued as new keeps the place that it holds. */
-export function enter(turn: Turn, { place, limit, from }: Entering): void {
+export function requestPlace(turn: Turn, { place, limit, from }: Entering): void {
   const { places } = turn.shard;
   const semaphore = places.get(place) ?? {
     limit,
@@ -23,7 +23,7 @@ export function enter(turn: Turn, { place, limit, from }: Entering): void {
 }
 
 /** Gives a run's place to the next in the queue. */
-export function leave(turn: Turn, { place, run }: Leaving): void {
+export function releasePlace(turn: Turn, { place, run }: Leaving): void {
   const semaphore = turn.shard.places.get(place);
   semaphore?.holders.delete(run);
   semaphore?.queue.delete(run);

@@ -7,20 +7,20 @@ import { recalledId } from './ids.ts';
 import { inputs, listing } from './inputs.ts';
 import { runAt } from './shard-runs.ts';
 import { type AnyShard, keyOf, type Run, type RunName, type Shards, shardOf } from './state.ts';
-import { type TimelineQuestion, timelineOf } from './timeline.ts';
+import { type TimelineRequest, timelineOf } from './timeline.ts';
 import {
-  added,
   type Backlog,
   backlogsOf,
   countsOf,
   detailsOf,
   endingOf,
   listOf,
-  newest,
+  mergedNewestFirst,
   type Progress,
   pageOf,
   progressOfId,
   scriptOf,
+  summedCounts,
 } from './views.ts';
 
 type View<Answer> = (run: Run, shard: AnyShard) => Answer;
@@ -53,7 +53,7 @@ function progressOf(state: Shards, key: string, timeMs: number): Progress | unde
 export function timelineQuery(version: number) {
   return query(
     { key: (name: RunName) => shardOf(keyOf(name)) },
-    (state: Shards, question: TimelineQuestion) =>
+    (state: Shards, question: TimelineRequest) =>
       viewOf(state, keyOf(question), (run, shard) => timelineOf(run, { shard, version }, question)),
   );
 }
@@ -75,7 +75,10 @@ export const queries = {
   history: query(inputs.history, (state: Shards, { run: key, from }) =>
     viewOf(state, key, (run) => markBuffers({ stamp: run.stamp, entries: pageOf(run, from) })),
   ),
-  list: query({ input: listing, combine: newest, public: true }, listOf),
-  counts: query({ input: unchecked<object | void>(), combine: added, public: true }, countsOf),
+  list: query({ input: listing, combine: mergedNewestFirst, public: true }, listOf),
+  counts: query(
+    { input: unchecked<object | void>(), combine: summedCounts, public: true },
+    countsOf,
+  ),
   backlogs: query({ combine: (parts: Backlog[][]) => parts.flat(), public: true }, backlogsOf),
 };

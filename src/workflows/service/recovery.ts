@@ -3,7 +3,7 @@
 // entries survive only as part of a snapshot, and a lost signal leaves no trace. So every wait that
 // may lack its answer causes a finding until it ends, or until an operator retries its run.
 
-import { unpacked } from './packed-runs.ts';
+import { unpackRun } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
 import { type Entry, isEnd, limits, lineOf, serviceName, shardOf, type Turn } from './state.ts';
 
@@ -30,7 +30,7 @@ export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
     kind === 'call' || (hasLostWrites && dueMs === undefined);
   for (const [key, storedRun] of shard.runs) {
     // There may be millions, so the runs stay packed in the shard, and only a copy is unpacked.
-    const run = typeof storedRun === 'string' ? unpacked(key, storedRun) : storedRun;
+    const run = typeof storedRun === 'string' ? unpackRun(key, storedRun) : storedRun;
     const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
     if (names.length === 0) continue;
     const line = lineOf(shard, run);

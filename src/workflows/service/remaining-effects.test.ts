@@ -12,8 +12,8 @@ import {
   timedOut,
   undoable,
 } from '../../../test/support/workflow-service.ts';
-import { ownProblem } from '../problems.ts';
-import { effectsIn, usedIn } from './remaining-effects.ts';
+import { kommanderProblem } from '../problems.ts';
+import { effectsIn, usedEffectsIn } from './remaining-effects.ts';
 import { type Change, noteOf } from './state.ts';
 
 function reasonsOf(...history: Change[]): string {
@@ -33,7 +33,7 @@ test('a step remains unless it has surely failed, or its undo has surely succeed
 test('a child of version 1 that has failed may have left anything', () => {
   const reasonsAfter = (more: Partial<Change>) =>
     reasonsOf(child('c'), child('c', { state: 'failed', ...more }));
-  const error = ownProblem('WORKFLOW_FAILED', 'it has failed');
+  const error = kommanderProblem('WORKFLOW_FAILED', 'it has failed');
   assert.deepEqual([{ error }, { error, left: 'nothing' } as const, {}].map(reasonsAfter), [
     'unknown',
     '',
@@ -49,5 +49,5 @@ test('a call and a child are named with their targets', () => {
 
 test('an effect counts as used only if the function has had its result', () => {
   const history = [done('used', undoable), done('s', undoable), noteOf('unused', 's')];
-  assert.deepEqual(usedIn(history), [{ name: 'used', reason: 'not-undone' }]);
+  assert.deepEqual(usedEffectsIn(history), [{ name: 'used', reason: 'not-undone' }]);
 });

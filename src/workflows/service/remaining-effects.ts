@@ -15,7 +15,7 @@ import {
 } from './state.ts';
 
 /** What is known of the effect of one step, call or child. */
-export interface Account {
+export interface EffectAccount {
   target: string | undefined;
   hasUndo: boolean;
   /** The step, call or child has succeeded, so its effect has taken place. */
@@ -35,8 +35,8 @@ export interface Account {
  * The accounts by name, in the order of the history. A lost step whose name is unknown is under
  * `undefined`.
  */
-export function accountsOf(history: readonly Change[]): Map<string | undefined, Account> {
-  const accounts = new Map<string | undefined, Account>();
+export function accountsOf(history: readonly Change[]): Map<string | undefined, EffectAccount> {
+  const accounts = new Map<string | undefined, EffectAccount>();
   for (const entry of history) {
     if (!hasEffect(entry) && !isEffectNote(entry)) continue;
     const subject = isEffectNote(entry) ? entry.target : entry.name;
@@ -63,7 +63,7 @@ export function effectsIn(history: readonly Change[], hasReturned: boolean): Rem
 }
 
 /** The effects whose results a function has used, and that a failure would now undo. */
-export function usedIn(history: readonly Change[]): RemainingEffect[] {
+export function usedEffectsIn(history: readonly Change[]): RemainingEffect[] {
   const unused = new Set(effectsIn(history, true).map(({ name }) => name));
   return effectsIn(history, false).filter(
     ({ name, reason }) => reason === 'not-undone' && !unused.has(name),
@@ -71,7 +71,7 @@ export function usedIn(history: readonly Change[]): RemainingEffect[] {
 }
 
 /** What remains of a run that has ended. */
-export function remainingOf(run: Run): RemainingEffect[] {
+export function remainingEffectsOf(run: Run): RemainingEffect[] {
   const { history, status, continuation } = run;
   const present = effectsIn(history, status === 'completed');
   return [...(continuation?.remaining ?? []), ...beyondUndoIn(run), ...present];
@@ -82,7 +82,7 @@ function beyondUndoIn({ status, continuation }: Run): readonly RemainingEffect[]
 }
 
 /** The most serious reason among the effects that a child has left. Its parent gets only that. */
-export function worstOf(remaining: readonly RemainingEffect[]): NonNullable<Change['left']> {
+export function worstReasonOf(remaining: readonly RemainingEffect[]): NonNullable<Change['left']> {
   const has = (reason: string): boolean => remaining.some((each) => each.reason === reason);
   return (['not-undone', 'unknown', 'no-undo'] as const).find(has) ?? 'nothing';
 }
@@ -106,7 +106,7 @@ export function isUnsettled(run: Run): boolean {
 
 /** Why an effect remains; undefined if it does not. */
 export function reasonOf(
-  account: Account,
+  account: EffectAccount,
   hasReturned: boolean,
 ): RemainingEffect['reason'] | undefined {
   const { isTaken, isUndone, left } = account;
@@ -125,7 +125,7 @@ export function targetOf({ kind, state, target, command, key }: Change): string 
   return kind === 'call' ? `${target}.${command}` : undefined;
 }
 
-function newAccount(): Account {
+function newAccount(): EffectAccount {
   return {
     target: undefined,
     hasUndo: false,
@@ -138,7 +138,7 @@ function newAccount(): Account {
   };
 }
 
-function recordEntry(account: Account, entry: Change): void {
+function recordEntry(account: EffectAccount, entry: Change): void {
   const { kind, state, error } = entry;
   account.hasUndo ||= entry.hasUndo === true;
   account.target ??= targetOf(entry);
@@ -155,7 +155,7 @@ function recordEntry(account: Account, entry: Change): void {
   if (kind === 'child' && state === 'failed') recordFailedChild(account, entry);
 }
 
-function recordFailedChild(account: Account, { left, error }: Change): void {
+function recordFailedChild(account: EffectAccount, { left, error }: Change): void {
   if (left !== undefined) {
     account.left = left;
     account.isInDoubt = false;
@@ -165,7 +165,7 @@ function recordFailedChild(account: Account, { left, error }: Change): void {
   }
 }
 
-function recordUndo(account: Account, { kind, state, left }: Change): void {
+function recordUndo(account: EffectAccount, { kind, state, left }: Change): void {
   if (kind === 'lost' || state !== 'done') return;
   account.isUndone = true;
   account.left = left;

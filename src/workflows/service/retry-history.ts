@@ -26,7 +26,7 @@ import {
 const listedNamesMax = 3;
 
 /** The circumstances of a retry. */
-export interface Rewinding {
+export interface RetryCircumstances {
   /** Of the service. Version 2 keeps whatever has followed an undone step. */
   readonly version: number;
   /** It keeps whatever has followed an undone step, and is never refused. */
@@ -42,7 +42,7 @@ export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean 
 }
 
 /** Why going forward again could repeat or forget an effect; undefined if it could not. */
-export function obstacleToRetry(run: Run, how: Rewinding): string | undefined {
+export function obstacleToRetry(run: Run, how: RetryCircumstances): string | undefined {
   const { history } = run;
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
@@ -71,7 +71,7 @@ export function firstKeptOf(run: Run): string | undefined {
 }
 
 /** Removes from the history what is to run again. */
-export function rewind(run: Run, how: Rewinding, timeMs: number): void {
+export function rewind(run: Run, how: RetryCircumstances, timeMs: number): void {
   const failedUndos = failedUndosIn(run.history);
   run.isStopping = hasFailedUndos(run);
   if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));

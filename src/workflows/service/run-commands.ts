@@ -3,12 +3,26 @@
 // service version. An undo is the compensation of a step.
 
 import type { Refusal } from '../../index.ts';
-import { isSameValue, stored } from '../values.ts';
+import { isSameValue, storableCopy } from '../values.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
-import { hasFailedUndos, obstacleToRetry, type Rewinding, rewind } from './retry-history.ts';
-import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
+import {
+  hasFailedUndos,
+  obstacleToRetry,
+  type RetryCircumstances,
+  rewind,
+} from './retry-history.ts';
+import {
+  addRun,
+  endRun,
+  entryOf,
+  leaseRun,
+  recordArrival,
+  removeRun,
+  reopen,
+  setStatus,
+} from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import {
   isEnd,
@@ -42,12 +56,12 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
       : turn.context.refuse('OTHER_INPUT');
   const recalled = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
   if (recalled !== undefined)
-    return recalled.hasInput(stored('the input', given.input).value)
+    return recalled.hasInput(storableCopy('the input', given.input).value)
       ? progressOfId(keyOf(given), recalled.outcome)
       : turn.context.refuse('OTHER_INPUT');
   const run = newRun(turn, given);
   if (given.leaseMs !== undefined) {
-    const token = lease(turn, run, given.leaseMs, given.codeMark);
+    const token = leaseRun(turn, run, given.leaseMs, given.codeMark);
     return { stamp: run.stamp, token, ...versionsOf(turn.version) };
   }
   setStatus(turn, run, 'ready');
@@ -57,7 +71,7 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
 /** Adds a run without a history. The caller gives it its first status. */
 export function newRun({ shard, context }: Turn, given: Start): Run {
   const key = keyOf(given);
-  const { value: input, size } = stored('the input', given.input);
+  const { value: input, size } = storableCopy('the input', given.input);
   const uid = context.newId();
   const run: Run = {
     key,
@@ -85,7 +99,7 @@ export function cancel(turn: Turn, run: Run, { force }: Pick<Forcible, 'force'>)
   if (force) noteForced(turn, run);
   if (force || !needsWorker(run)) endRun(turn, run, { status: 'cancelled' });
   else if (!run.isStopping) {
-    arrive(turn, run, { name: '', kind: 'cancel', state: 'done', size: sizeOf('') });
+    recordArrival(turn, run, { name: '', kind: 'cancel', state: 'done', size: sizeOf('') });
     stopWaits(turn, run);
   }
   return true;
@@ -137,7 +151,10 @@ export function retry(
 }
 
 /** Why an operator's retry of a failed run is refused; undefined if it is not. */
-export function refusalOfRetry(run: Run, how: Pick<Rewinding, 'version'>): string | undefined {
+export function refusalOfRetry(
+  run: Run,
+  how: Pick<RetryCircumstances, 'version'>,
+): string | undefined {
   if (run.parent === undefined || hasFailedUndos(run)) return obstacleToRetry(run, how);
   // Its parent has seen the failure, and may have undone the work that the child was a part of.
   return how.version > 2
@@ -146,7 +163,7 @@ export function refusalOfRetry(run: Run, how: Pick<Rewinding, 'version'>): strin
 }
 
 /** Rewinds a run that has failed or was cancelled, and makes it ready. */
-export function resume(turn: Turn, run: Run, how: Omit<Rewinding, 'version'>): void {
+export function resume(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'version'>): void {
   const { isForced = false } = how;
   reopen(turn, run);
   forgiveLosses(run);
@@ -169,7 +186,7 @@ function forgiveLosses(run: Run): void {
 }
 
 /** Frees an id for a new start. @returns whether its run had ended */
-export function free(turn: Turn, name: RunName): boolean | Refusal<'NO_SUCH_RUN', undefined> {
+export function freeRunId(turn: Turn, name: RunName): boolean | Refusal<'NO_SUCH_RUN', undefined> {
   const { shard, context } = turn;
   const key = keyOf(name);
   const run = runAt(shard, key);

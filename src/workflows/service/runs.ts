@@ -5,8 +5,8 @@
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
-import { ownProblem } from '../problems.ts';
-import { stored } from '../values.ts';
+import { kommanderProblem } from '../problems.ts';
+import { storableCopy } from '../values.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
 import {
   answerParent,
@@ -65,7 +65,7 @@ export function addRun({ runs, lines }: Shard, run: Run): void {
 export function removeRun(shard: Shard, run: Run): void {
   assert(isEnd(run.status), 'only a run that has ended is removed');
   const { counts } = lineOf(shard, run);
-  unkeep(shard, run);
+  unretainRun(shard, run);
   shard.runs.delete(run.key);
   counts[run.status] -= 1;
   if (runStatuses.every((status) => counts[status] === 0))
@@ -97,7 +97,7 @@ export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus)
  * @param codeMark a hash of the option `removed` in the worker's code; 0 without that option
  * @returns the token that the worker's writes need
  */
-export function lease(turn: Turn, run: Run, leaseMs: number, codeMark = 0): number {
+export function leaseRun(turn: Turn, run: Run, leaseMs: number, codeMark = 0): number {
   const { shard } = turn;
   assert(!shard.leases.has(run.key), 'a run has one worker at a time');
   if (shard.leases.size === 0) planCheck(turn);
@@ -135,7 +135,7 @@ export function entryOf({ context, version }: Turn, run: Run, change: Change): E
 }
 
 /** Records what has happened outside of the run's function. It does not reopen an ended run. */
-export function arrive(turn: Turn, run: Run, change: Change): void {
+export function recordArrival(turn: Turn, run: Run, change: Change): void {
   if (isEnd(run.status)) return amend(turn, run, change);
   const entry = entryOf(turn, run, change);
   if (run.status !== 'running') {
@@ -149,7 +149,7 @@ export function arrive(turn: Turn, run: Run, change: Change): void {
 
 /** The history of an ended run still tells what becomes of the work that it had begun. */
 function amend(turn: Turn, run: Run, change: Change): void {
-  unkeep(turn.shard, run);
+  unretainRun(turn.shard, run);
   const entry = entryOf(turn, run, change);
   keepingParentInformed(turn, run, () => run.history.push(entry));
   if (run.status === 'completed') noteUnused(turn, run, [entry]);
@@ -190,7 +190,7 @@ export function endWait(
   const { doubted } = lineOf(turn.shard, run);
   const names = doubted?.get(run.key);
   if (names?.delete(name) && names.size === 0) doubted?.delete(run.key);
-  arrive(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
+  recordArrival(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
 }
 
 /** Forgets an early call: one that has come back because its service lacked the needed version. */
@@ -216,7 +216,7 @@ export function dropEarlyCalls(turn: Turn, run: Run, isDropped: (name: string) =
 
 /** The outcome of a call or child that is not sent, because its run no longer wants it. */
 export function notBegun({ name }: Entry): Omit<Change, 'name' | 'kind'> {
-  const error = ownProblem('ABORTED', 'it has not begun, because the run had stopped');
+  const error = kommanderProblem('ABORTED', 'it has not begun, because the run had stopped');
   return { state: 'failed', error, size: sizeOf(name, 0, error) };
 }
 
@@ -279,8 +279,8 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
 /** Makes a run that has ended ready again, for a retry or for an undo. */
 export function reopen(turn: Turn, run: Run): void {
   assert(isEnd(run.status), 'only a run that has ended is reopened');
-  unkeep(turn.shard, run);
-  if (run.status === 'completed') run.size -= stored('the result', run.result).size;
+  unretainRun(turn.shard, run);
+  if (run.status === 'completed') run.size -= storableCopy('the result', run.result).size;
   run.result = undefined;
   run.error = undefined;
   setStatus(turn, run, 'ready');
@@ -327,7 +327,7 @@ function evict({ shard, context }: Turn, key: string): void {
 }
 
 /** The reverse of `keep`. */
-export function unkeep(shard: Shard, run: Run): void {
+export function unretainRun(shard: Shard, run: Run): void {
   const retained = retainedRunsOf(shard, run);
   if (retained.keys.delete(run.key)) retained.size -= run.size;
   lineOf(shard, run).unsettled?.delete(run.key);

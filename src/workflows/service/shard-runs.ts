@@ -3,7 +3,7 @@
 // again when it ends. A query gets a copy.
 
 import { must } from '../../base/assert.ts';
-import { packed, unpacked } from './packed-runs.ts';
+import { packRun, unpackRun } from './packed-runs.ts';
 import type { AnyShard, Run, Turn } from './state.ts';
 
 /**
@@ -14,7 +14,7 @@ const sweepLimits = { countMax: 200, pauseMs: 1_000 } as const;
 /** The run with this key, if it is kept. */
 export function runAt(shard: AnyShard, key: string): Run | undefined {
   const storedRun = shard.runs.get(key);
-  const run = typeof storedRun === 'string' ? unpacked(key, storedRun) : storedRun;
+  const run = typeof storedRun === 'string' ? unpackRun(key, storedRun) : storedRun;
   if (run === undefined || shard.opened === undefined) return run;
   shard.opened.add(key);
   if (run !== storedRun) shard.runs.set(key, run);
@@ -60,7 +60,7 @@ function planSweep({ context }: Turn): void {
 
 function tryPack({ runs }: AnyShard, key: string): boolean {
   const run = runs.get(key);
-  const text = typeof run === 'object' ? packed(run) : undefined;
+  const text = typeof run === 'object' ? packRun(run) : undefined;
   if (text !== undefined) runs.set(key, text);
   return text !== undefined;
 }

@@ -5,8 +5,8 @@
 // context and service version.
 
 import type { Refusal } from '../../index.ts';
-import { ownProblem } from '../problems.ts';
-import { stored } from '../values.ts';
+import { kommanderProblem } from '../problems.ts';
+import { storableCopy } from '../values.ts';
 import type { KeyedSignal, Signal } from './inputs.ts';
 import { endWait, setStatus, setTimer } from './runs.ts';
 import {
@@ -54,7 +54,7 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   // A worker of release 0.4.0 has written last, so only a worker can tell whether that wait is
   // listening.
   if (run.listening === undefined && isAtRest(run)) setStatus(turn, run, 'ready');
-  else callWorker(turn, run);
+  else notifyWorker(turn, run);
   return undefined;
 }
 
@@ -77,12 +77,12 @@ export function signalOnce(turn: Turn, run: Run, given: KeyedSignal): undefined 
 
 /** A signal as the queue has it. @throws INVALID_ARGUMENT if its data cannot be stored */
 export function unreadOf(name: string, data: unknown, atMs: number): UnreadSignal {
-  const { value, size } = stored('the data of the signal', data);
+  const { value, size } = storableCopy('the data of the signal', data);
   return { name, value, size: sizeOf(name, size), atMs };
 }
 
 /** Returns signals to the head of the queue, because the function has not seen them. */
-export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
+export function requeueSignals(run: Run, signals: readonly UnreadSignal[]): void {
   if (signals.length === 0) return;
   run.signals = [...signals, ...(run.signals ?? [])];
   for (const { size } of signals) run.size += size;
@@ -93,7 +93,7 @@ export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
  * saw: the signal returns to the queue, and its wait is open again. A copy of the note takes the
  * place of the outcome, so that all other entries keep their positions.
  */
-export function takeBack(turn: Turn, run: Run, note: Entry): void {
+export function reopenSignalWait(turn: Turn, run: Run, note: Entry): void {
   const { history } = run;
   const isOwn = ({ name, kind }: Entry): boolean => kind === 'signal' && name === note.target;
   const at = history.findLastIndex(isOwn);
@@ -104,14 +104,14 @@ export function takeBack(turn: Turn, run: Run, note: Entry): void {
   history[at] = { ...note };
   run.size += note.size - outcome.size;
   const { value, size, atMs, signalNumber: number } = outcome;
-  putBack(run, [{ name, value, size, atMs, ...(number && { number }) }]);
+  requeueSignals(run, [{ name, value, size, atMs, ...(number && { number }) }]);
   run.signals?.sort((one, other) => (one.number ?? 0) - (other.number ?? 0));
   run.waits = [wait, ...(run.waits ?? [])];
   if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
 }
 
 /** Updates the signal names of each open `waitForAny` to those in the worker's present code. */
-export function followCode({ waits, listening }: Run): void {
+export function updateAwaitedSignals({ waits, listening }: Run): void {
   for (const [name, signals] of listening?.changed ?? []) {
     const wait = waits?.find((each) => each.name === name && each.signals !== undefined);
     if (wait !== undefined) Object.assign(wait, { signals: [...signals] });
@@ -145,7 +145,7 @@ function isFor({ kind, target, signals }: Entry, name: string): boolean {
 }
 
 /** Asks the worker that holds a run to write soon. The write says which waits are listening. */
-export function callWorker({ shard, context }: Turn, run: Run): void {
+export function notifyWorker({ shard, context }: Turn, run: Run): void {
   const held = shard.leases.get(run.key);
   if (held === undefined || held.hasBacklog) return;
   held.hasBacklog = true;
@@ -158,7 +158,7 @@ export function timeOut(turn: Turn, run: Run, wait: Entry): void {
   const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
   if (!mayWait || !hasEarlier) return endTimed(turn, run, wait);
   run.hasOverdue = true;
-  callWorker(turn, run);
+  notifyWorker(turn, run);
 }
 
 /** Whether a write of the worker may bring it a signal or an overdue timer. */
@@ -249,6 +249,6 @@ function endTimed(turn: Turn, run: Run, wait: Entry): void {
   const { name, kind, target, signals } = wait;
   if (kind === 'sleep' || signals !== undefined)
     return endWait(turn, run, wait, { state: 'done', size: sizeOf(name) });
-  const error = ownProblem('WAIT_TIMEOUT', `the signal "${target}" has not come in time`);
+  const error = kommanderProblem('WAIT_TIMEOUT', `the signal "${target}" has not come in time`);
   endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(name, 0, error) });
 }

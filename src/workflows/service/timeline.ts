@@ -19,7 +19,7 @@ import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
 export const timelineLimits = { stepsMax: 50, phasesMax: 20, namesMax: 100 } as const;
 
 /** Which steps of which run. */
-export interface TimelineQuestion extends RunName {
+export interface TimelineRequest extends RunName {
   /**
    * The position of the page's first step. With `isNarrowed`, it counts only the selected steps.
    */
@@ -71,7 +71,7 @@ export interface Timeline extends RunDetails {
 export function timelineOf(
   run: Run,
   { shard, version }: { readonly shard: AnyShard; readonly version: number },
-  request: TimelineQuestion,
+  request: TimelineRequest,
 ): Timeline {
   const { stepsMax, phasesMax, namesMax } = timelineLimits;
   const details = detailsOf(run, shard);

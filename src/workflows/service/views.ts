@@ -7,7 +7,7 @@ import type { RememberedOutcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
 import { keyBaseOf } from './key-base.ts';
 import { statusOf, uidOf } from './packed-runs.ts';
-import { remainingOf, targetOf } from './remaining-effects.ts';
+import { remainingEffectsOf, targetOf } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
   type AnyShard,
@@ -252,7 +252,7 @@ export function detailsOf(run: Run, shard: AnyShard): RunDetails {
     ...(progress && { progress: progress.value }),
     steps: stepsOf(run, shard.leases.get(run.key)?.steps ?? []),
     unreadSignals: run.signals?.map(({ name }) => name) ?? [],
-    remaining: isEnd(run.status) ? remainingOf(run) : (continuation?.remaining ?? []),
+    remaining: isEnd(run.status) ? remainingEffectsOf(run) : (continuation?.remaining ?? []),
   };
 }
 
@@ -322,11 +322,14 @@ export function listOf(state: Shards, listing: Listing): RunSummary[] {
     }
     return runs.map((run) => summaryOf(run, shard));
   });
-  return newest([found], listing);
+  return mergedNewestFirst([found], listing);
 }
 
 /** Joins the lists of all partitions. */
-export function newest(parts: RunSummary[][], { limit = defaultLimit }: Listing): RunSummary[] {
+export function mergedNewestFirst(
+  parts: RunSummary[][],
+  { limit = defaultLimit }: Listing,
+): RunSummary[] {
   return parts
     .flat()
     .sort((one, other) => (one.cursor < other.cursor ? 1 : -1))
@@ -335,7 +338,7 @@ export function newest(parts: RunSummary[][], { limit = defaultLimit }: Listing)
 
 /** The counts of one partition. */
 export function countsOf(state: Shards): RunCounts[] {
-  return added(
+  return summedCounts(
     Array.from(state.values(), ({ lines }) =>
       Array.from(lines, ([workflow, { counts }]) => ({ workflow, ...counts })),
     ),
@@ -343,7 +346,7 @@ export function countsOf(state: Shards): RunCounts[] {
 }
 
 /** Joins the counts of several shards or partitions. */
-export function added(parts: RunCounts[][]): RunCounts[] {
+export function summedCounts(parts: RunCounts[][]): RunCounts[] {
   const sums = Array.from(
     Map.groupBy(parts.flat(), ({ workflow }) => workflow),
     ([workflow, all]) => {

@@ -3,24 +3,24 @@
 // context and service version. An undo is the compensation of a step, and an entry's `left` says
 // which effects a child has left behind.
 
-import { ownProblem } from '../problems.ts';
-import { stored } from '../values.ts';
+import { kommanderProblem } from '../problems.ts';
+import { storableCopy } from '../values.ts';
 import {
   type AddressedOutcome,
   keepingParentInformed,
-  sendFor,
+  resultUnavailable,
+  sendMessageForWait,
   sendRelease,
   stopChildren,
-  unavailable,
   type WaitOutcome,
 } from './messages.ts';
 import { targetOf } from './remaining-effects.ts';
 import {
-  arrive,
   dropEarlyCalls,
   endWait,
   forgetEarlyCall,
   notBegun,
+  recordArrival,
   setStatus,
   setTimer,
 } from './runs.ts';
@@ -51,7 +51,7 @@ const reportedAfterMs = 60_000;
  * The problem of a call whose command has thrown. It lacks the error's text, which may differ
  * between replicas.
  */
-const commandThrew = ownProblem(
+const commandThrew = kommanderProblem(
   'COMMAND_FAILED',
   "the command has thrown; the nodes' log event message-failed has its error",
 );
@@ -67,7 +67,7 @@ export function beginWait(turn: Turn, run: Run, wait: Entry): void {
 function send(turn: Turn, run: Run, wait: Entry): void {
   // A worker may ask for more before it has heard of a cancellation.
   if (isUnwanted(run, wait)) return endWait(turn, run, wait, notBegun(wait));
-  const error = sendFor(turn, run, wait);
+  const error = sendMessageForWait(turn, run, wait);
   if (error !== undefined)
     endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(wait.name, 0, error) });
 }
@@ -89,11 +89,11 @@ export function stopWaits(turn: Turn, run: Run): void {
  * which a worker waits for all children. The run must have no open wait for a child.
  */
 export function endOrphans(turn: Turn, run: Run): void {
-  const error = ownProblem('ABORTED', 'the run had ended before the answer came');
+  const error = kommanderProblem('ABORTED', 'the run had ended before the answer came');
   for (const entry of new Map(run.history.map((each) => [each.name, each])).values()) {
     const { name, kind } = entry;
     if (kind === 'child' && !isFinal(entry))
-      arrive(turn, run, {
+      recordArrival(turn, run, {
         name,
         kind,
         state: 'failed',
@@ -105,7 +105,7 @@ export function endOrphans(turn: Turn, run: Run): void {
 }
 
 /** The timer of a wait has fired. One that has outlasted its wait does nothing. */
-export function due(turn: Turn, { run: key, name }: Pick<Address, 'run' | 'name'>): void {
+export function onTimerDue(turn: Turn, { run: key, name }: Pick<Address, 'run' | 'name'>): void {
   const run = runAt(turn.shard, key);
   if (name === '' && (run?.status === 'waiting' || run?.status === 'stuck'))
     setStatus(turn, run, 'ready');
@@ -193,9 +193,9 @@ function storableOutcomeOf(given: AddressedOutcome): WaitOutcome & { size: numbe
   };
   const kept = { state, error, ...(left && { left }), ...forRetry };
   try {
-    return { ...kept, ...stored('the result', value) };
+    return { ...kept, ...storableCopy('the result', value) };
   } catch {
-    return { ...kept, error: error ?? unavailable, size: 0 };
+    return { ...kept, error: error ?? resultUnavailable, size: 0 };
   }
 }
 
@@ -232,9 +232,13 @@ function postpone(turn: Turn, run: Run, wait: Entry, reason: string): void {
 function outcomeIn({ refusal, result }: Context): WaitOutcome {
   if (refusal === undefined) return { state: 'done', value: result };
   const { code, details } = refusal;
-  if (code === 'RESULT_UNAVAILABLE') return { state: 'done', error: unavailable };
+  if (code === 'RESULT_UNAVAILABLE') return { state: 'done', error: resultUnavailable };
   if (code === 'COMMAND_FAILED') return { state: 'failed', error: commandThrew };
   const reason = code === 'INVALID_ARGUMENT' && typeof details === 'string' ? `: ${details}` : '';
-  const error = ownProblem('COMMAND_REFUSED', `the command was refused: ${code}${reason}`, code);
+  const error = kommanderProblem(
+    'COMMAND_REFUSED',
+    `the command was refused: ${code}${reason}`,
+    code,
+  );
   return { state: 'failed', error, value: details };
 }

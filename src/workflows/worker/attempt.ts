@@ -10,7 +10,7 @@ import { msOf } from '../options.ts';
 import { isInDoubt, problemOf } from '../problems.ts';
 import { type Change, sizeOf } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { stored } from '../values.ts';
+import { storableCopy } from '../values.ts';
 import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 
 const defaults = { attempts: 5, backoff: 1_000 } as const;
@@ -19,7 +19,7 @@ const defaults = { attempts: 5, backoff: 1_000 } as const;
 export type AttemptOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** What an attempt needs of its execution. */
-export interface Owner {
+export interface AttemptOwner {
   readonly clock: Clock;
   /** Called once for each attempt, and never from `begin`. */
   onEnd(attempt: StepAttempt): void;
@@ -35,7 +35,7 @@ export class StepAttempt {
   readonly number: number;
   readonly beganMs: number;
   outcome: AttemptOutcome | undefined;
-  readonly #owner: Owner;
+  readonly #owner: AttemptOwner;
   /**
    * Most steps never look at their signal, and an AbortController costs more than the rest of an
    * attempt.
@@ -45,7 +45,7 @@ export class StepAttempt {
   #timer: Timer | undefined;
   #limitMs = Infinity;
 
-  constructor(owner: Owner, task: Task, number: number) {
+  constructor(owner: AttemptOwner, task: Task, number: number) {
     this.#owner = owner;
     this.task = task;
     this.number = number;
@@ -174,7 +174,7 @@ export function successOf(
   const { name, kind } = task;
   const done = { name, kind, state: 'done', ...(task.undo && { hasUndo: true }) } as const;
   try {
-    const { value, size } = stored(`the result of the step "${name}"`, result);
+    const { value, size } = storableCopy(`the result of the step "${name}"`, result);
     return { ...done, value, size: sizeOf(name, size) };
   } catch (error) {
     onUnstorable?.(error);

@@ -77,7 +77,8 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
   const earlier = [...replay.open.values()].filter(
     (requested) => requested.round < dueRound && !(answer === 'begun' && hasLost(requested)),
   );
-  if (trialReplay.isOver || !earlier.every(({ task }) => trialReplay.open.has(task.name))) return false;
+  if (trialReplay.isOver || !earlier.every(({ task }) => trialReplay.open.has(task.name)))
+    return false;
   const wants = (requested: RequestedTask): boolean =>
     signalsOf(requested.task).includes(signal) && !hasLost(requested);
   return answer === 'declined' || [...trialReplay.open.values()].some(wants);

@@ -14,8 +14,8 @@ import {
   timedOut,
 } from '../../../test/support/workflow-service.ts';
 import { defineWorkflow, type Flow } from '../definition.ts';
-import { changedInputOf, sequelsOf, unusedOf } from './history-check.ts';
-import type { Noted } from './records.ts';
+import { changedInputOf, sequelsOf, unusedEffectsOf } from './history-check.ts';
+import type { HistoryEntry } from './records.ts';
 import type { Replay } from './replay.ts';
 
 const other = defineWorkflow('c', async () => {});
@@ -23,13 +23,16 @@ const nothing = (): void => {};
 
 async function replayOf(
   body: (flow: Flow) => Promise<unknown>,
-  ...history: Noted[]
+  ...history: HistoryEntry[]
 ): Promise<Replay> {
   return (await new PlannedRun(body).hear(...history)).replay;
 }
 
 /** The function catches the failure of "s", does this, and throws the failure again. */
-async function sequelsIn(handle: (flow: Flow) => unknown, ...history: Noted[]): Promise<string[]> {
+async function sequelsIn(
+  handle: (flow: Flow) => unknown,
+  ...history: HistoryEntry[]
+): Promise<string[]> {
   const body = async (flow: Flow): Promise<void> => {
     await flow.step('before', nothing);
     await flow.step('s', fail).catch(async (error: unknown) => {
@@ -47,7 +50,7 @@ test('what follows a failure counts if it may have taken effect, and has no undo
   assert.deepEqual(await sequelsIn(step, failed('refund')), []);
   const undoable = (flow: Flow) => flow.step('refund', nothing, withUndo);
   assert.deepEqual(await sequelsIn(undoable, done('refund')), []);
-  const ofChild = (left: Noted['left']) =>
+  const ofChild = (left: HistoryEntry['left']) =>
     sequelsIn((flow) => flow.child('c', other, undefined), child('c', { state: 'failed', left }));
   assert.deepEqual([await ofChild('no-undo'), await ofChild('nothing')], [['c'], []]);
 });
@@ -97,7 +100,7 @@ test('an effect is unused if it has lost a race, or the function went another wa
   ];
   const optional = unasked.map((entry) => ({ ...entry, isOptional: true }));
   const replay = await replayOf(body, done('won'), done('lost'), ...optional, done('last'));
-  assert.deepEqual(unusedOf(replay, ['removed']), ['lost', 'skipped']);
+  assert.deepEqual(unusedEffectsOf(replay, ['removed']), ['lost', 'skipped']);
 });
 
 test('a call that the code would now send otherwise is named, unless a retry explains it', async () => {
@@ -108,7 +111,7 @@ test('a call that the code would now send otherwise is named, unless a retry exp
       flow.call('pay', pay, 5),
       flow.child('c', other, undefined),
     ]);
-  const changeIn = async (...history: Noted[]): Promise<string | undefined> =>
+  const changeIn = async (...history: HistoryEntry[]): Promise<string | undefined> =>
     /"\w+" has run with another \w+/.exec(
       changedInputOf(await replayOf(body, ...history)) ?? '',
     )?.[0];

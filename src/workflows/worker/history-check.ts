@@ -49,7 +49,7 @@ function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
  *
  * @param removed the names that the code has dropped on purpose
  */
-export function unusedOf(replay: Replay, removed: readonly string[] = []): string[] {
+export function unusedEffectsOf(replay: Replay, removed: readonly string[] = []): string[] {
   const { records, effects, outcomeRounds } = replay;
   const losers = new Set<string>();
   for (const { task, answer } of effects) if (isUnheard(answer.trace)) losers.add(task.name);

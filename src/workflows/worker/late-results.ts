@@ -12,13 +12,17 @@ import { type ClaimedRun, versionIn } from '../service/views.ts';
  * How often a result is sent. The pauses double, so all tries take about four minutes. After that,
  * the outcome stays unknown.
  */
-export const handInsMax = 10;
+export const submitAttemptsMax = 10;
 
 /**
  * The service ignores a result that it already has, so the call may be repeated. @throws its last
  * error
  */
-export async function handIn(link: Link, claim: ClaimedRun, change: Change): Promise<void> {
+export async function submitLateResult(
+  link: Link,
+  claim: ClaimedRun,
+  change: Change,
+): Promise<void> {
   if (versionIn(claim) === 1) return;
   const { run, uid, repeats } = claim;
   const repeat = repeats?.get(stepOf(change.name)) ?? 0;
@@ -27,7 +31,7 @@ export async function handIn(link: Link, claim: ClaimedRun, change: Change): Pro
       return await link.service.late({ run, uid, repeat, change });
     } catch (error) {
       const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
-      if (!isTransient || count === handInsMax) throw error;
+      if (!isTransient || count === submitAttemptsMax) throw error;
     }
     await link.pause(doubled(pauseMs, count - 1));
   }

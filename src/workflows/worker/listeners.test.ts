@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, Listening } from '../service/state.ts';
-import { type Activity, holdLimits, Listeners } from './listeners.ts';
+import { type Activity, holdBackLimits, Listeners } from './listeners.ts';
 import type { RequestedTask, Task } from './tasks.ts';
 import { type PendingResult, Tracer } from './tracer.ts';
 import { newTrace } from './traces.ts';
@@ -136,8 +136,8 @@ test('a wait that has lost is held back for a number of sleeps, counted from its
   const scene = new Scene();
   scene.pass('sleep', 5);
   scene.loser('a1');
-  scene.pass('step', holdLimits.sleepsMax);
-  scene.pass('sleep', holdLimits.sleepsMax - 1);
+  scene.pass('step', holdBackLimits.sleepsMax);
+  scene.pass('sleep', holdBackLimits.sleepsMax - 1);
   assert.deepEqual(scene.listening(busy), { waits: [] });
   scene.pass('sleep', 1);
   assert.deepEqual(scene.listening(busy), { waits: ['a1'] });
@@ -156,7 +156,7 @@ test('a wait yields for a number of rounds after its last use, or after the last
     scene.pass('step', 5);
     scene.racing('a', false);
     if (isSignalLast) scene.end(scene.wait('b'));
-    scene.pass('step', holdLimits.roundsMax - 1);
+    scene.pass('step', holdBackLimits.roundsMax - 1);
     assert.deepEqual(scene.listening(busy), { waits: ['a'], yielding: ['a'] });
     scene.pass('step', 1);
     assert.deepEqual(scene.listening(busy), { waits: ['a'] });

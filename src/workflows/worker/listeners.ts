@@ -15,7 +15,7 @@ import { hasCodeBehind, lastUseOf, standingOf, type Trace } from './traces.ts';
  * A callback may set a flag that the function reads without ever awaiting the wait, so the function
  * may need a signal that is held back. These bounds keep the function from waiting for ever.
  */
-export const holdLimits = {
+export const holdBackLimits = {
   /** For how many outcomes a wait lets older signals go first. */
   roundsMax: 100,
   /** After this many sleeps, a wait that has lost listens again, unless another has replaced it. */
@@ -89,7 +89,10 @@ export class Listeners {
 
   /** Whether a wait has lost a race, and no later one has begun for its signal. */
   isLeftBehind(requested: RequestedTask): boolean {
-    return hasLost(requested) && this.#waits.get(signalOf(requested))?.get(requested)?.isReplaced === false;
+    return (
+      hasLost(requested) &&
+      this.#waits.get(signalOf(requested))?.get(requested)?.isReplaced === false
+    );
   }
 
   /**
@@ -169,7 +172,7 @@ export class Listeners {
     const { busyRound } = activity;
     const usedRound = lastUseOf(traces);
     const heldRounds = this.#tracer.round - Math.max(usedRound, this.#last?.round ?? 0);
-    if (busyRound === undefined || heldRounds >= holdLimits.roundsMax) return 'listens';
+    if (busyRound === undefined || heldRounds >= holdBackLimits.roundsMax) return 'listens';
     // After its present steps, the function may race this wait against a wait for an older signal.
     if (attention !== 'awaited') return 'yields';
     // Another branch works on a signal, and may then wait for the next one.
@@ -188,7 +191,7 @@ export class Listeners {
   ): Stance {
     const { isReplaced, isFirst, sleepCount } = listener;
     if (isReplaced || !hasCodeBehind(requested.answer.trace)) return 'deaf';
-    if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';
+    if (isIdle || this.#sleepCount - sleepCount >= holdBackLimits.sleepsMax) return 'listens';
     const { name } = requested.task;
     // A function that has waited for a signal twice, as in a loop, leaves it to its next wait.
     return name === signalOf(requested) || (isFirst && mayBorrow?.(name)) ? 'yields' : 'deaf';

@@ -9,7 +9,7 @@ import { problemLimits } from '../problems.ts';
 import type { Save } from '../service/inputs.ts';
 import { isUndo, noteOf, sizeOf } from '../service/state.ts';
 import type { StepAttempt } from './attempt.ts';
-import { sequelsOf, untriedUndosOf, unusedOf } from './history-check.ts';
+import { sequelsOf, untriedUndosOf, unusedEffectsOf } from './history-check.ts';
 import type { Hold } from './hold.ts';
 import type { Replay } from './replay.ts';
 import type { Steps } from './steps.ts';
@@ -135,7 +135,7 @@ export class Planner {
       attempt.giveUp(aborted('the run has ended without this step'));
     }
     if (!steps.isAtRest || hold.version === 1) return;
-    this.#unnoted ??= unusedOf(replay, workflow.removed);
+    this.#unnoted ??= unusedEffectsOf(replay, workflow.removed);
     while (this.#unnoted.length > 0 && unsaved.hasRoom)
       unsaved.record(noteOf('unused', this.#unnoted.pop()));
   }

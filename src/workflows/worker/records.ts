@@ -6,13 +6,13 @@ import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import { type Change, isFinal, isNote, isStop, isUndo } from '../service/state.ts';
 
 /** An entry as the service sends it, or a change that the worker is about to write. */
-export type Noted = Change & { readonly isOptional?: boolean };
+export type HistoryEntry = Change & { readonly isOptional?: boolean };
 
 /** The entries of one name. */
-export interface Recorded {
+export interface NameRecord {
   /** The first entry. For a call or child, it has the input that was sent. */
-  readonly first: Noted;
-  readonly entry: Noted;
+  readonly first: HistoryEntry;
+  readonly entry: HistoryEntry;
   /** The position of `entry`, the latest entry, in the history. */
   readonly position: number;
   readonly failureCount: number;
@@ -20,7 +20,7 @@ export interface Recorded {
 
 /** The history of one run. */
 export class Records {
-  readonly entries: Noted[] = [];
+  readonly entries: HistoryEntry[] = [];
   /** Bytes of the entries. */
   size = 0;
   /** The failure or cancellation. The function gets nothing that follows it. */
@@ -31,7 +31,7 @@ export class Records {
    * The results that came too late, as the entries that they would have had if they had come in
    * time.
    */
-  readonly late = new LazyMap<string, Pick<Recorded, 'entry' | 'position'>>();
+  readonly late = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
   readonly unanswered = new LazyMap<string, Change>();
   /** The names that have a note `reached`. */
@@ -44,9 +44,9 @@ export class Records {
   /** The position of the latest outcome. */
   lastOutcomeAt = -1;
   hasSignalWaits = false;
-  readonly #byName = new Map<string, Recorded>();
+  readonly #byName = new Map<string, NameRecord>();
 
-  get(name: string): Recorded | undefined {
+  get(name: string): NameRecord | undefined {
     return this.#byName.get(name);
   }
 
@@ -55,13 +55,13 @@ export class Records {
   }
 
   /** The entry by which a step, call or child has succeeded, in time or not. */
-  successOf(name: string): Pick<Recorded, 'entry' | 'position'> | undefined {
+  successOf(name: string): Pick<NameRecord, 'entry' | 'position'> | undefined {
     const recorded = this.#byName.get(name);
     return recorded?.entry.state === 'done' ? recorded : this.late.get(name);
   }
 
   /** Takes the next entry. */
-  add(entry: Noted): void {
+  add(entry: HistoryEntry): void {
     const position = this.entries.push(entry) - 1;
     this.size += entry.size;
     if (isStop(entry)) this.stop ??= entry;
@@ -69,7 +69,7 @@ export class Records {
     else this.#addNamed(entry, position);
   }
 
-  #addNote(note: Noted, position: number): void {
+  #addNote(note: HistoryEntry, position: number): void {
     const { kind, target: name, value, hasUndo, size } = note;
     if (name === undefined) return;
     if (kind === 'lost') this.lost.add(name);
@@ -80,8 +80,8 @@ export class Records {
     this.late.set(name, { entry, position });
   }
 
-  /** Puts the note in place of the wait's outcome, as the service does (`takeBack`). */
-  #reopen(name: string, note: Noted, notePosition: number): void {
+  /** Puts the note in place of the wait's outcome, as the service does (`reopenSignalWait`). */
+  #reopen(name: string, note: HistoryEntry, notePosition: number): void {
     const recorded = this.#byName.get(name);
     const hasOutcome = recorded?.entry.state === 'done';
     if (note.value === true && !this.declined.has(name))
@@ -93,7 +93,7 @@ export class Records {
     this.#byName.set(name, { ...recorded, entry: first });
   }
 
-  #addNamed(entry: Noted, position: number): void {
+  #addNamed(entry: HistoryEntry, position: number): void {
     const { name, kind, state, error } = entry;
     const { first = entry, failureCount: before = 0 } = this.#byName.get(name) ?? {};
     const failureCount = error === undefined ? before : before + 1;

@@ -26,17 +26,17 @@ import {
   serviceVersion,
 } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { invalid, type StoredValue, stored } from '../values.ts';
+import { invalid, type StoredValue, storableCopy } from '../values.ts';
 import type { FanOut } from './fan-out.ts';
 import { hasLost } from './listeners.ts';
-import { type Noted, Records } from './records.ts';
+import { type HistoryEntry, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
 import { SignalWaits } from './signal-waits.ts';
 import {
   checkName,
+  concurrencyWaitName,
+  concurrencyWaitOf,
   flowOf,
-  placeName,
-  placeOf,
   presentStep,
   type RequestedTask,
   type Task,
@@ -150,7 +150,7 @@ export class Replay {
   }
 
   /** Takes the next entry of the history. */
-  note(entry: Noted): void {
+  note(entry: HistoryEntry): void {
     const { kind, target = '' } = entry;
     if (kind === 'unread') this.#undelivered.delete(target);
     if (kind === 'unread' && this.outcomeRounds.has(target)) this.#stage = 'outdated';
@@ -216,7 +216,8 @@ export class Replay {
     if (this.#unasked.size === 0 && this.#kindMismatch === undefined) return undefined;
     const [missing] = this.#unasked;
     const problem =
-      this.#kindMismatch ?? `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
+      this.#kindMismatch ??
+      `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
     return `${problem}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
@@ -249,7 +250,7 @@ export class Replay {
   }
 
   /** The function has yet to ask for an entry's name, or to get its outcome. */
-  #expect(entry: Noted, hasStopped: boolean): void {
+  #expect(entry: HistoryEntry, hasStopped: boolean): void {
     const { name, state } = entry;
     if (isStop(entry) || isNote(entry)) return;
     const task = this.open.get(name)?.task;
@@ -257,7 +258,7 @@ export class Replay {
     else if (task !== undefined) this.fresh.delete(task);
     if (isUndo(name)) return;
     const isOptional =
-      entry.isOptional || name === placeName || this.workflow.removed?.includes(name);
+      entry.isOptional || name === concurrencyWaitName || this.workflow.removed?.includes(name);
     if (!isOptional && !this.#names.has(name)) this.#unasked.add(name);
     if (isFinal(entry) && !hasStopped) this.#undelivered.set(name, entry);
   }
@@ -332,17 +333,20 @@ export class Replay {
       hasPassed: (name) => this.#hasPassed(name),
     });
     try {
-      const { value: input } = stored('the input', script.input);
-      if (workflow.concurrency !== undefined && !flow.hasPassed(placeName))
-        await this.#runFlowMethod(placeName, () => this.#ask(placeName, () => placeOf(workflow, input)));
+      const { value: input } = storableCopy('the input', script.input);
+      if (workflow.concurrency !== undefined && !flow.hasPassed(concurrencyWaitName))
+        await this.#runFlowMethod(concurrencyWaitName, () =>
+          this.#ask(concurrencyWaitName, () => concurrencyWaitOf(workflow, input)),
+        );
       const call = (): unknown => workflow.body(flow, input as never);
       const result = await (types.isAsyncFunction(workflow.body)
         ? this.#tracer.enter(call)
         : call());
       this.#checkAwaited();
-      this.result = stored('the result of the workflow', result);
+      this.result = storableCopy('the result of the workflow', result);
     } catch (error) {
-      const failedName = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
+      const failedName =
+        this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
       const cause = this.#errors.has(error) ? undefined : error;
       this.thrown = { error: problemOf(error), target: failedName ?? this.#lastFailed, cause };
     }
@@ -392,7 +396,8 @@ export class Replay {
     const hasPassed =
       this.#assumed?.get(name) ?? (isReached ? this.#skipped.get(name) === true : looksPassed);
     const isNew = !hasPassed && !isReached && !this.guards.has(name);
-    if (isNew && name !== placeName && v.is(stepName, name)) this.unnotedGuards.push(name);
+    if (isNew && name !== concurrencyWaitName && v.is(stepName, name))
+      this.unnotedGuards.push(name);
     this.guards.set(name, hasPassed);
     return hasPassed;
   }
@@ -437,7 +442,7 @@ export class Replay {
   }
 
   #continueAsNew(input: unknown): Promise<unknown> {
-    const nextInput = stored('the input of continueAsNew', input);
+    const nextInput = storableCopy('the input of continueAsNew', input);
     this.#checkAwaited();
     this.nextInput ??= nextInput;
     this.#needs(2, 'flow.continueAsNew');
@@ -446,7 +451,7 @@ export class Replay {
 
   #publish(value: unknown): void {
     try {
-      this.progress = stored('the published value', value);
+      this.progress = storableCopy('the published value', value);
       this.onNews?.();
     } catch (error) {
       this.fail(error);

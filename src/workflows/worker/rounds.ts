@@ -10,7 +10,7 @@ const resolved = Promise.resolve();
  * Resolves when no microtask is left. Node.js runs a callback of `process.nextTick` only then,
  * provided that the callback is queued from a microtask.
  */
-export function drained(): Promise<void> {
+export function microtasksDrained(): Promise<void> {
   return new Promise((resolve) => void resolved.then(() => process.nextTick(resolve)));
 }
 
@@ -21,7 +21,7 @@ const handlers = new Map<unknown, (reason: unknown) => void>();
 const presentOwner = new AsyncLocalStorage<object>();
 
 /** Runs `call` so that `catchUnhandled` can tell its rejections by `owner`. */
-export function owning<Result>(owner: object, call: () => Result): Result {
+export function runAsOwner<Result>(owner: object, call: () => Result): Result {
   return presentOwner.run(owner, call);
 }
 

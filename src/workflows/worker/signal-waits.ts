@@ -5,7 +5,7 @@
 // round is the function's reaction to one outcome.
 
 import { type Change, type Listening, sizeOf } from '../service/state.ts';
-import { invalid, isSameValue, stored } from '../values.ts';
+import { invalid, isSameValue, storableCopy } from '../values.ts';
 import { hasLost, isLost, Listeners } from './listeners.ts';
 import { Loans } from './loans.ts';
 import type { Records } from './records.ts';
@@ -56,7 +56,9 @@ export class SignalWaits {
       (requested.task.kind === 'step' || requested.task.kind === 'call') && !hasLost(requested);
     const changed = open.flatMap(({ task: { name, wait } }) => {
       const [inCode, inHistory] = [wait?.signals, records.get(name)?.first.signals];
-      return inCode && inHistory && !isSameValue(inCode, inHistory) ? [[name, inCode] as const] : [];
+      return inCode && inHistory && !isSameValue(inCode, inHistory)
+        ? [[name, inCode] as const]
+        : [];
     });
     const listening = this.#listeners.listening({
       busyRound: open.findLast(isBusy)?.round,
@@ -99,7 +101,7 @@ export class SignalWaits {
     if (!this.loans.isEmpty) this.loans.noteAsked(requested);
     if (unheeded === undefined || this.#replay.version > 2 || this.#replay.records.has(name))
       return undefined;
-    const { value, size } = stored('the data of the signal', unheeded.value);
+    const { value, size } = storableCopy('the data of the signal', unheeded.value);
     return { name, kind, state: 'done', value, size: sizeOf(name, size) };
   }
 
@@ -111,7 +113,7 @@ export class SignalWaits {
   noteOutcome(requested: RequestedTask, outcome: Change): unknown {
     this.#listeners.noteOutcome(requested, outcome);
     if (outcome.state !== 'done') return undefined;
-    const { value: data } = stored('the result', outcome.value);
+    const { value: data } = storableCopy('the result', outcome.value);
     const isOfAny = requested.task.wait?.signals !== undefined;
     const signal = isOfAny ? outcome.target : signalsOf(requested.task)[0];
     if (signal !== undefined) this.loans.noteSignal(requested, signal);

@@ -8,9 +8,9 @@ import { LazyMap } from '../../base/lazy-collections.ts';
 import { isBug } from '../problems.ts';
 import type { Running } from '../service/inputs.ts';
 import { type Change, isUndo, lacksResult, limits } from '../service/state.ts';
-import { type Owner, StepAttempt, successOf } from './attempt.ts';
+import { type AttemptOwner, StepAttempt, successOf } from './attempt.ts';
 import type { Hold } from './hold.ts';
-import { handIn } from './late-results.ts';
+import { submitLateResult } from './late-results.ts';
 import type { Replay } from './replay.ts';
 import { presentStep, type Task } from './tasks.ts';
 
@@ -20,7 +20,7 @@ export class Steps {
   readonly unstored = new LazyMap<string, unknown>();
   readonly #hold: Hold;
   readonly #replay: Replay;
-  readonly #owner: Owner;
+  readonly #owner: AttemptOwner;
   readonly #running = new Set<StepAttempt>();
   /**
    * The outcomes that the function has yet to get. A `Change` is an outcome that has needed no
@@ -195,7 +195,7 @@ export class Steps {
     const { host, claim } = this.#hold;
     // The caller may be within a step, where commands are refused.
     presentStep
-      .run(undefined, () => handIn(host.link, claim, change))
+      .run(undefined, () => submitLateResult(host.link, claim, change))
       .catch((error: unknown) => host.reporter.ofService(error));
   }
 }

@@ -11,7 +11,7 @@
 import { must } from '../../base/assert.ts';
 import { Microtask } from './microtask.ts';
 import { type Caller, callerOf, PromiseHooks } from './promise-hooks.ts';
-import { catchUnhandled, drained, owning } from './rounds.ts';
+import { catchUnhandled, microtasksDrained, runAsOwner } from './rounds.ts';
 import { isUnused, newTrace, standingOf, type Trace } from './traces.ts';
 
 /** The promise of a step or wait, and what settles it. */
@@ -91,7 +91,7 @@ export class Tracer {
   /** Calls `begin`, and lets the function run until it waits again. */
   async runRound(begin: () => void): Promise<void> {
     // Microtasks from before must end first, or they would look like a reaction to this round.
-    await drained();
+    await microtasksDrained();
     this.round += 1;
     this.isInRound = true;
     this.#lacksHooks = !hooks.hold();
@@ -103,8 +103,8 @@ export class Tracer {
       if (!this.#lacksHooks) hookState.work = { tracer: this, microtask: new Microtask(this.root) };
       begin();
       hookState.work = undefined;
-      await drained();
-      if (this.#tryWatchingUnused()) await drained();
+      await microtasksDrained();
+      if (this.#tryWatchingUnused()) await microtasksDrained();
     } finally {
       hookState.work = undefined;
       this.isInRound = false;
@@ -131,7 +131,7 @@ export class Tracer {
 
   /** Calls the `async` function that runs the workflow, and for which the worker itself waits. */
   start(call: () => Promise<unknown>): void {
-    const promise: Marked = this.#lacksHooks ? owning(this, call) : this.enter(call);
+    const promise: Marked = this.#lacksHooks ? runAsOwner(this, call) : this.enter(call);
     promise[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
   }
 

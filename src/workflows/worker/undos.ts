@@ -4,7 +4,7 @@
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
 import { isFinal, lacksResult, sizeOf, undoPrefix } from '../service/state.ts';
-import { stored } from '../values.ts';
+import { storableCopy } from '../values.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 import type { Unsaved } from './unsaved.ts';
@@ -92,9 +92,11 @@ export class Undos {
   #tryOpening({ name: taskName, kind, undo }: Task): boolean {
     const { records } = this.#replay;
     const { entry } = must(records.successOf(taskName), 'only what has succeeded is undone');
-    const localResult = this.#unstored.has(taskName) ? { value: this.#unstored.get(taskName) } : undefined;
+    const localResult = this.#unstored.has(taskName)
+      ? { value: this.#unstored.get(taskName) }
+      : undefined;
     try {
-      const result = lacksResult(entry) ? localResult : stored('the result', entry.value);
+      const result = lacksResult(entry) ? localResult : storableCopy('the result', entry.value);
       const sent = records.get(taskName)?.first ?? entry;
       this.#replay.add(must(undo, 'it was listed for its undo')({ sent, result }));
       return true;

@@ -15,7 +15,7 @@ import {
   stateName,
 } from '../../../src/backup/format.ts';
 import { getObject, type Objects, putObject } from '../../../src/backup/objects.ts';
-import { spanAt, timeAfter, withCut } from '../../../src/backup/spans.ts';
+import { nextCutTimeMs, spanAt, spansWithCut } from '../../../src/backup/spans.ts';
 import { encode } from '../../../src/base/codec.ts';
 import { changedMeta, decodeRemembered } from '../../../src/node/api/backup/memory-format.ts';
 import { noSummary } from '../../../src/node/api/state/backup.ts';
@@ -64,8 +64,8 @@ test('a span ends where a write has waited for a cut or the clock was set back, 
   let spans: readonly Span[] = [];
   let sequence = 0;
   const add = (wallMs: number, changedMs?: number): void => {
-    const timeMs = timeAfter(spans.at(-1)?.throughMs ?? 0, wallMs);
-    spans = withCut(
+    const timeMs = nextCutTimeMs(spans.at(-1)?.throughMs ?? 0, wallMs);
+    spans = spansWithCut(
       spans,
       { sequence: ++sequence, timeMs },
       { changedMs, isJoined: true, intervalMs: 1_000 },

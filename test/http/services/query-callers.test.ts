@@ -8,7 +8,11 @@ import { after, type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { createClient, createToken } from '../../../src/client/with-recipes.ts';
 import { fullCaller } from '../../../src/http/caller.ts';
-import { admitCall, checkAdmitted, serveServices } from '../../../src/http/services/access.ts';
+import {
+  authorizeCall,
+  checkAuthorized,
+  serveServices,
+} from '../../../src/http/services/access.ts';
 import * as library from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { portCluster } from '../../support/port-cluster.ts';
@@ -172,8 +176,8 @@ test("a stream whose credentials come to name another caller gets no more of the
   const service = serveServices(served as never, undefined as never).services.get('boards');
   const askAsBob = async (name: string): Promise<void> => {
     const call = { name, given: undefined };
-    const admitted = await admitCall(service as never, { ...fullCaller, id: 'ada' }, call);
-    await checkAdmitted({ ...admitted, caller: { ...fullCaller, id: 'bob' } });
+    const admitted = await authorizeCall(service as never, { ...fullCaller, id: 'ada' }, call);
+    await checkAuthorized({ ...admitted, caller: { ...fullCaller, id: 'bob' } });
   };
   await askAsBob('count');
   await assert.rejects(askAsBob('mine'), { code: 'PERMISSION_DENIED' });

@@ -10,7 +10,7 @@ import type { Server } from '../../../src/client/core/servers.ts';
 import { socketSilenceMsMax } from '../../../src/client/core/socket.ts';
 import { refusedMsMin, reopeningMs } from '../../../src/client/core/socket-offers.ts';
 import { newWriter } from '../../../src/client/core/writer.ts';
-import { socketLimits, unbegunCode } from '../../../src/client/protocol/socket.ts';
+import { notStartedCloseCode, socketLimits } from '../../../src/client/protocol/socket.ts';
 import { type ClientOptions, createClient } from '../../../src/client/with-recipes.ts';
 import { fakeError } from '../../server/fake-node.ts';
 import { until } from '../../support/until.ts';
@@ -232,7 +232,7 @@ test('another server of sockets, or a proxy that passes no message, counts as a 
 test('a request that crosses the orderly end of its socket goes over HTTP', async (t) => {
   const { server, service, ask } = await openSender(
     t,
-    impostor(t, '["hello","calls"]', unbegunCode),
+    impostor(t, '["hello","calls"]', notStartedCloseCode),
   );
   let count = 0;
   await until(async () => {

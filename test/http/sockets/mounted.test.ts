@@ -17,7 +17,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { WebSocket, WebSocketServer } from 'ws';
-import { passHeader, unbegunCode } from '../../../src/client/protocol/socket.ts';
+import { notStartedCloseCode, passHeader } from '../../../src/client/protocol/socket.ts';
 import { streamPath } from '../../../src/client/protocol/streams.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import type { HttpOptions, NodeHttp } from '../../../src/node/shared/api/http.ts';
@@ -224,7 +224,7 @@ test('a node that closes tells its streams, and closes its sockets in a server t
   const socket = await rawSocket(t, url);
   await socket.ask(`POST ${streamPath}`, {}, sources);
   await ports.close();
-  assert.equal(await socket.closed, unbegunCode);
+  assert.equal(await socket.closed, notStartedCloseCode);
   assert.match(
     socket
       .of(1)

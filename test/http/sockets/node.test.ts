@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { writeCertificates } from '../../../src/cli/certificates/certificates.ts';
-import { socketLimits, unbegunCode } from '../../../src/client/protocol/socket.ts';
+import { notStartedCloseCode, socketLimits } from '../../../src/client/protocol/socket.ts';
 import { unansweredPingsMax, unsentBytesMax } from '../../../src/http/sockets/connection.ts';
 import { lineBytesMax } from '../../../src/http/sockets/messages.ts';
 import { rawClient } from '../../server/http/support.ts';
@@ -258,7 +258,7 @@ test('a socket is closed if it is never used, or has been idle for long (slow)',
   const { closed } = await rawSocket(t, unused.url);
   const idle = await rawSocket(t, (await openStore(t, { limits: { keepAliveTimeoutMs: 1 } })).url);
   assert.equal(await idle.ask('GET /v1/status'), '200');
-  assert.deepEqual([await closed, await idle.closed], [unbegunCode, unbegunCode]);
+  assert.deepEqual([await closed, await idle.closed], [notStartedCloseCode, notStartedCloseCode]);
 });
 
 test('the time limits of a request do not end the socket that it has opened (slow)', async (t) => {
@@ -307,10 +307,10 @@ test('a port that drains answers what it has begun, begins nothing more, and clo
   const id = busy.begin('PUT /v1/kv/a');
   await until(() => service.calls.length === 1);
   const drained = api.drain(60_000);
-  assert.equal(await idle.closed, unbegunCode);
+  assert.equal(await idle.closed, notStartedCloseCode);
   assert.equal(await busy.ask('PUT /v1/kv/b'), 'unbegun');
   release();
   await drained;
-  assert.equal(await busy.closed, unbegunCode);
+  assert.equal(await busy.closed, notStartedCloseCode);
   assert.deepEqual([busy.of(id)[0]?.line[2], service.calls.length], [200, 1]);
 });

@@ -7,12 +7,12 @@ import { encode } from '../../../src/base/codec.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
+import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
+import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
 import {
   applicationEntries,
   sessionPayload,
 } from '../../../src/node/shared/formats/session-entries.ts';
-import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
-import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
 import { skipsCodec, skipsMax, withoutSkipped } from '../../../src/node/shared/formats/skips.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { EntryKind, LogEntry } from '../../../src/raft/types.ts';

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import type { KommanderNode, MetricPoint } from '../../../src/index.ts';
 import { addDuration, newHistogram } from '../../../src/node/shared/telemetry/histogram.ts';
 import { timedPerTick, timedStride } from '../../../src/node/shared/telemetry/probes.ts';
-import { ledCluster } from '../../support/session-cluster.ts';
 import { electionMs, text } from '../../support/node-cluster.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 
 const data = text('x');
 

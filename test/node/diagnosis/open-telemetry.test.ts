@@ -19,9 +19,9 @@ import {
 import { must } from '../../../src/base/assert.ts';
 import { heldDurationsMax } from '../../../src/node/api/metrics/instruments.ts';
 import { rootSpansPerSecondMax } from '../../../src/node/api/metrics/write-spans.ts';
-import { ledCluster } from '../../support/session-cluster.ts';
 import { electionMs, testSettings, text } from '../../support/node-cluster.ts';
 import { PulledMetrics } from '../../support/pulled-metrics.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 
 const data = text('x');
 const caller = { traceId: 'a'.repeat(32), spanId: 'b'.repeat(16), traceFlags: 1 };

@@ -29,7 +29,7 @@ type Fault =
 type Counts = Map<string, number>;
 const byKey = { key: (key: string) => key };
 
-/** `add` has the fault that `faultOf` names at the time. */
+/** `add` has the fault that `runMessage` names at the time. */
 function counter(nodeId: string, faultOf: () => Fault | undefined, compare = true) {
   const definition = {
     initial: (): Counts => new Map(),

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { utf8Text } from '../../../src/base/bytes.ts';
-import { FreeKommanderError } from '../../../src/base/errors.ts';
+import { UntypedKommanderError } from '../../../src/base/errors.ts';
 import { lagLimits } from '../../../src/node/replica/lag/surveys.ts';
 import type { ReadOptions } from '../../../src/node/shared/api/calls.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
@@ -280,7 +280,7 @@ test('a feed whose own disk does not answer reads uses a peer, and waits for the
 });
 
 test('a wait of the recipes ends when its replica stops for want of memory', async () => {
-  const error = new FreeKommanderError('no room', { code: 'MEMORY_FULL' });
+  const error = new UntypedKommanderError('no room', { code: 'MEMORY_FULL' });
   const node = { status: () => ({ partitions: [{ stopped: error.message }] }) };
   const link = linkOf(node as never, {} as never, virtualClock());
   const context = newContext(link, new AbortController().signal);
@@ -293,8 +293,8 @@ test('a wait of the recipes ends when its replica stops for want of memory', asy
 test('after a take whose answer is lost, the next one waits for a current state', async () => {
   const asked: unknown[] = [];
   const answers = [
-    new FreeKommanderError('late', { code: 'PROPOSAL_TIMEOUT' }),
-    new FreeKommanderError('the end', { code: 'NODE_CLOSED' }),
+    new UntypedKommanderError('late', { code: 'PROPOSAL_TIMEOUT' }),
+    new UntypedKommanderError('the end', { code: 'NODE_CLOSED' }),
   ];
   const partition = {
     async query(_name: string, _call: unknown, { consistency }: ReadOptions) {

@@ -11,8 +11,8 @@ import type { Transport } from '../../../src/ports/transport.ts';
 import { textsOf } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { withoutReports } from '../../support/earlier-version.ts';
-import { ledCluster } from '../../support/session-cluster.ts';
 import { type NodeCluster, text } from '../../support/node-cluster.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 
 function put(cluster: NodeCluster, nodeId: string, value: string, options: WriteOptions = {}) {
   return cluster

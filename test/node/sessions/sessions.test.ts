@@ -10,6 +10,7 @@ import { commandsMax } from '../../../src/node/shared/formats/session-entries.ts
 import { backedUp, restored, textsOf } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { withoutLevel } from '../../support/earlier-version.ts';
+import { type NodeCluster, text } from '../../support/node-cluster.ts';
 import {
   codeOfFailure,
   compactAndRestart,
@@ -17,7 +18,6 @@ import {
   machineKinds,
   ownStores,
 } from '../../support/session-cluster.ts';
-import { type NodeCluster, text } from '../../support/node-cluster.ts';
 
 function put(
   cluster: NodeCluster,

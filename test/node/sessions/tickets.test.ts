@@ -5,21 +5,21 @@ import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { ticketLimits } from '../../../src/node/replica/sessions/deduplication.ts';
 import type { WriteOptions } from '../../../src/node/shared/api/calls.ts';
-import { sessionPayload } from '../../../src/node/shared/formats/session-entries.ts';
 import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
+import { sessionPayload } from '../../../src/node/shared/formats/session-entries.ts';
 import { describeEntry } from '../../../src/offline/inspection.ts';
 import { EntryKind, proposedEntry } from '../../../src/raft/types.ts';
 import { timestampAfter } from '../../../src/time/timestamp.ts';
 import { textsOf, write } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { withoutLevel } from '../../support/earlier-version.ts';
+import { type NodeCluster, text } from '../../support/node-cluster.ts';
 import {
   codeOfFailure,
   compactAndRestart,
   ledCluster,
   machineKinds,
 } from '../../support/session-cluster.ts';
-import { type NodeCluster, text } from '../../support/node-cluster.ts';
 
 const later = { autoCommit: false } as const;
 const pair = ['p', 'q'].map((value) => ({ type: 'put', data: text(value) }));

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sharedEntriesMax } from '../../../src/node/replica/proposals/forwarding.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
-import { ledCluster } from '../../support/session-cluster.ts';
 import { codeOf, type NodeCluster, text } from '../../support/node-cluster.ts';
+import { ledCluster } from '../../support/session-cluster.ts';
 
 /** The entries in each message that forwards writes from now on. */
 function watchForwards(cluster: NodeCluster): number[] {

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { changedNumberIn } from '../../../src/base/json-numbers.ts';
+import { precisionLossIn } from '../../../src/base/json-numbers.ts';
 import { defineMachine } from '../../../src/index.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError } from './support.ts';
@@ -20,9 +20,9 @@ test('a number counts as changed if its whole part is', () => {
     '1.2345678901234568e+18',
     `{"${id}":"\\"${id}\\\\"}`,
   ];
-  for (const json of kept) assert.equal(changedNumberIn(json), undefined, json);
+  for (const json of kept) assert.equal(precisionLossIn(json), undefined, json);
   for (const json of [id, '9007199254740993', `["\\\\",-${id}]`, `${id}.0`, `${2n ** 60n}`])
-    assert.match(changedNumberIn(json) ?? '', /would become/, json);
+    assert.match(precisionLossIn(json) ?? '', /would become/, json);
 });
 
 test('the server refuses a job or an entry of a map whose number it would change', async (t) => {

@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.ts';
 import { ByteReader } from '../../../src/base/bytes.ts';
 import { encode } from '../../../src/base/codec.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import { advance, evenSpans } from '../../../src/base/hash-spans.ts';
+import { advance, uniformSpans } from '../../../src/base/hash-spans.ts';
 import { hashOfKey, partitionOfHash } from '../../../src/cluster/hash-ranges.ts';
 import { machinePart } from '../../../src/node/shared/formats/snapshot-descriptor.ts';
 import { singleSource } from '../../../src/offline/backup/single-source.ts';
@@ -120,7 +120,7 @@ async function restoredAccounts(run: Run, bank: Bank, source: RestoreSource): Pr
         const { position, from, key } = message;
         const [fromHash, hash] = [hashOfKey(from, keyRouting), hashOfKey(key, keyRouting)];
         const receiver = partitionOfHash(ranges, hash);
-        const positions = evenSpans(0);
+        const positions = uniformSpans(0);
         advance(positions, hashRange(fromHash), position);
         const range = must(entries.get(receiver)?.range, 'it has the hash');
         const facts = { service: 'bank', space: 0, unsentBytes: 0, lastVersion: 1 };

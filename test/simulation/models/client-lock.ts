@@ -3,10 +3,10 @@
 // requests and answers. A resource that is used only while `isHeld()` never sees a fencing token go
 // back, and a dead client does not keep the lock for ever.
 
-import { FreeKommanderError } from '../../../src/base/errors.ts';
+import { UntypedKommanderError } from '../../../src/base/errors.ts';
 import { onAbort } from '../../../src/base/on-abort.ts';
 import { newContext, sleep } from '../../../src/recipes/calls/context.ts';
-import { followingLink } from '../../../src/recipes/calls/long-polls.ts';
+import { longPollingLink } from '../../../src/recipes/calls/long-polls.ts';
 import { type Lease, recipeMachine, type SharedRecipes } from '../../../src/recipes/index.ts';
 import type { WaitOptions } from '../../../src/recipes/library.ts';
 import type { NodeContext } from '../../../src/recipes/node/partition.ts';
@@ -73,7 +73,7 @@ export const model: Model = {
             if (server) carry(server, () => void serve(server).then(answer, expectFault));
             await sleep(clock, patienceMs, ended.signal);
           }
-          reject(new FreeKommanderError('no node has answered', { code: 'OUTCOME_UNKNOWN' }));
+          reject(new UntypedKommanderError('no node has answered', { code: 'OUTCOME_UNKNOWN' }));
         };
         const stopListening = onAbort(signal, () => ended.abort());
         void attempts();
@@ -83,7 +83,7 @@ export const model: Model = {
         });
       }
 
-      const link = followingLink({
+      const link = longPollingLink({
         ownerId: `client of ${node.nodeId}`,
         clock,
         write(call, options) {
@@ -126,7 +126,7 @@ export const model: Model = {
       return () => served.close();
     }
 
-    const closed = new FreeKommanderError('the client is closed', { code: 'NODE_CLOSED' });
+    const closed = new UntypedKommanderError('the client is closed', { code: 'NODE_CLOSED' });
     return {
       stateMachine: recipeMachine,
       async actor(process) {

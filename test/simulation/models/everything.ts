@@ -6,7 +6,7 @@ import { assert, must } from '../../../src/base/assert.ts';
 import { evenRanges, partitionOfKey } from '../../../src/cluster/hash-ranges.ts';
 import type { CommittedEntry, StateMachine } from '../../../src/ports/state-machine.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
-import { oneOf, streamOf } from '../../../src/testing/simulation/plan/options.ts';
+import { oneOf, randomStreamOf } from '../../../src/testing/simulation/plan/options.ts';
 import { model as feed } from './feed.ts';
 import { model as leaderTask } from './leader-task.ts';
 import { model as lock } from './lock.ts';
@@ -84,7 +84,7 @@ function partOf(run: ModelRun, name: string): ModelRun {
   assert(partitions > fixedIds.length, 'a partition is left for the keys');
   const ranges = evenRanges(partitions);
   const own: Pick<ModelRun, 'random' | 'count' | 'key'> = {
-    random: streamOf(seed, `model ${name}`),
+    random: randomStreamOf(seed, `model ${name}`),
     count: (counter) => run.count(name in models ? `${name}.${counter}` : counter),
     key(number) {
       for (let key = `${name}${number}`; ; key += '+')

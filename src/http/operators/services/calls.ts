@@ -4,10 +4,10 @@
 import * as v from 'valibot';
 import { utf8Bytes } from '../../../base/bytes.ts';
 import {
-  FreeKommanderError,
   invalidArgument,
   isKommanderError,
   KommanderError,
+  UntypedKommanderError,
 } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import { callBytesMax } from '../../../client/protocol/services.ts';
@@ -16,11 +16,11 @@ import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
 import { valueCall } from '../../../services/service/state-values.ts';
 import { storageOf } from '../../../services/service/store.ts';
 import type { HttpContext, Served } from '../../group.ts';
-import { onceOptions } from '../../idempotency.ts';
+import { idempotentWriteOptions } from '../../idempotency.ts';
 import { answerText } from '../../services/admitted-call.ts';
-import { inputIn, plainJson } from '../../services/plain.ts';
+import { parseJsonInput, plainJson } from '../../services/plain.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
-import { askOwn, serviceFor } from './lookup.ts';
+import { runOperatorQuery, serviceFor } from './lookup.ts';
 
 /** A command that was refused has `refusal`, and any other call has `result`. */
 export interface CallJson {
@@ -53,9 +53,9 @@ export async function callOperation(served: Served, context: HttpContext): Promi
     );
   }
   const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
-  const given = inputIn(utf8Bytes(input));
+  const given = parseJsonInput(utf8Bytes(input));
   if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
-  const json = await call(given, onceOptions(asked, served)).then(
+  const json = await call(given, idempotentWriteOptions(asked, served)).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {
       if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
@@ -66,7 +66,7 @@ export async function callOperation(served: Served, context: HttpContext): Promi
     return answerOf(json);
   } catch (cause) {
     const message = `the command ${json.refusal === undefined ? 'took effect' : 'was refused'}, but its result has no JSON`;
-    throw new FreeKommanderError(message, { code: 'RESULT_UNAVAILABLE', cause });
+    throw new UntypedKommanderError(message, { code: 'RESULT_UNAVAILABLE', cause });
   }
 }
 
@@ -83,7 +83,7 @@ export async function showState(served: Served, context: HttpContext): Promise<H
   if (storageOf(access.versions.newest.definition) !== undefined)
     throw invalidArgument('service', `"${service}" keeps its state in SQLite; use kommander sql`);
   const query = { route: access.keys.route(key ?? ''), name: valueCall, input: key };
-  const { value } = await askOwn(access, query, { signal });
+  const { value } = await runOperatorQuery(access, query, { signal });
   // Checked only after the read, because the partition may have been split meanwhile.
   if (key === undefined && access.keys.ranges().length > 1)
     throw invalidArgument('key', `"${service}" has several partitions; name a key`);

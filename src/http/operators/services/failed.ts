@@ -27,7 +27,7 @@ export async function listFailedMessages(
   return { status: 200, body: `${answerText({ messages }, plainJson)}\n` };
 }
 
-export function settlingBy(
+export function failedMessageHandler(
   method: 'retryFailedMessage' | 'removeFailedMessage',
 ): (served: Served, context: HttpContext) => Promise<HttpAnswer> {
   return async (served, context) => {
@@ -45,7 +45,7 @@ export async function listFailedEvents(served: Served, context: HttpContext): Pr
   return { status: 200, body: `${answerText({ events }, plainJson)}\n` };
 }
 
-export function settlingEventBy(
+export function failedEventHandler(
   method: 'retryFailedEvent' | 'removeFailedEvent',
 ): (served: Served, context: HttpContext) => Promise<HttpAnswer> {
   return async (served, context) => {

@@ -9,7 +9,7 @@ import { type ImportMark, importCall } from '../../../services/service/imports.t
 import type { TableShape } from '../../../services/service/tables.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someText } from '../options.ts';
-import { askOwn } from './lookup.ts';
+import { runOperatorQuery } from './lookup.ts';
 import { type PlanPart, withStatement } from './sql.ts';
 
 export type { ImportMark } from '../../../services/service/imports.ts';
@@ -42,7 +42,7 @@ export async function describeImports(served: Served, context: HttpContext): Pro
     const ranges: ImportRange[] = [];
     for (const { partitionId: partition, ...range } of statement.ranges) {
       const query = { route: access.keys.routeAt(range.fromHash), name: importCall, input: null };
-      const { value: marks } = await askOwn<ImportMark[]>(access, query, { signal });
+      const { value: marks } = await runOperatorQuery<ImportMark[]>(access, query, { signal });
       ranges.push({ partition, ...range, version: version.number, marks });
     }
     const { keyRouting } = served.node.partitionMap();

@@ -18,7 +18,8 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
   });
   const machine = services.find(([machineName]) => machineName === name)?.[1];
   if (machine !== undefined) return accessOf(node.service(machine as never));
-  const names = services.map(([machineName]) => machineName).join(', ') || 'none in its option machines';
+  const names =
+    services.map(([machineName]) => machineName).join(', ') || 'none in its option machines';
   throw invalidArgument(
     'service',
     `this node has no service ${shownJson(name, 64)}; it has ${names}`,
@@ -26,13 +27,15 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
 }
 
 /** Runs one of the library's queries for operators. @throws UPGRADE_NEEDED, and as a read */
-export async function askOwn<Value>(
+export async function runOperatorQuery<Value>(
   access: ServiceAccess,
   { route, name, input }: { readonly route: Route; readonly name: string; readonly input: unknown },
   options: ReadOptions,
 ): Promise<{ readonly version: number; readonly value: Value }> {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
-  const { partitionId, answer } = await ask(access, route, call, options).catch(rethrowWithReasonOnly);
+  const { partitionId, answer } = await ask(access, route, call, options).catch(
+    rethrowWithReasonOnly,
+  );
   if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };
   throw new KommanderError(
     `the leader of partition ${partitionId} runs an earlier release; upgrade all nodes first`,

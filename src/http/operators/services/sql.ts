@@ -24,7 +24,7 @@ import {
 import { findVersion } from '../../../services/service/versions.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someFlag, someNumber, someText } from '../options.ts';
-import { askOwn, serviceFor } from './lookup.ts';
+import { runOperatorQuery, serviceFor } from './lookup.ts';
 
 export type { SqlCell, TableDescription } from '../../../services/service/tables.ts';
 
@@ -215,7 +215,7 @@ async function partitionsOf(
     number ||= version;
     const ask = async (input: SqlRequest): Promise<SqlPage> => {
       const limit = 'timeoutMs' in input && { timeoutMs: Math.max(0, input.timeoutMs) + graceMs };
-      const page = await askOwn<SqlPage>(
+      const page = await runOperatorQuery<SqlPage>(
         access,
         { route, name: sqlCall, input },
         { signal, ...limit },

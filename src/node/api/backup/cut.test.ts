@@ -6,7 +6,11 @@ import { test } from 'node:test';
 import { sampleLayout } from '../../../../test/support/sample-backup.ts';
 import type { Cut } from '../../../backup/memory.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { indexed, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
+import {
+  indexEntries,
+  type PartitionMap,
+  type RangeChange,
+} from '../../../cluster/partition-map.ts';
 import { virtualClock } from '../../../testing/virtual-clock.ts';
 import { takeCut } from './cut.ts';
 import type { BackupWork } from './local-copies.ts';
@@ -152,7 +156,7 @@ function changing(kind: RangeChange['kind'], phase: RangeChange['phase']): Parti
     kind === 'split' ? [first, { ...second, ...moved }, third] : [{ ...first, ...moved }, emptied];
   const ids = { sourceId: 2, targetId: kind === 'split' ? 3 : 1 };
   const change = { kind, phase, version: 1, ...ids } as RangeChange;
-  return { ...map, ...indexed(entries), version: isMoved ? 2 : 1, changes: [change] };
+  return { ...map, ...indexEntries(entries), version: isMoved ? 2 : 1, changes: [change] };
 }
 
 /** The leader of a partition that is in the midst of its step. */
@@ -228,7 +232,7 @@ test('an earlier map serves only if all other ranges are still those that it has
   const earlier = changing('split', 'applying');
   const [first = assert.fail(), ...others] = earlier.entries.values();
   for (const entries of [[{ ...first, rangeVersion: 9 }, ...others], others]) {
-    const before = [[1, { ...earlier, ...indexed(entries) }]] as const;
+    const before = [[1, { ...earlier, ...indexEntries(entries) }]] as const;
     const steps = () => ({ 2: silent, 3: silent });
     const cut = await cutIn({ map: changing('split', 'settling'), before, steps });
     assert.equal(cut, 'map 2: 1@10 2@20 3@30');

@@ -35,7 +35,11 @@ export function reviewWatch(api: Api, continuous: Continuous, reportedSequence?:
 }
 
 /** Never rejects. */
-async function checkDestination(api: Api, continuous: Continuous, expected: Mark | number): Promise<void> {
+async function checkDestination(
+  api: Api,
+  continuous: Continuous,
+  expected: Mark | number,
+): Promise<void> {
   const { watch, settings, code } = continuous;
   const startMs = nowMs(api);
   const { clock } = api.settings;
@@ -53,7 +57,7 @@ async function checkDestination(api: Api, continuous: Continuous, expected: Mark
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
     if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
-    const isRefused = code.isRefusal(error);
+    const isRefused = code.needsOperator(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
     // A store that is unavailable, or denies access, is assumed to keep its records, so the last

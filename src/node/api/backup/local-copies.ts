@@ -12,10 +12,10 @@ import type { LogIndex, Snapshot } from '../../../raft/types.ts';
 import { backOff } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
-  checkTrusted,
+  checkNotDiverged,
   damageOf,
-  decidedEntries,
   endSnapshotHold,
+  entriesAfterSkips,
   firstRangeState,
   holdLog,
   isAtVersion,
@@ -89,7 +89,7 @@ export async function catchUpHere(
   const read = { ...stepLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(api.replicas, partition, read, rangeVersion);
   if (partition.outcomes !== undefined)
-    await checkTrusted(api.replicas, partition, [api.settings.nodeId]);
+    await checkNotDiverged(api.replicas, partition, [api.settings.nodeId]);
   return position;
 }
 
@@ -245,7 +245,9 @@ async function holdEntries(
         const entries = await api.replicas.wal.read({ ...range, bytesMax: pieceBytesMax });
         end += entries.length;
         yield {
-          bytes: Buffer.concat([...encodeRuns(decidedEntries(api.replicas, partition, entries))]),
+          bytes: Buffer.concat([
+            ...encodeRuns(entriesAfterSkips(api.replicas, partition, entries)),
+          ]),
           end,
         };
       }

@@ -39,7 +39,9 @@ export function holdAll(api: Api, continuous: Continuous): void {
 
 export function reviewHolds(api: Api, continuous: Continuous): void {
   const { holds, logs, settings } = continuous;
-  const shippedIndexes = new Map(logs?.needless.map(({ partitionId, index }) => [partitionId, index]));
+  const shippedIndexes = new Map(
+    logs?.needless.map(({ partitionId, index }) => [partitionId, index]),
+  );
   const weights: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
   holdAll(api, continuous);
   for (const [partition, hold] of holds) {

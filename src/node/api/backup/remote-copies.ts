@@ -13,7 +13,7 @@ import {
   variant,
   whole,
 } from '../../../base/codec.ts';
-import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { isKommanderError, UntypedKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { roundTripLimits } from '../../control/index.ts';
@@ -141,7 +141,7 @@ function ask<Request, Response>(
   return retry(api.peers, limits, whenUnanswered, attempt).catch((error: unknown) => {
     if (!isKommanderError(error) || !diskErrors.has(error.code)) throw error;
     const { code, details, message } = error;
-    throw new FreeKommanderError(`on node "${peer}": ${message}`, {
+    throw new UntypedKommanderError(`on node "${peer}": ${message}`, {
       code,
       details,
       mayHaveCommitted: false,

@@ -5,7 +5,7 @@
 import type { ServiceVersion } from '../../../backup/origin.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { hasReplica, machineNameOf, planSwitch, survey } from '../../replica/index.ts';
+import { hasReplica, machineNameOf, planSwitch, surveyVersions } from '../../replica/index.ts';
 import type { MachineVersions } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 
@@ -17,13 +17,17 @@ export async function serviceVersions(
   const servicePartitions = [...replicas.partitions.values()].filter(
     ({ id, versioning }) => versioning !== undefined && map.entries.has(id),
   );
-  const remoteIds = new Set(servicePartitions.filter((each) => !hasReplica(each)).map(({ id }) => id));
-  const memberVersions = remoteIds.size > 0 ? await survey(replicas, [...remoteIds], { signal }) : undefined;
+  const remoteIds = new Set(
+    servicePartitions.filter((each) => !hasReplica(each)).map(({ id }) => id),
+  );
+  const memberVersions =
+    remoteIds.size > 0 ? await surveyVersions(replicas, [...remoteIds], { signal }) : undefined;
   const versions = new Map<PartitionId, ServiceVersion>();
   for (const partition of servicePartitions) {
     const { id, versioning } = partition;
     const { version = 0 } =
-      (memberVersions && remoteIds.has(id) ? planSwitch(memberVersions, id) : versioning?.facts) ?? {};
+      (memberVersions && remoteIds.has(id) ? planSwitch(memberVersions, id) : versioning?.facts) ??
+      {};
     const machine = machineField(map, id).machine ?? machineNameOf(replicas, partition);
     if (version > 0) versions.set(id, { machine, version });
   }

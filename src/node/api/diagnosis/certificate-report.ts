@@ -10,7 +10,7 @@ import {
   type CertificateState,
   type CertificateVerdict,
   certificateFaults,
-  firstEnd,
+  earliestExpiry,
   type PeerCertificates,
 } from '../../../ports/certificates.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -34,7 +34,11 @@ const expiryCodec = optional(
 );
 const problem = record<CertificateProblem>({ kind: choice(certificateFaults), text });
 const state = optional(
-  record<CertificateState>({ end: expiryCodec, othersEnd: expiryCodec, problems: list(problem, problemsMax) }),
+  record<CertificateState>({
+    end: expiryCodec,
+    othersEnd: expiryCodec,
+    problems: list(problem, problemsMax),
+  }),
 );
 
 export const certificatesTopic: Topic<void, CertificateReport, Api> = {
@@ -63,7 +67,10 @@ export function certificateReport(api: Api): CertificateReport {
   const localCertificates = api.peers.transport._certificates?.()?.state();
   const peerEnds = [...verdicts.values()].map((verdict) => verdict.end);
   return {
-    nodes: localCertificates && { ...localCertificates, othersEnd: firstEnd([localCertificates.othersEnd, ...peerEnds]) },
+    nodes: localCertificates && {
+      ...localCertificates,
+      othersEnd: earliestExpiry([localCertificates.othersEnd, ...peerEnds]),
+    },
     http,
     refusals: [...verdicts].flatMap(([peer, { problem }]) => (problem ? { peer, problem } : [])),
   };

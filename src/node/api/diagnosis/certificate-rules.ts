@@ -95,7 +95,9 @@ function problemFindings(certificates: ReadonlyMap<NodeId, CertificateReport>): 
     const { nodes, http } = certificates.get(nodeId) ?? {};
     const refused = refusals.flatMap(({ peer, problem }) => (peer === nodeId ? problem : []));
     const peerPortProblems = nodes?.problems ?? [];
-    const httpProblems = http?.problems.filter(({ text }) => !peerPortProblems.some((each) => each.text === text));
+    const httpProblems = http?.problems.filter(
+      ({ text }) => !peerPortProblems.some((each) => each.text === text),
+    );
     return [
       ...unusableFinding(nodeId, 'nodes', [...peerPortProblems, ...refused]),
       ...unusableFinding(nodeId, 'http', httpProblems ?? []),

@@ -64,9 +64,12 @@ export function contactFindings(facts: Facts): Finding[] {
   const findings = busy.map(busyFinding);
   const brokenLinks: Complaint[] = [];
   for (const [peer, peerComplaints] of Map.groupBy(complaints, ({ peer }) => peer)) {
-    const { cause } = peerComplaints.reduce((one, other) => (rank(other) < rank(one) ? other : one));
+    const { cause } = peerComplaints.reduce((one, other) =>
+      rank(other) < rank(one) ? other : one,
+    );
     const isSilence = cause === 'node-down' || cause === 'node-unreachable';
-    if (isSilence && isHeard(facts, peer)) brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
+    if (isSilence && isHeard(facts, peer))
+      brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
     else if (!isSilence && isMutual(cause))
       findings.push(refusalFinding(facts.own, { peer, cause }, peerComplaints));
     else findings.push(peerFinding(peer, cause, peerComplaints));
@@ -133,8 +136,10 @@ function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
     return 'it showed a directory that the cluster does not know it with';
   if (endpoint === undefined) return 'its address is not known';
   // The rest of the message repeats the reason in the words of the other side, and gives advice.
-  const failureText = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
-  const reason = failureText ?? (isConnected ? 'the connection is open but silent' : 'not connected');
+  const failureText =
+    cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
+  const reason =
+    failureText ?? (isConnected ? 'the connection is open but silent' : 'not connected');
   return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
 }
 
@@ -203,7 +208,11 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
   return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
 }
 
-function peerFinding(nodeId: NodeId, cause: ContactCause, peerComplaints: readonly Complaint[]): Finding {
+function peerFinding(
+  nodeId: NodeId,
+  cause: ContactCause,
+  peerComplaints: readonly Complaint[],
+): Finding {
   const evidence = evidenceOf(peerComplaints);
   const finding = { cause, severity: 'critical', nodeId, evidence } as const;
   const ifGone = `If its host is gone permanently and a quorum is left: \`kommander members remove ${nodeId}\`.`;
@@ -239,7 +248,14 @@ function refusalFinding(
   const summary = `node ${peer} ${text} ${others}`;
   // Without a third node that is in contact, nothing tells which of the two is at fault.
   const blame = own.connections.some(({ silentMs }) => silentMs === 0) ? { nodeId: peer } : {};
-  return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(peerComplaints), nextStep };
+  return {
+    cause,
+    severity: 'critical',
+    ...blame,
+    summary,
+    evidence: evidenceOf(peerComplaints),
+    nextStep,
+  };
 }
 
 function brokenLinkFinding(brokenLinks: readonly Complaint[]): Finding {

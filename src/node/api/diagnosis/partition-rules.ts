@@ -112,7 +112,10 @@ function isIsolated(context: FactsAndFaults, nodeId: NodeId): boolean {
   );
 }
 
-function leaderlessSymptoms(context: FactsAndFaults, replicas: readonly ReplicaReport[]): Symptom[] {
+function leaderlessSymptoms(
+  context: FactsAndFaults,
+  replicas: readonly ReplicaReport[],
+): Symptom[] {
   const best = bestReplica(replicas);
   if (best === undefined || best.leader === best.nodeId) return [];
   const leader = leaderAmong(replicas);
@@ -123,11 +126,14 @@ function leaderlessSymptoms(context: FactsAndFaults, replicas: readonly ReplicaR
   const isStopped = (id: NodeId): boolean =>
     replicas.some((each) => each.nodeId === id && each.stopped !== undefined);
   const lostVoters = voters.filter((id) => hasFault(context, id, causesOfLoss) || isStopped(id));
-  const unavailableVoters = voters.filter((id) => lostVoters.includes(id) || isIsolated(context, id));
+  const unavailableVoters = voters.filter(
+    (id) => lostVoters.includes(id) || isIsolated(context, id),
+  );
   const evidence = (): string =>
     `a majority of ${listed(voters)} is needed; missing: ${withFaults(context, unavailableVoters)}`;
   if (blocksQuorum(best, lostVoters)) return [{ ...quorumLost, partitionId, evidence }];
-  if (blocksQuorum(best, unavailableVoters)) return [{ ...quorumUnreachable(context), partitionId, evidence }];
+  if (blocksQuorum(best, unavailableVoters))
+    return [{ ...quorumUnreachable(context), partitionId, evidence }];
   const forMs = Math.min(...running.map(({ leaderlessMs }) => leaderlessMs));
   if (running.length === 0 || !isLasting(context, forMs)) return [];
   const stateOf = ({ nodeId, role, term }: ReplicaReport): string =>
@@ -174,7 +180,8 @@ function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId'
 /** The symptom of a partition that nobody has reported, so that only absent nodes can have it. */
 function unreportedSymptoms(context: FactsAndFaults, partitionId: PartitionId): Symptom[] {
   const absent = [...context.absences.keys()];
-  const isUnavailable = (id: NodeId): boolean => hasFault(context, id, causesOfLoss) || isIsolated(context, id);
+  const isUnavailable = (id: NodeId): boolean =>
+    hasFault(context, id, causesOfLoss) || isIsolated(context, id);
   const isNew = context.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
   if (absent.length === 0 || !absent.every(isUnavailable) || isNew) return [];
   const evidence = (): string =>
@@ -247,11 +254,14 @@ function laggingSymptoms(context: FactsAndFaults, leader: ReplicaReport): Sympto
   const { partitionId, commitIndex, learners } = leader;
   return leader.behind
     .filter(
-      ({ nodeId, delayMs }) => isLasting(context, delayMs) && !hasFault(context, nodeId, causesOfLoss),
+      ({ nodeId, delayMs }) =>
+        isLasting(context, delayMs) && !hasFault(context, nodeId, causesOfLoss),
     )
     .filter(
       ({ nodeId }) =>
-        !context.partitions.get(partitionId)?.some((each) => each.nodeId === nodeId && each.stopped),
+        !context.partitions
+          .get(partitionId)
+          ?.some((each) => each.nodeId === nodeId && each.stopped),
     )
     .map(({ nodeId, matchIndex, delayMs, needsSnapshot }) => ({
       cause: 'replica-lagging',

@@ -88,21 +88,23 @@ const stages: Readonly<
 };
 
 function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): Finding[] {
-  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(([stage, affectedParts]) => {
-    if (stage === undefined) return [];
-    const { problem, ...finding } = stages[stage];
-    const lines = affectedParts.map((part) =>
-      part.isOvertaken
-        ? `the journal of partition ${part.partitionId} has exceeded bytesMax, and dropped them`
-        : `in partition ${part.partitionId}, its oldest event has waited for ${durationText(delayMsOf(part, wallMs))}, and ${Math.round(100 * part.fullness)} % of the journal is in use from there on`,
-    );
-    return {
-      ...finding,
-      ...about(affectedParts.map(({ partitionId }) => partitionId)),
-      summary: `the consumer "${name}" of ${machine} ${problem}`,
-      evidence: few(lines),
-    };
-  });
+  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(
+    ([stage, affectedParts]) => {
+      if (stage === undefined) return [];
+      const { problem, ...finding } = stages[stage];
+      const lines = affectedParts.map((part) =>
+        part.isOvertaken
+          ? `the journal of partition ${part.partitionId} has exceeded bytesMax, and dropped them`
+          : `in partition ${part.partitionId}, its oldest event has waited for ${durationText(delayMsOf(part, wallMs))}, and ${Math.round(100 * part.fullness)} % of the journal is in use from there on`,
+      );
+      return {
+        ...finding,
+        ...about(affectedParts.map(({ partitionId }) => partitionId)),
+        summary: `the consumer "${name}" of ${machine} ${problem}`,
+        evidence: few(lines),
+      };
+    },
+  );
 }
 
 function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
@@ -114,7 +116,9 @@ function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
       severity: 'warning',
       ...about(affectedParts.map(({ partitionId }) => partitionId)),
       summary: `the consumer "${name}" of ${machine} has events that have failed permanently`,
-      evidence: few(affectedParts.map((part) => `${part.failedCount} in partition ${part.partitionId}`)),
+      evidence: few(
+        affectedParts.map((part) => `${part.failedCount} in partition ${part.partitionId}`),
+      ),
       nextStep:
         'Read their errors with `node.failedEvents`, and then call `node.retryFailedEvent` or `node.removeFailedEvent` for each.',
     },

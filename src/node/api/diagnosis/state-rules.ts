@@ -123,10 +123,13 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
 }
 
 function likelyCauses(isEachAlone: boolean): string {
-  const nondeterminism = 'a command uses the clock, randomness or something else outside its arguments';
+  const nondeterminism =
+    'a command uses the clock, randomness or something else outside its arguments';
   const others =
     'the nodes run or ran different code for a command or for initial; a read or query changes the state';
-  const ofApplication = isEachAlone ? `${nondeterminism}; ${others}` : `${others}; ${nondeterminism}`;
+  const ofApplication = isEachAlone
+    ? `${nondeterminism}; ${others}`
+    : `${others}; ${nondeterminism}`;
   return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
 }
 

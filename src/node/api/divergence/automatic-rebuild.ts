@@ -11,7 +11,7 @@ import { isConnected } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   attendUnusable,
-  checkTrusted,
+  checkNotDiverged,
   exchangeNow,
   hasOtherVoter,
   hasReplica,
@@ -108,7 +108,9 @@ async function heal(
   // A state that is too large for one attempt gets more time in the next.
   const timeoutMs = attempt * rebuildMsMax;
   try {
-    const prepare = isDamaged(partition) ? undefined : () => saveDivergedState(api, partition, from);
+    const prepare = isDamaged(partition)
+      ? undefined
+      : () => saveDivergedState(api, partition, from);
     await rebuildFrom(api, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
     healing.failure = undefined;
     if (prepare !== undefined) {
@@ -148,7 +150,7 @@ async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise
  */
 async function saveDivergedState(api: Api, partition: Partition, from: NodeId): Promise<void> {
   const { replicas } = api;
-  await checkTrusted(replicas, partition, [from]);
+  await checkNotDiverged(replicas, partition, [from]);
   await exchangeNow(replicas);
   if (!trustedSources(replicas, partition).includes(from))
     throw busy(partition, `the state on "${from}" may lack what a caller was given`);

@@ -6,10 +6,10 @@ import { setMaxListeners } from 'node:events';
 import { isKommanderError } from '../../../base/errors.ts';
 import {
   advance,
-  evenSpans,
-  piecesOf,
   type SpanRange,
   type Spans,
+  spansWithin,
+  uniformSpans,
   update,
 } from '../../../base/hash-spans.ts';
 import type { Timer } from '../../../ports/clock.ts';
@@ -34,7 +34,7 @@ export class Alarms {
 
   /** @param isDue whether all hashes must be read at the start */
   constructor(journals: Journals, timeoutMs: number, isDue = true) {
-    this.#due = evenSpans(Number(isDue));
+    this.#due = uniformSpans(Number(isDue));
     this.#journals = journals;
     this.#timeoutMs = timeoutMs;
     setMaxListeners(0, this.#closing.signal);
@@ -49,7 +49,7 @@ export class Alarms {
     for (;;) {
       if (signal?.aborted) throw aborted(signal, false);
       if (this.#failure !== undefined) throw this.#failure.error;
-      const due = piecesOf(this.#due).filter(({ value }) => value > 0);
+      const due = spansWithin(this.#due).filter(({ value }) => value > 0);
       // After the last range that is due, the search begins again at the first.
       const later = due.find(({ endHash }) => endHash > this.#nextHash);
       const hash = later

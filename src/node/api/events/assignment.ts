@@ -9,11 +9,11 @@ import { must } from '../../../base/assert.ts';
 import { errorText } from '../../../base/error-text.ts';
 import {
   advance,
-  evenSpans,
-  only,
   overlay,
+  restrictedTo,
   type Spans,
   spanAt,
+  uniformSpans,
   update,
 } from '../../../base/hash-spans.ts';
 import { nextTurn } from '../../../base/sleep.ts';
@@ -131,11 +131,11 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
   // Keys that have failed before may always proceed, and all others only while `hasRoom`.
-  const open = only(evenSpans(Number(hasRoom(assignment, state))), range);
+  const open = restrictedTo(uniformSpans(Number(hasRoom(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
   // The hashes that are not open get a position beyond all records, so the page has none of theirs.
-  const ahead = only(done, range);
+  const ahead = restrictedTo(done, range);
   overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : positionBeyondAll));
   const page = await readPage(subscription, range, 'records', ahead);
   if (page === undefined) {
@@ -336,8 +336,10 @@ async function finish(assignment: Assignment): Promise<void> {
     await pause(assignment, reportAtMs(assignment));
     if (assignment.running.size > 0) await reportIfDue(assignment);
   }
-  while (assignment.failures.size > deliveryLimits.reportedCountMax) await writeProgress(assignment, {});
-  if (assignment.hasClaimed || assignment.isAhead) await writeProgress(assignment, { isLast: true });
+  while (assignment.failures.size > deliveryLimits.reportedCountMax)
+    await writeProgress(assignment, {});
+  if (assignment.hasClaimed || assignment.isAhead)
+    await writeProgress(assignment, { isLast: true });
 }
 
 /**
@@ -362,7 +364,7 @@ async function writeProgress(
     runner,
     leaseMs: isLast ? 0 : leaseMs,
     failures,
-    positions: only(assignment.done, range),
+    positions: restrictedTo(assignment.done, range),
     taken: [...assignment.running.values(), ...taken],
   });
   for (const { hash } of failures) assignment.failures.delete(hash);

@@ -4,7 +4,7 @@
 
 import { errorText } from '../../../base/error-text.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { evenSpans } from '../../../base/hash-spans.ts';
+import { uniformSpans } from '../../../base/hash-spans.ts';
 import { instanceOf } from '../../../services/machine.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
@@ -51,7 +51,8 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
   const { access, reading, handler, name, newRunner } = work;
   const ending = new AbortController();
   const callerSignal = reading.limits.signal;
-  const stopping = callerSignal === undefined ? ending.signal : AbortSignal.any([callerSignal, ending.signal]);
+  const stopping =
+    callerSignal === undefined ? ending.signal : AbortSignal.any([callerSignal, ending.signal]);
   const limits = { ...reading.limits, signal: stopping };
   const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
   const { alarms } = subscription;
@@ -109,7 +110,7 @@ function newAssignment(pool: HandlerPool, range: MachineRange, runner: string): 
     pool,
     range,
     runner,
-    done: evenSpans(0),
+    done: uniformSpans(0),
     running: new Map(),
     failures: new Map(),
     place: undefined,

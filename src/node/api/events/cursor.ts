@@ -5,7 +5,7 @@
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { invalidOption } from '../../../base/errors.ts';
-import { evenSpans, readSpans, type Spans, writeSpans } from '../../../base/hash-spans.ts';
+import { readSpans, type Spans, uniformSpans, writeSpans } from '../../../base/hash-spans.ts';
 
 /** Format 1 is taken by the revisions of the server's watches, so the two cannot be confused. */
 const format = 2;
@@ -17,7 +17,7 @@ export interface Cursor {
 }
 
 export function emptyCursor(): Cursor {
-  return { positions: evenSpans(0), origins: evenSpans(0) };
+  return { positions: uniformSpans(0), origins: uniformSpans(0) };
 }
 
 export function formatCursor({ positions, origins }: Cursor): string {

@@ -1,7 +1,7 @@
 // Makes the items of subscribers from the records of a journal.
 
 import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts';
-import { causeIn } from '../../../services/commands/kept-cause.ts';
+import { deserializeCause } from '../../../services/commands/kept-cause.ts';
 import { decodeValue } from '../../../services/service/formats.ts';
 import type { JournalRecord } from '../../../services/service/store.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
@@ -25,6 +25,11 @@ export function contentOf(record: Omit<JournalRecord, 'position'>, id: string): 
   const { timeMs } = record.again ?? record;
   if (kind === 'event') return { event: { name, data: decodeValue(data), key, timeMs, id } };
   const [input, refusal, details] = decodeValue(data) as [string, string, unknown];
-  const facts = { command: name, input: decodeValue(input), refusal, details: causeIn(details) };
+  const facts = {
+    command: name,
+    input: decodeValue(input),
+    refusal,
+    details: deserializeCause(details),
+  };
   return { refused: { ...facts, key, timeMs, id } };
 }

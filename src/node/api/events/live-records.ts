@@ -3,7 +3,7 @@
 // its reads with others (`shared-reads.ts`).
 
 import { must } from '../../../base/assert.ts';
-import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
+import { advance, uniformSpans, update } from '../../../base/hash-spans.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import { hashRange } from '../../../services/service/deliveries.ts';
 import type { WaitOptions } from '../../shared/index.ts';
@@ -37,8 +37,15 @@ export async function* itemsOf(
   const subscription = subscriptionOf(scopedAccess, settings, runner);
   const { alarms } = subscription;
   const steps: Steps = (place, signal, onWait) => {
-    const sharedSettings = { ...settings, cursor: parseCursor(place.cursor), limits: { ...limits, signal } };
-    const shared = { ...subscriptionOf(scopedAccess, sharedSettings, runner), unbound: [...place.unbound] };
+    const sharedSettings = {
+      ...settings,
+      cursor: parseCursor(place.cursor),
+      limits: { ...limits, signal },
+    };
+    const shared = {
+      ...subscriptionOf(scopedAccess, sharedSettings, runner),
+      unbound: [...place.unbound],
+    };
     return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
   };
   try {
@@ -59,7 +66,9 @@ function narrowed(access: ServiceAccess, key: string): ServiceAccess {
   const ranges = (): MachineRange[] =>
     keys
       .ranges()
-      .filter(({ fromHash, endHash }) => fromHash <= keyRange.fromHash && keyRange.fromHash < endHash)
+      .filter(
+        ({ fromHash, endHash }) => fromHash <= keyRange.fromHash && keyRange.fromHash < endHash,
+      )
       .map((range) => ({ ...range, ...keyRange }));
   return { ...access, keys: { ...keys, ranges } };
 }
@@ -152,7 +161,7 @@ async function* keySteps(
         const isSameRange =
           before?.range.partitionId === range.partitionId &&
           before.range.rangeVersion === range.rangeVersion;
-        const ahead = isSameRange ? evenSpans(before?.localPosition ?? 0) : undefined;
+        const ahead = isSameRange ? uniformSpans(before?.localPosition ?? 0) : undefined;
         page = await readPage(subscription, range, 'records', ahead);
         if (page !== undefined) yield stepAcross(subscription, page);
       }

@@ -117,7 +117,8 @@ export function sharedAnswersOf(
   queryInput: LiveQueryInput,
   options: LiveOptions,
 ): AsyncGenerator<SharedAnswer, void> {
-  const ask = (asking: CallerOptions): Promise<QueryVariants> => questionsOf(method, queryInput, asking);
+  const ask = (asking: CallerOptions): Promise<QueryVariants> =>
+    questionsOf(method, queryInput, asking);
   return partOf(method.access, newLiveQueries).open(ask, options, (answer) => answer);
 }
 

@@ -70,7 +70,8 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     removeFailedEvent: settleMethod(false),
     failedMessages: async (machine, options) =>
       (await failedOf(machine, failedName, options)).map(failedMessageOf),
-    retryFailedMessage: (machine, id, options) => settleMethod(true)(machine, failedName, id, options),
+    retryFailedMessage: (machine, id, options) =>
+      settleMethod(true)(machine, failedName, id, options),
     removeFailedMessage: (machine, id, options) =>
       settleMethod(false)(machine, failedName, id, options),
     async consumers(machine, options) {
@@ -86,7 +87,9 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
         Map.groupBy(all, ({ name }) => name),
         ([name, progressParts]) => ({
           name,
-          pendingSinceMs: progressParts.flatMap((it) => it.pendingSinceMs ?? []).sort((a, b) => a - b)[0],
+          pendingSinceMs: progressParts
+            .flatMap((it) => it.pendingSinceMs ?? [])
+            .sort((a, b) => a - b)[0],
           isOvertaken: progressParts.some(({ isOvertaken }) => isOvertaken),
         }),
       ).sort((one, other) => (one.name < other.name ? -1 : 1));

@@ -65,7 +65,8 @@ export async function* sharedItems(
       const existingReader = readers.get(place.name);
       const reading = existingReader ?? new SharedReader(readers, place, steps);
       // A reader that nobody was waiting for may hold an error whose cause is long gone.
-      const mayHaveStaleError = existingReader !== undefined && existingReader !== currentReader && !existingReader.isAsked;
+      const mayHaveStaleError =
+        existingReader !== undefined && existingReader !== currentReader && !existingReader.isAsked;
       reading.hold();
       currentReader?.release();
       currentReader = reading;

@@ -3,7 +3,7 @@
 import { type BackoffOptions, firstPauseMsOf } from '../../../base/backoff.ts';
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidOption } from '../../../base/errors.ts';
-import { allHashes, piecesOf } from '../../../base/hash-spans.ts';
+import { allHashes, spansWithin } from '../../../base/hash-spans.ts';
 import {
   aFlag,
   aName,
@@ -18,7 +18,7 @@ import {
   buildSpanOf,
   keyOf,
   refusedArgument,
-  sameSince,
+  sameSchemaSince,
   type UnparsedCall,
 } from '../../../services/service/calls.ts';
 import { leaseMsMax } from '../../../services/service/consumers.ts';
@@ -157,7 +157,7 @@ export async function subscriptionSettings(
     throw invalidOption('key', 'cannot be given with consumer or hold, which stand for all keys');
   const cursor = after === undefined ? emptyCursor() : parseCursor(after);
   const range = key === undefined ? allHashes : hashRange(keys.hashOf(key));
-  const isPartial = piecesOf(cursor.positions, range).some(({ value }) => value === 0);
+  const isPartial = spansWithin(cursor.positions, range).some(({ value }) => value === 0);
   if (after !== undefined && isPartial && !isFromState)
     throw invalidOption(
       'from',
@@ -199,7 +199,7 @@ async function stateCall(
     throw invalidOption('from', `must have as its caller ${aCallerId.expected}`);
   try {
     const { value } = await parsed(query.options?.input, input);
-    const firstVersion = sameSince(versions, 'queries', name);
+    const firstVersion = sameSchemaSince(versions, 'queries', name);
     const span = buildSpanOf(versions.newest) ?? { firstVersion, lastVersion };
     const asked = { name, key: key ?? '', given: input };
     if (keyOf(query, value) === asked.key)

@@ -9,13 +9,13 @@ import { must } from '../../../base/assert.ts';
 import {
   advance,
   allHashes,
-  evenSpans,
-  only,
   overlay,
-  piecesOf,
+  restrictedTo,
   type SpanRange,
   type Spans,
   spanAt,
+  spansWithin,
+  uniformSpans,
   update,
 } from '../../../base/hash-spans.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -68,7 +68,7 @@ export function subscriptionOf(
 ): Subscription {
   const journals = new Journals(access, settings.limits);
   const alarms = new Alarms(journals, settings.limits.timeoutMs);
-  return { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
+  return { ...settings, access, journals, alarms, runner, unbound: uniformSpans(0) };
 }
 
 /**
@@ -93,7 +93,7 @@ export async function begin(
   if (consumer !== undefined && unopened.length > 0) {
     const step = { kind: 'open', name: consumer, isHold: false, from, refusals } as const;
     await journals.forEach(allHashes, (range) =>
-      journals.write(range, { ...step, range, positions: evenSpans(0) }),
+      journals.write(range, { ...step, range, positions: uniformSpans(0) }),
     );
   }
   if (needsUpgrade || subscription.whenFull !== undefined) await configure(journals, subscription);
@@ -118,19 +118,20 @@ async function openHold(subscription: Subscription): Promise<void> {
 }
 
 function hasBegun({ positions }: Cursor, range: SpanRange): boolean {
-  return piecesOf(positions, range).every(({ value }) => value > 0);
+  return spansWithin(positions, range).every(({ value }) => value > 0);
 }
 
 function requestedPositions({ cursor, unbound }: Subscription, range: SpanRange): Spans {
-  const positions = only(cursor.positions, range);
+  const positions = restrictedTo(cursor.positions, range);
   overlay(positions, range, unbound, (at, isUnbound) => (isUnbound ? 0 : at));
   return positions;
 }
 
 function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolean): PageRequest {
   const { cursor, from, refusals, consumer, key } = subscription;
-  const positions = consumer === undefined ? requestedPositions(subscription, range) : evenSpans(0);
-  const origins = only(cursor.origins, range);
+  const positions =
+    consumer === undefined ? requestedPositions(subscription, range) : uniformSpans(0);
+  const origins = restrictedTo(cursor.origins, range);
   return {
     range,
     positions,
@@ -193,7 +194,7 @@ export async function* stateItems(
   let call: Call = initialCall;
   const { access, journals } = subscription;
   const isUntouched = (range: SpanRange): boolean =>
-    piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
+    spansWithin(subscription.cursor.positions, range).every(({ value }) => value === 0);
   for (;;) {
     const range = access.keys.ranges().find((each) => !hasBegun(subscription.cursor, each));
     if (range === undefined) return;
@@ -253,12 +254,12 @@ export async function* turnItems(
     for (const placed of pageRecords(subscription, page)) {
       if (limits.signal?.aborted) throw aborted(limits.signal, false);
       yield { ...contentOf(placed.record, placed.id), cursor: placed.cursor };
-      done = only(cursor.positions, range);
+      done = restrictedTo(cursor.positions, range);
       if (clock.monotonicMs() < endMs) continue;
       isEnding = false;
       return alarms.ring(range);
     }
-    done = only(cursor.positions, range);
+    done = restrictedTo(cursor.positions, range);
     isEnding = false;
     if (page.isLast) alarms.ringAfter(range, page.index);
     else alarms.ring(range);
@@ -300,7 +301,7 @@ async function claimPage(
   const { range } = first;
   let page: ReadPage | undefined = first;
   if (busyMs(access, first, runner) <= 0) {
-    const noProgress = { name, range, positions: evenSpans(0) };
+    const noProgress = { name, range, positions: uniformSpans(0) };
     try {
       await journals.write(range, { kind: 'claim', name, runner, leaseMs });
       page = await readPage(subscription, range, 'records');
@@ -311,7 +312,8 @@ async function claimPage(
     if (page !== undefined && holdsClaim(page, runner)) return page;
     const hasOwnClaim = page?.claims?.some((claim) => claim.runner === runner);
     // The range has changed, or a merge has brought the claim of another runner.
-    if (page === undefined || hasOwnClaim) await acknowledge(subscription, { ...noProgress, isEnding: false });
+    if (page === undefined || hasOwnClaim)
+      await acknowledge(subscription, { ...noProgress, isEnding: false });
   }
   if (page === undefined) alarms.ring(range);
   else {

@@ -4,7 +4,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { partOf } from '../../../base/parts.ts';
-import { watch } from '../../../base/thenables.ts';
+import { onRejection } from '../../../base/thenables.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { ChangeListener } from '../../../services/instance.ts';
@@ -87,19 +87,20 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
     .filter(({ fromHash, endHash }) => hash === undefined || (fromHash <= hash && hash < endHash))
     .map((range) => {
       const name = `${range.partitionId} ${range.rangeVersion}`;
-      const watch = openWatches.get(name) ?? new Watch(access, range, () => openWatches.delete(name));
-      openWatches.set(name, watch);
-      return watch;
+      const onRejection =
+        openWatches.get(name) ?? new Watch(access, range, () => openWatches.delete(name));
+      openWatches.set(name, onRejection);
+      return onRejection;
     });
   const interest: Interest = {
     key,
     isExact,
     onChange() {
-      for (const watch of watches) watch.delete(interest);
+      for (const onRejection of watches) onRejection.delete(interest);
       onChange();
     },
   };
-  for (const watch of watches) watch.add(interest);
+  for (const onRejection of watches) onRejection.add(interest);
   return {
     begun(limits) {
       if (watches.every(({ hasBegun }) => hasBegun)) return undefined;
@@ -108,7 +109,8 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
     },
     watches,
     cancel() {
-      for (const watch of watches) if (watch.delete(interest)) watch.endIfUnused();
+      for (const onRejection of watches)
+        if (onRejection.delete(interest)) onRejection.endIfUnused();
     },
   };
 }
@@ -147,7 +149,7 @@ export class Watch implements ChangeListener {
     this.#onEnd = onEnd;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.begun = promise;
-    watch(promise, () => {});
+    onRejection(promise, () => {});
     // After an error, the woken queries read for themselves, and so hit the error if it lasts.
     void this.#follow(resolve)
       .then(resolve, (error: unknown) => (this.#ending.signal.aborted ? resolve() : reject(error)))

@@ -6,7 +6,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
-import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
+import { advance, uniformSpans, update } from '../../../base/hash-spans.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
 import { Failure, outcomeCodec } from '../../../services/commands/outcome.ts';
@@ -28,8 +28,8 @@ import {
   awaitSwitch,
   checkedWrite,
   checkRoom,
-  isLed,
   isWrittenHere,
+  mayAppendSteps,
   observeMassEvent,
   partitionOf,
   routedVersion,
@@ -63,7 +63,7 @@ const outcomes = outcomeCodec(dataCodec);
 export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
   const { partition, term, map } = relay;
   if (relays.get(partition.id) !== relay || cluster.map !== map) return false;
-  return partition.raft.currentTerm === term && isLed(replicas, partition);
+  return partition.raft.currentTerm === term && mayAppendSteps(replicas, partition);
 }
 
 /** The bytes that an entry of messages should have at most. */
@@ -184,7 +184,7 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
     }
   }
   if (messages.length === 0) return undefined;
-  const positions = evenSpans(0);
+  const positions = uniformSpans(0);
   advance(positions, relay.range, through);
   for (const [hash, first] of [...held, ...pending])
     update(positions, hashRange(hash), (old) => Math.min(old, first - 1));

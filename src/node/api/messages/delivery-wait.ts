@@ -3,7 +3,7 @@
 // answers. After a failover, a split or a merge, it asks whichever node then leads that key.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
-import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { isKommanderError, UntypedKommanderError } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import { retry, type Topic } from '../../peers/index.ts';
 import {
@@ -57,7 +57,7 @@ export async function awaitMessages(
     const { code, details } = isFinal(cause)
       ? cause
       : ({ code: 'WAIT_TIMEOUT', details: { timeoutMs: options.timeoutMs } } as const);
-    throw new FreeKommanderError(
+    throw new UntypedKommanderError(
       'the command has taken effect, but the wait for its messages has ended; they will still run, and `kommander explain` says why if they wait for long. Repeat the command only with the same idempotencyKey',
       { code, details, cause, mayHaveCommitted: true },
     );

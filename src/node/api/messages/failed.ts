@@ -2,11 +2,11 @@
 // their sender, and checks their retries. They are stored in the same way as failed events.
 
 import { invalidArgument } from '../../../base/errors.ts';
-import { causeIn } from '../../../services/commands/kept-cause.ts';
+import { deserializeCause } from '../../../services/commands/kept-cause.ts';
 import { decodeValue } from '../../../services/service/formats.ts';
 import { convertedTwice, type Message } from '../../../services/service/message-formats.ts';
 import type { FailedMessageData } from '../../../services/service/messages/delivery.ts';
-import { isConverted } from '../../../services/service/messages/schema-runner.ts';
+import { isConvertedBySchema } from '../../../services/service/messages/schema-runner.ts';
 import type { JournalRecord } from '../../../services/service/store.ts';
 import type { FailedMessage } from '../../shared/index.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
@@ -14,7 +14,7 @@ import type { ServiceAccess } from '../routing/service-access.ts';
 export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord): FailedMessage {
   const { id, from, error: code, details, record } = JSON.parse(data) as FailedMessageData;
   const { command, input } = JSON.parse(record.data) as Message;
-  const refusal = { code, details: causeIn(details) };
+  const refusal = { code, details: deserializeCause(details) };
   return { id, from, key, command, input: decodeValue(input), refusal, failedAtMs };
 }
 
@@ -29,7 +29,7 @@ export async function checkRetry(access: ServiceAccess, { data }: JournalRecord)
   if (error !== convertedTwice) return;
   const { command, input } = JSON.parse(record.data) as Message;
   const schema = access.versions.newest.commands.get(command)?.options?.input;
-  if (!(await isConverted(schema, input, access.owner.timing.clock))) return;
+  if (!(await isConvertedBySchema(schema, input, access.owner.timing.clock))) return;
   throw invalidArgument(
     'id',
     `the message is not retried, because the schema of ${command} would still convert a value a second time; deploy a schema that only checks it, or call the command yourself and remove the message`,

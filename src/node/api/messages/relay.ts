@@ -22,7 +22,7 @@ import {
 import type { OutboxPage, Receiver } from '../../../services/service/messages/outbox.ts';
 import {
   checkedWrite,
-  isLed,
+  mayAppendSteps,
   type Partition,
   partitionMoved,
   routedVersion,
@@ -61,7 +61,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
   const range = cluster.map.entries.get(partition.id)?.range;
   // The target of a split may lead before the partition map lists it.
   const isKeyless = range === undefined && partition.ranging.applied.version === 0;
-  if (isKeyless || !isLed(replicas, partition)) return undefined;
+  if (isKeyless || !mayAppendSteps(replicas, partition)) return undefined;
   const relay: Relay = {
     partition,
     term: partition.raft.currentTerm,
@@ -175,7 +175,8 @@ function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][numb
   const fromHash = Math.min(ownHash, range.endHash - 1);
   const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
-  const recipient = outboxItem.receiver && recipientOf(api, relay, outboxItem.receiver, message.hash);
+  const recipient =
+    outboxItem.receiver && recipientOf(api, relay, outboxItem.receiver, message.hash);
   if (recipient === undefined) return;
   recipient.queue.add(message);
   if (outboxItem.isPending) relay.unparsed.set(message, recipient);

@@ -32,8 +32,12 @@ function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Me
   const result = measure(facts);
   const series = typeof result === 'object' ? result : [[result] as const];
   const points = series.flatMap(([value, ...labelValues]) => {
-    const labelAttributes = Object.fromEntries(labels.map((label, at) => [label, labelValues[at] ?? '']));
-    return value === undefined ? [] : [{ attributes: { 'node.id': nodeId, ...labelAttributes }, value }];
+    const labelAttributes = Object.fromEntries(
+      labels.map((label, at) => [label, labelValues[at] ?? '']),
+    );
+    return value === undefined
+      ? []
+      : [{ attributes: { 'node.id': nodeId, ...labelAttributes }, value }];
   });
   return { ...described, points };
 }

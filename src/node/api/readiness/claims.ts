@@ -37,7 +37,9 @@ export function isFilling({ replicas }: Api, id: PartitionId): boolean {
  */
 export function wasReadmitted({ cluster, peers, settings }: Api): boolean {
   const ownMember = memberNamed(cluster.roster, settings.nodeId);
-  return ownMember !== undefined && peers.replicaIds.get(ownMember.nodeId) !== ownMember.firstReplicaId;
+  return (
+    ownMember !== undefined && peers.replicaIds.get(ownMember.nodeId) !== ownMember.firstReplicaId
+  );
 }
 
 /** Asks about all claims, unless that has just been done. Rejects only on a bug. */

@@ -35,7 +35,8 @@ export function unreadyReasons(api: Api): string[] {
   const owedIds = owedPartitionIds(api);
   const memberProblem = membershipProblem(api, owedIds.length > 0 || partitions.some(hasReplica));
   const buildProblems = buildReasons(api);
-  if (memberProblem !== undefined) return [memberProblem, ...buildProblems].slice(0, readinessReasonsMax);
+  if (memberProblem !== undefined)
+    return [memberProblem, ...buildProblems].slice(0, readinessReasonsMax);
   const reasons = [
     ...buildProblems,
     ...partitions.flatMap((partition) => {
@@ -130,7 +131,8 @@ function hasLostState(partition: Partition): boolean {
 function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
   const { roster, map } = api.cluster;
   const ownMember = memberNamed(roster, api.settings.nodeId);
-  if (ownMember === undefined || ownMember.phase === 'leaving') return 'the node is leaving the cluster';
+  if (ownMember === undefined || ownMember.phase === 'leaving')
+    return 'the node is leaving the cluster';
   if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
   // Until the map has changed, this node is a spare, and its peers may run a release that cannot

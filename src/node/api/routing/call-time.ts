@@ -5,7 +5,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
-import { watch } from '../../../base/thenables.ts';
+import { onRejection } from '../../../base/thenables.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { HandleOptions, WaitOptions, WorkOptions } from '../../shared/index.ts';
 import {
@@ -68,7 +68,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
     const limits = { deadlineMs: Infinity, signal: this.#options?.signal ?? undefined };
     let timer: { cancel(): void } | undefined;
     // The promise may still fail after the call has ended. That must not be an unhandled rejection.
-    watch(promise, () => {});
+    onRejection(promise, () => {});
     try {
       return await waited<Value>(limits, (wait) => {
         if (restMs !== Infinity)

@@ -2,7 +2,7 @@
 // partition. Only one that has to wait for something goes through `waiting-commands.ts`.
 
 import { passGuards } from '../../../base/command-guards.ts';
-import { isThenable, watch } from '../../../base/thenables.ts';
+import { isThenable, onRejection } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import { resultOf } from '../../../services/commands/outcome.ts';
 import type { Parsed } from '../../../services/commands/schema.ts';
@@ -42,7 +42,11 @@ export function commandCaller(
         callOptions === undefined ? noOptions : checkedOptions(callOptions);
       const callerMethod = options.caller === undefined ? method : asCaller(method, options.caller);
       const parsing = parsedInput(method.operation, rawInput);
-      if (isThenable(parsing)) return applyHandler(resultHandler, writeOnceParsed(callerMethod, rawInput, parsing, options));
+      if (isThenable(parsing))
+        return applyHandler(
+          resultHandler,
+          writeOnceParsed(callerMethod, rawInput, parsing, options),
+        );
       return writeParsed(callerMethod, rawInput, parsing.value, options, resultHandler);
     } catch (error) {
       resultHandler.noteFailure(error);
@@ -69,7 +73,8 @@ export function writeParsed(
   const { direct } = access.owner;
   const key = validKey(operation, input);
   // "Drawn": the schema may have generated the key, so a retry could get another (`drawn-keys.ts`).
-  const isDrawn = typeof options.idempotencyKey === 'string' && !isGivenKey(operation, rawInput, key);
+  const isDrawn =
+    typeof options.idempotencyKey === 'string' && !isGivenKey(operation, rawInput, key);
   const mustWait = isDrawn || options.waitForMessages !== undefined || options.retry === false;
   const to = mustWait ? undefined : directDestination(method, key, options);
   if (to === undefined || direct === undefined) {
@@ -79,14 +84,21 @@ export function writeParsed(
   const call = sameCall(method, key, input);
   const data = encodedCall(access, to, call);
   const hasDefaultOptions = options === noOptions && call.caller === undefined;
-  const writeOptions = hasDefaultOptions ? undefined : writeOptionsOf(call, { given: rawInput, input }, options);
-  if (access.versions.builds === undefined) return direct.write(to, data, writeOptions, resultHandler);
+  const writeOptions = hasDefaultOptions
+    ? undefined
+    : writeOptionsOf(call, { given: rawInput, input }, options);
+  if (access.versions.builds === undefined)
+    return direct.write(to, data, writeOptions, resultHandler);
   const time =
     options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
   const writing = direct.write(to, data, writeOptions, undefined).then((commit) => {
     if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
     access.reached.delete(to.partitionId);
-    return writeWhenReady(method, { given: rawInput, input, key, isDrawn }, time?.rest() ?? options);
+    return writeWhenReady(
+      method,
+      { given: rawInput, input, key, isDrawn },
+      time?.rest() ?? options,
+    );
   });
   return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
 }
@@ -103,7 +115,10 @@ function resultHandlerOf({ counter }: Method, startMs: number | undefined): Resu
   };
 }
 
-async function applyHandler(resultHandler: ResultHandler, writing: Promise<unknown>): Promise<unknown> {
+async function applyHandler(
+  resultHandler: ResultHandler,
+  writing: Promise<unknown>,
+): Promise<unknown> {
   try {
     return resultHandler.finish((await writing) as Parameters<ResultHandler['finish']>[0]);
   } catch (error) {
@@ -120,7 +135,7 @@ async function writeOnceParsed(
 ): Promise<unknown> {
   // The schema may still fail after an invalid `timeoutMs` has ended the call. That must not be an
   // unhandled rejection.
-  watch(parsing, () => {});
+  onRejection(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, withRetry(options));
   const { value } = await time.untilParsed(parsing);
   return await writeParsed(method, rawInput, value, time.rest());

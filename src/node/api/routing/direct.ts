@@ -9,7 +9,7 @@ import type { DirectQuery, QueryCaller, Read } from '../../replica/index.ts';
 import {
   checkedRead,
   checkRoom,
-  ownWrite,
+  libraryWrite,
   partitionOf,
   submitQuery,
   takesDirectQueries,
@@ -57,7 +57,7 @@ export function directOf(api: Api): Direct {
     write(to, data, options, ending) {
       const probe = writeProbe(api);
       try {
-        const write = ownWrite(replicas, callType, data, options);
+        const write = libraryWrite(replicas, callType, data, options);
         checkRoom(replicas, partitionOf(replicas, to.partitionId), write);
         write.trace = probe.trace;
         return writeOnce(api, write, to, probe, ending);

@@ -58,7 +58,10 @@ export async function drawnForRepetition(
     if (containsHash(homeRange, hash)) return { ...draw, ifRangeVersion: homeRange.rangeVersion };
     isFixed &&= hash === firstHash;
     if (isFixed && count === confirmationCount) return first;
-    if (count >= Math.min(drawsMax, (drawLimitFactor * hashEnd) / (homeRange.endHash - homeRange.fromHash)))
+    if (
+      count >=
+      Math.min(drawsMax, (drawLimitFactor * hashEnd) / (homeRange.endHash - homeRange.fromHash))
+    )
       throw invalidArgument(
         'idempotencyKey',
         'the schema gives this input a new key at every call, so a retry could reach another partition and take effect twice; nothing was written. Put the key into the input',

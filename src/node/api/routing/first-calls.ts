@@ -44,7 +44,10 @@ export class FirstCalls {
     if (!shouldWait || this.#waited.has(partitionId)) return false;
     const { clock, attemptMs } = this.#owner.timing;
     const halfTimeout = Promise.withResolvers<void>();
-    const timer = clock.setTimer(Math.max(0, Math.min(time.restMs, attemptMs) / 2), halfTimeout.resolve);
+    const timer = clock.setTimer(
+      Math.max(0, Math.min(time.restMs, attemptMs) / 2),
+      halfTimeout.resolve,
+    );
     try {
       const waiting = Promise.race([this.#waitFor(early), halfTimeout.promise]);
       await time.until(waiting, () => versionRefusal(early, []));

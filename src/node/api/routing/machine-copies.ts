@@ -25,7 +25,8 @@ interface Defined {
  */
 export function givenMachine<Machine>(owner: Owner, requested: Machine): Machine {
   const { settings } = owner.metering;
-  if (requested === settings.stateMachine || nameOfMachine(settings, requested) !== undefined) return requested;
+  if (requested === settings.stateMachine || nameOfMachine(settings, requested) !== undefined)
+    return requested;
   const { definition: copy, [sharedMachineKey]: sharedId } = Object(requested) as Defined;
   for (const [name, machine] of settings.machines) {
     const { definition: registered, [sharedMachineKey]: registeredSharedId } = machine as Defined;
@@ -42,9 +43,14 @@ export function givenMachine<Machine>(owner: Owner, requested: Machine): Machine
 
 const advice = 'To run edited code after a hot reload, open the node with sharedNode';
 
-function checkOperations(name: string, { copy, own: registered }: Record<'copy' | 'own', AnyDefinition>): void {
+function checkOperations(
+  name: string,
+  { copy, own: registered }: Record<'copy' | 'own', AnyDefinition>,
+): void {
   for (const kind of ['commands', 'queries'] as const) {
-    const missingName = Object.keys(copy[kind] ?? {}).find((each) => registered[kind]?.[each] === undefined);
+    const missingName = Object.keys(copy[kind] ?? {}).find(
+      (each) => registered[kind]?.[each] === undefined,
+    );
     if (missingName === undefined) continue;
     const problem = `this node was opened with a service "${name}" that lacks "${missingName}"`;
     throw invalidArgument('machine', `${problem}. ${advice}`);

@@ -98,7 +98,9 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
   };
   // What was found in the last map. A map never changes; it is replaced.
   let cachedSpace: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
-  let cachedRanges: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
+  let cachedRanges:
+    | { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] }
+    | undefined;
   const keys: MachineKeys = {
     frozen: settings.frozenMachines.get(machine)?.definition,
     isPlaced: () => spaceNow() !== undefined,
@@ -160,7 +162,10 @@ function earlyRoute(keys: MachineKeys, route: () => Route): Route {
       const data = copyIfWaiting(second as Uint8Array);
       return await keys.oncePlaced(third, (rest) => route().replicate(first as string, data, rest));
     }
-    const entries = first.map((each?: ProposalInput) => ({ ...each, data: copyIfWaiting(each?.data) }));
+    const entries = first.map((each?: ProposalInput) => ({
+      ...each,
+      data: copyIfWaiting(each?.data),
+    }));
     return await keys.oncePlaced(second as WaitOptions, (rest) =>
       route().replicate(entries as ProposalInput[], rest),
     );

@@ -31,7 +31,8 @@ export function outcomeFinder(
   let fetchedOutcomes = noOutcomes();
   return async (index) => {
     let isRefused = source.instance && wasRefused(source.instance.outcomes, index);
-    if (isRefused === undefined && index >= fetchedOutcomes.endIndex) fetchedOutcomes = await fetchOutcomes(source, index);
+    if (isRefused === undefined && index >= fetchedOutcomes.endIndex)
+      fetchedOutcomes = await fetchOutcomes(source, index);
     isRefused ??= wasRefused(fetchedOutcomes, index);
     if (isRefused === undefined) return 'unknown';
     return isRefused ? 'refused' : 'applied';

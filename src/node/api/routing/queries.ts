@@ -2,7 +2,7 @@
 // otherwise it is sent as bytes.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { isThenable, watch } from '../../../base/thenables.ts';
+import { isThenable, onRejection } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Call } from '../../../services/call.ts';
@@ -147,7 +147,7 @@ async function readOnceParsed(
 ): Promise<unknown> {
   // The schema may still fail after an invalid `timeoutMs` has ended the call. That must not be an
   // unhandled rejection.
-  watch(parsing, () => {});
+  onRejection(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, options);
   const checked = await time.untilParsed(parsing);
   return await read(method, rawInput, time.rest(), checked);

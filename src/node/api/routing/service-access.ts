@@ -11,7 +11,7 @@ import type { Operation } from '../../../services/commands/operations.ts';
 import { type Parsed, parsed } from '../../../services/commands/schema.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import { instanceOf } from '../../../services/machine.ts';
-import { keyOf, refusedArgument, sameSince } from '../../../services/service/calls.ts';
+import { keyOf, refusedArgument, sameSchemaSince } from '../../../services/service/calls.ts';
 import { encodeBinaryCall, encodeCall } from '../../../services/service/formats.ts';
 import { storageOf } from '../../../services/service/store.ts';
 import { type Versions, versionsOf } from '../../../services/service/versions.ts';
@@ -95,7 +95,7 @@ function newAccesses(): WeakMap<object, ServiceAccess> {
 
 export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[] {
   return Array.from(access.versions.newest[kind], ([name, operation]) => {
-    const since = sameSince(access.versions, kind, name);
+    const since = sameSchemaSince(access.versions, kind, name);
     const counter = new CallCounter(access.owner.metering, access.machine, name);
     return { access, kind, name, operation, counter, sameSince: since };
   });
@@ -128,21 +128,22 @@ export function routeOf(
 
 /** Whether the input of the newest version fits every version that the partition may be in. */
 export function isSettled(
-  { access: { versions, reached }, sameSince }: Method,
+  { access: { versions, reached }, sameSince: sameSchemaSince }: Method,
   { partitionId }: Partitioned,
   options?: CallOptions,
 ): boolean {
   if (versions.builds !== undefined) return reached.get(partitionId) === versions.newest.number;
   // A call with an idempotency key always learns the version first. If this node's code were too
   // old, the partition would keep the refusal of the call as the result for that key.
-  if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
-  return (reached.get(partitionId) ?? 0) >= sameSince;
+  if (sameSchemaSince === versions.oldest.number && options?.idempotencyKey === undefined)
+    return true;
+  return (reached.get(partitionId) ?? 0) >= sameSchemaSince;
 }
 
 export function sameCall(method: Method, key: string, input: unknown): Call {
-  const { access, name, sameSince, caller, hidesCaller } = method;
+  const { access, name, sameSince: sameSchemaSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
-  const firstVersion = access.versions.builds === undefined ? sameSince : lastVersion;
+  const firstVersion = access.versions.builds === undefined ? sameSchemaSince : lastVersion;
   return { name, key, firstVersion, lastVersion, inputs: [input], caller, hidesCaller };
 }
 

@@ -141,7 +141,9 @@ export function onlyPartition<State, Command, Result, Queries>(
       });
   };
   return {
-    ...Object.fromEntries(Object.keys(optionsAt).map((name) => [name, deferUntilPlaced(name as never)])),
+    ...Object.fromEntries(
+      Object.keys(optionsAt).map((name) => [name, deferUntilPlaced(name as never)]),
+    ),
     get partitionId() {
       return route.partitionId;
     },
@@ -191,7 +193,9 @@ export function typedRoute<State, Command, Result, Queries>(
     async replicate(command: Command, options?: WriteOptions) {
       const { type, data } = sharedEntryOf(machine, command);
       const commit = await target.replicate(type, data, options);
-      return (commit.ticket === undefined ? resultOf(commit.result) : withPartitionId(commit)) as never;
+      return (
+        commit.ticket === undefined ? resultOf(commit.result) : withPartitionId(commit)
+      ) as never;
     },
     async replicateAll(commands: readonly Command[], options?: WriteOptions) {
       if (!Array.isArray(commands)) throw badArgument('commands', typeof commands);

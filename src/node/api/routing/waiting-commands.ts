@@ -75,7 +75,12 @@ async function writeDrawn(
   for (let round = 1; ; round++) {
     const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
     if (draw.key !== first.key) await method.checkDraw?.(draw);
-    const pending = { ...draw, route: access.keys.route(draw.key), given: rawInput, options: time.rest() };
+    const pending = {
+      ...draw,
+      route: access.keys.route(draw.key),
+      given: rawInput,
+      options: time.rest(),
+    };
     try {
       return { key: draw.key, commit: await writeRouted(method, pending) };
     } catch (error) {

@@ -7,7 +7,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { EntryLocation, Receipt, SessionOutcome } from '../../replica/index.ts';
-import { resultsThere, sessionExpired, timedOut } from '../../replica/index.ts';
+import { proposalTimedOut, resultsThere, sessionExpired } from '../../replica/index.ts';
 import type { RoutedCommit, WriteId, WriteRequest, WriteTrace } from '../../shared/index.ts';
 import { aborted, unpackResults } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -16,7 +16,10 @@ import { Submission } from './retries.ts';
 import { addCommands, firstStamp, giveBack, takeSession, writeAlone } from './sessions.ts';
 
 /** Answers each of the calls, which are alike in partition, range and way of routing. */
-export function writeTogether(api: Api, allCalls: readonly [SessionWrite, ...SessionWrite[]]): void {
+export function writeTogether(
+  api: Api,
+  allCalls: readonly [SessionWrite, ...SessionWrite[]],
+): void {
   for (const call of allCalls) {
     const { signal } = call.write;
     if (signal?.aborted === true) call.fail(aborted(signal, false));
@@ -84,7 +87,8 @@ class Group implements SentGroup {
     } catch (error) {
       failure = error;
       // The leader's limit is lower than this node's, and may concern only one of the writes.
-      const mayConcernOneWrite = isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
+      const mayConcernOneWrite =
+        isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
       if (!mayConcernOneWrite) for (const call of this.#calls) call.fail(error);
     }
     for (const signal of this.#signals) signal.removeEventListener('abort', this);
@@ -99,7 +103,7 @@ class Group implements SentGroup {
     if (nowMs < this.#nextDeadlineMs || nowMs >= this.#lastDeadlineMs) return;
     const submission = this.#submission;
     const isUnsent = submission.isUnsent();
-    const error = isUnsent ? submission.whyUnsent() : timedOut(submission.partition);
+    const error = isUnsent ? submission.whyUnsent() : proposalTimedOut(submission.partition);
     this.#nextDeadlineMs = Infinity;
     for (const call of this.#calls) {
       const { deadlineMs } = call.write;

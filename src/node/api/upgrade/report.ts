@@ -55,7 +55,9 @@ export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
   async answer(api, timeoutMs) {
     const limits = limitsOf(api, { timeoutMs });
     const localReplicas = [...api.replicas.partitions.values()].filter(hasReplica);
-    const replicas = await Promise.all(localReplicas.map((each) => reportReplica(api, each, limits)));
+    const replicas = await Promise.all(
+      localReplicas.map((each) => reportReplica(api, each, limits)),
+    );
     const { retired, splitSources } = api.replicas.ranges;
     const isChanging = api.cluster.map.changes.length + retired.size + splitSources.size > 0;
     const unreached = otherMembers(api.peers).filter((id) => !hasContact(api.peers, id));

@@ -10,7 +10,7 @@ import {
   planSwitch,
   runningMigrations,
   type Survey,
-  survey,
+  surveyVersions,
 } from '../../replica/index.ts';
 import type {
   MachineVersions,
@@ -43,7 +43,7 @@ export async function machineVersions(
     ({ id, versioning }) => versioning && map.entries.has(id) && (partitionId ?? id) === id,
   );
   if (typedPartitions.length === 0 || node.state !== 'running') return [];
-  const memberFacts = await survey(
+  const memberFacts = await surveyVersions(
     replicas,
     typedPartitions.map(({ id }) => id),
     limits && { ...limits, deadlineMs: (nowMs(replicas) + limits.deadlineMs) / 2 },
@@ -89,7 +89,9 @@ function progressOf(
   for (const partitionId of ids) {
     const { version, newestVersion } = planSwitch(memberFacts, partitionId);
     if (version === 0 || version === newestVersion) continue;
-    const replicas = memberFacts.members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
+    const replicas = memberFacts.members.flatMap(
+      ({ facts }) => facts?.get(partitionId)?.replica ?? [],
+    );
     trialCount += Math.max(0, ...replicas.map(({ replicaIds }) => replicaIds.length));
     passedCount += replicas.filter(
       (each) => each.triedVersion > version && each.failure === undefined,
@@ -98,8 +100,15 @@ function progressOf(
   return running.length + passedCount > 0 ? { trialCount, passedCount, running } : undefined;
 }
 
-function versionsOf(memberFacts: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {
-  const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(memberFacts, partitionId) }));
+function versionsOf(
+  memberFacts: Survey,
+  machine: string,
+  ids: readonly PartitionId[],
+): MachineVersions {
+  const plans = ids.map((partitionId) => ({
+    partitionId,
+    ...planSwitch(memberFacts, partitionId),
+  }));
   const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
   const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
   const needed = memberFacts.members.flatMap(({ facts }) =>

@@ -8,7 +8,7 @@ import { planBalance } from '../../../cluster/balance-plan.ts';
 import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
 import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
-import { shortage, votersOf } from '../../../cluster/placement-repair.ts';
+import { placementShortage, votersOf } from '../../../cluster/placement-repair.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/index.ts';
@@ -140,7 +140,7 @@ function partitionProblems(control: Control, surveyed: Survey, moves: readonly M
   for (const id of new Set(moves.map(({ partition }) => partition.partitionId)))
     note(id, surveyed.watch.partitions.get(id)?.failure?.reason);
   for (const partition of surveyed.partitions)
-    note(partition.partitionId, shortage(surveyed.nodes, partition));
+    note(partition.partitionId, placementShortage(surveyed.nodes, partition));
   note(0, hostProblem(surveyed.systemVoters));
   for (const partition of surveyed.partitions)
     note(partition.partitionId, hostProblem(votersOf(surveyed.nodes, partition)));

@@ -58,7 +58,8 @@ export async function commitSites(
   nodes: readonly Site[],
 ): Promise<void> {
   const sites = nodes.filter(({ zone, labels }) => zone !== undefined || labels.length > 0);
-  const serialize = (all: readonly Site[]): string => JSON.stringify(all, ['nodeId', 'zone', 'labels']);
+  const serialize = (all: readonly Site[]): string =>
+    JSON.stringify(all, ['nodeId', 'zone', 'labels']);
   if (serialize(sites) !== serialize(control.cluster.map.sites))
     await commitMap(control, { kind: 'sites', sites }, limits);
 }

@@ -68,7 +68,9 @@ export async function survey(control: Control): Promise<Survey> {
     if (!control.cluster.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
   const system = membersOf(control.replicas, ledPartition(control.replicas, 0));
-  const nodes = placedNodes(control, reports, system).map((node) => withHealth(watch, node, askedAt));
+  const nodes = placedNodes(control, reports, system).map((node) =>
+    withHealth(watch, node, askedAt),
+  );
   const partitions = ledPartitions(control, { watch, ledIds, nodes });
   const systemVoters = nodes.filter(({ nodeId }) => system.voters.includes(nodeId));
   const isSteady = system.readmitting.length === 0 && !system.isJoint;

@@ -43,13 +43,16 @@ export async function lookUpAll(
   named.clear();
   const recorded = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
   const answers = await askOthers(newcomer, [...leads, ...callers, ...recorded]);
-  const validAnswers = [...answers.values()].filter((each): each is Heard => !isKommanderError(each));
+  const validAnswers = [...answers.values()].filter(
+    (each): each is Heard => !isKommanderError(each),
+  );
   const listsOthers = listed.some((each) => answers.has(each));
   const intendedCluster = findIntendedCluster(newcomer, validAnswers, { leads, listsOthers });
   const others = new Map<string, Heard>();
   for (const answer of validAnswers) {
     const cluster = answer.kind === 'member' ? answer.genesis.recordHash : undefined;
-    const isWelcome = cluster === undefined ? callers.has(answer.askedAt) : cluster === intendedCluster;
+    const isWelcome =
+      cluster === undefined ? callers.has(answer.askedAt) : cluster === intendedCluster;
     if (!isWelcome && !leads.has(answer.askedAt)) continue;
     if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
     others.set(`${answer.nodeId} ${cluster}`, answer);

@@ -11,7 +11,7 @@ import {
   campaignEagerly,
   expectLeader,
   hasReplica,
-  nobody,
+  noFirstReplicas,
   noteRetired,
   reviewBuilds,
   reviewSpaces,
@@ -39,7 +39,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   scheduleTurn(replicas);
   for (const { partitionId, origin } of map.entries.values()) {
     if (replicas.partitions.has(partitionId)) continue;
-    const first = origin.kind === 'created' ? origin : nobody;
+    const first = origin.kind === 'created' ? origin : noFirstReplicas;
     const partition = addPartition(replicas, partitionId, first);
     const parent = origin.kind === 'split' && replicas.partitions.get(origin.parentId);
     // The parent's leader will lead the new partition, so a node without a replica need not search

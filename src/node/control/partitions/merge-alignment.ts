@@ -55,7 +55,9 @@ function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, 
     isCallable(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
   // A voter on the host of a new one has to go.
   const stayPriority = (nodeId: NodeId): number =>
-    siblingIds(control.cluster.map.sites, nodeId, voters).length > 0 ? -1 : Number(isUsable(nodeId));
+    siblingIds(control.cluster.map.sites, nodeId, voters).length > 0
+      ? -1
+      : Number(isUsable(nodeId));
   const replaced = surplusVoters
     .toSorted((one, other) => stayPriority(other) - stayPriority(one))
     .slice(Math.max(0, surplusVoters.length - newCount));

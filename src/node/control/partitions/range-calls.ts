@@ -17,7 +17,7 @@ import {
   ledPartition,
   missingForRanges,
   partitionOf,
-  securedVersion,
+  recoverableRangeVersion,
 } from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { checkOpen, nowMs, systemTypes } from '../../shared/index.ts';
@@ -69,7 +69,11 @@ async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   const source = control.replicas.partitions.get(step.sourceId);
   if (source === undefined || !hasReplica(source)) return;
   const limits = { deadlineMs: nowMs(control) + control.settings.electionMs, signal: undefined };
-  await poll(control.peers, limits, () => securedVersion(control.replicas, source) >= step.version);
+  await poll(
+    control.peers,
+    limits,
+    () => recoverableRangeVersion(control.replicas, source) >= step.version,
+  );
 }
 
 interface ReplicaFacts {
@@ -88,7 +92,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
     // A split stays in the map for as long as it can be given up.
     const isOpen = awaitsSource(control.replicas, partition);
     return {
-      storedVersion: isOpen ? 0 : securedVersion(control.replicas, partition),
+      storedVersion: isOpen ? 0 : recoverableRangeVersion(control.replicas, partition),
       missingMethods: missingForRanges(partition),
     };
   },

@@ -22,7 +22,9 @@ export function checkSameMachine(
   const source = instanceOf(partitionOf(control.replicas, sourceId).machine);
   const targetPartition = control.replicas.partitions.get(targetId);
   const target =
-    targetPartition === undefined ? source && control.settings.stateMachine?.(targetId) : targetPartition.machine;
+    targetPartition === undefined
+      ? source && control.settings.stateMachine?.(targetId)
+      : targetPartition.machine;
   if (instanceOf(target)?.machine !== source?.machine)
     throw partitionRefused(
       sourceId,

@@ -6,7 +6,7 @@ import {
   dropRetired,
   repeatCampaigns,
   stopStrandedSources,
-  storeRanges,
+  takeDueRangeSnapshots,
 } from '../../replica/index.ts';
 import { fetchMap, followMap } from '../map/map-commands.ts';
 import type { Control } from '../state/context.ts';
@@ -26,7 +26,7 @@ export function tickMap(control: Control): void {
   driveChanges(control);
   tickNaming(control);
   dropRetired(control.replicas);
-  storeRanges(control.replicas, isRound);
+  takeDueRangeSnapshots(control.replicas, isRound);
   if (!isRound) return;
   stopStrandedSources(control.replicas);
   examineStrays(control);

@@ -108,7 +108,11 @@ function plausibleReadings(control: Control): ClockReading[] {
   return readings.filter(({ wallMs }) => isPlausible(wallMs));
 }
 
-function targetTimeMs({ time }: Control, readings: readonly ClockReading[], timeMs: number): number {
+function targetTimeMs(
+  { time }: Control,
+  readings: readonly ClockReading[],
+  timeMs: number,
+): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
   const isFresh = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';

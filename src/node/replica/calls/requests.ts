@@ -14,14 +14,14 @@ import { isGettingReplicas } from '../../peers/index.ts';
 import type { CommitResult, Probe, ReadResult, Wait } from '../../shared/index.ts';
 import { checkOpen, readProbe, waited } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
-import { refused } from '../machine-failed.ts';
+import { refusedByMachine } from '../machine-failed.ts';
 import { noReplica } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
-import { tryShare } from '../proposals/shared-proposals.ts';
+import { tryShareProposal } from '../proposals/shared-proposals.ts';
 import type { Write } from '../proposals/write.ts';
 import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import { awaitedParent } from '../ranges/split.ts';
-import { knownIndex, queryLimitsOf, type Read, submitWaiting } from '../reads/consistency.ts';
+import { knownIndex, queryLimitsOf, type Read, submitWaitingRead } from '../reads/consistency.ts';
 import { isReadable, positionOf } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
@@ -70,7 +70,7 @@ export function writeHere(
 ): Promise<CommitResult> {
   checkServing(replicas, partition);
   try {
-    const shared = tryShare(replicas, partition, write, rangeVersion, probe);
+    const shared = tryShareProposal(replicas, partition, write, rangeVersion, probe);
     return shared ?? writeAlone(replicas, partition, write, rangeVersion, probe);
   } catch (error) {
     probe?.fail(error);
@@ -110,7 +110,7 @@ export async function readHere(
       ? positionOf(partition)
       : await waited<ReadResult>(read, (wait) => {
           if (isRefused) throw notLeader(replicas, partition);
-          submitWaiting(replicas, partition, wait, index ?? consistency);
+          submitWaitingRead(replicas, partition, wait, index ?? consistency);
         });
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
     probe.succeed(result);
@@ -185,7 +185,7 @@ async function answerOf(
   const answer = await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
     runQuery().then(
       (value) => wait.succeed(value),
-      (error: unknown) => wait.fail(refused('query', error)),
+      (error: unknown) => wait.fail(refusedByMachine('query', error)),
     );
   });
   if (answer instanceof Uint8Array) return answer;

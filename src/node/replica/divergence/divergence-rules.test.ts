@@ -22,13 +22,13 @@ import {
   type Outcomes,
 } from '../state/outcomes.ts';
 import {
-  areAllAlone,
-  type Circle,
   differenceOf,
+  doAllDiffer,
   isBinding,
   isOverruled,
   isWorse,
   judge,
+  type ReplicaGroup,
   sourcesOf,
   weightOf,
 } from './divergence-rules.ts';
@@ -36,7 +36,7 @@ import { newDoubt } from './divergences.ts';
 
 const { replicas } = comparedReplica();
 
-function circleOf(voters: string, more: Partial<Circle> = {}): Circle {
+function circleOf(voters: string, more: Partial<ReplicaGroup> = {}): ReplicaGroup {
   const members = Array.from(voters);
   return { nodeId: 'a', members, voters: members, reachable: members.slice(1), ...more };
 }
@@ -54,7 +54,10 @@ function doubtOf(difference: Difference, groups?: string, more: Partial<Doubt> =
   };
 }
 
-function rulingOf(doubt: Doubt, more: Partial<Outcomes & Circle & { ageMs: number }> = {}): string {
+function rulingOf(
+  doubt: Doubt,
+  more: Partial<Outcomes & ReplicaGroup & { ageMs: number }> = {},
+): string {
   return judge({ ...newOutcomes(), ...more }, doubt, { ...circleOf('abc'), ageMs: 0, ...more });
 }
 
@@ -113,7 +116,7 @@ test('a missing write weighs more than another value, and other values weigh the
 
 test('it takes three different states to say that none is a measure', () => {
   const verdicts = ['a b', 'a b c', 'a b c d', 'a b cd'].map(groupsOf);
-  assert.deepEqual(verdicts.map(areAllAlone), [false, true, true, false]);
+  assert.deepEqual(verdicts.map(doAllDiffer), [false, true, true, false]);
   assert.equal(rulingOf(doubtOf('lacking', 'a b c')), 'dropped');
   assert.equal(rulingOf(doubtOf('misfit', 'a b c')), 'fenced');
 });

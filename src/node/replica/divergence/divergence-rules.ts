@@ -12,7 +12,7 @@ import { type Difference, type Doubt, differences, type Outcomes } from '../stat
 type Groups = Verdict['groups'];
 
 /** A replica and its partition's members. */
-export interface Circle {
+export interface ReplicaGroup {
   readonly nodeId: NodeId;
   readonly members: readonly NodeId[];
   readonly voters: readonly NodeId[];
@@ -43,7 +43,11 @@ export function differenceOf(ownMark: number, peerMark: number): Difference | un
   const differing = ownMark ^ peerMark;
   if ((differing & ~(markBits.told | markBits.misfit)) === 0) return isTold ? 'result' : undefined;
   if (differing & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
-  if (peerStatus === statuses.success && ownStatus !== peerStatus && (isTold || ownStatus === statuses.bug))
+  if (
+    peerStatus === statuses.success &&
+    ownStatus !== peerStatus &&
+    (isTold || ownStatus === statuses.bug)
+  )
     return 'lacking';
   if (isTold) return ownStatus === peerStatus ? 'effects' : 'surplus';
   return ownMark & markBits.told ? undefined : 'untold';
@@ -59,7 +63,7 @@ export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
 }
 
 /** Whether no two replicas agree. It takes three to say so: of two, one may simply be wrong. */
-export function areAllAlone(groups: Groups): boolean {
+export function doAllDiffer(groups: Groups): boolean {
   return groups.length >= 3 && groups.every(({ length }) => length === 1);
 }
 
@@ -72,7 +76,7 @@ function groupsOf({ groups, outcomes }: Doubt): Groups {
   return groups ?? [...byOutcome.values()];
 }
 
-function majorityOf(doubt: Doubt, { voters }: Circle): readonly NodeId[] | undefined {
+function majorityOf(doubt: Doubt, { voters }: ReplicaGroup): readonly NodeId[] | undefined {
   return groupsOf(doubt).find(
     (group) => 2 * group.filter((nodeId) => voters.includes(nodeId)).length > voters.length,
   );
@@ -85,7 +89,7 @@ function majorityOf(doubt: Doubt, { voters }: Circle): readonly NodeId[] | undef
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
   doubt: Doubt,
-  { dissenter, ...replicaGroup }: Circle & { readonly dissenter: NodeId },
+  { dissenter, ...replicaGroup }: ReplicaGroup & { readonly dissenter: NodeId },
 ): boolean {
   if (!doubt.isChecked) return false;
   const isInMajority = majorityOf(doubt, replicaGroup)?.includes(replicaGroup.nodeId);
@@ -101,7 +105,7 @@ export function isOverruled(
 export function judge(
   { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
   doubt: Doubt,
-  { ageMs, ...replicaGroup }: Circle & { readonly ageMs: number },
+  { ageMs, ...replicaGroup }: ReplicaGroup & { readonly ageMs: number },
 ): 'dropped' | 'open' | 'fenced' {
   const { difference, isChecked } = doubt;
   const undecided = isChecked ? 'dropped' : 'open';
@@ -110,14 +114,15 @@ export function judge(
   const groups = groupsOf(doubt);
   // If all replicas differ, none is the reference. But an SQL statement never fails to prepare by
   // chance, so it counts even then.
-  if (difference !== 'misfit' && areAllAlone(groups)) return undecided;
+  if (difference !== 'misfit' && doAllDiffer(groups)) return undecided;
   if (doubt.groups === undefined) {
     if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
     const mayBeHarmless = difference === 'result' && !doubt.isResumed;
     if (mayBeHarmless && (isChecked || ageMs < graceMs)) return undecided;
   }
   const differsOnlyInValues = !isWorse(difference, 'effects');
-  if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1)) return 'fenced';
+  if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1))
+    return 'fenced';
   // If two replicas succeed differently, the service may be one on which all replicas differ. If
   // callers were given the outcomes of both, neither can serve as the reference for the other.
   const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
@@ -133,12 +138,13 @@ export function judge(
  * The replicas whose state may replace this one without an operator: they are a majority, have what
  * callers were given, and lack no success that a caller got from here.
  */
-export function sourcesOf(outcomes: Outcomes, replicaGroup: Circle): NodeId[] {
+export function sourcesOf(outcomes: Outcomes, replicaGroup: ReplicaGroup): NodeId[] {
   const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
   if (doubt === undefined || !doubt.isFenced || !doubt.isChecked || !doubt.isTold) return [];
   const majority = majorityOf(doubt, replicaGroup) ?? [];
   if (![...doubt.dissenters].every((dissenter) => majority.includes(dissenter))) return [];
-  if (majority.some((nodeId) => nodeId === replicaGroup.nodeId || contradicted.has(nodeId))) return [];
+  if (majority.some((nodeId) => nodeId === replicaGroup.nodeId || contradicted.has(nodeId)))
+    return [];
   return majority.filter(
     (nodeId) => !weights.has(nodeId) && (comparedIndexes.get(nodeId) ?? -1) >= toldIndex,
   );

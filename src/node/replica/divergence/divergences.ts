@@ -24,11 +24,11 @@ import type { Difference, Doubt } from '../state/outcomes.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 import {
-  areAllAlone,
-  type Circle,
+  doAllDiffer,
   isOverruled,
   isWorse,
   judge,
+  type ReplicaGroup,
   sourcesOf,
 } from './divergence-rules.ts';
 import { compareTopic, verifyMsMax } from './leader-comparison.ts';
@@ -54,7 +54,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   assert(dissenter !== replicas.settings.nodeId, 'a dissenter is another replica');
   const outcomes = outcomesOf(partition);
   const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
-  outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || areAllAlone(verdict.groups));
+  outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || doAllDiffer(verdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
   const former = outcomes.doubt;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
@@ -179,7 +179,7 @@ export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
   );
 }
 
-function replicaGroupOf(replicas: Replicas, partition: Partition): Circle {
+function replicaGroupOf(replicas: Replicas, partition: Partition): ReplicaGroup {
   const members = replicaNodes(replicas, partition);
   return {
     nodeId: replicas.settings.nodeId,

@@ -13,7 +13,7 @@ import { memberCountMax } from '../../../base/node-limits.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { narrowed, rootFocus } from '../../../services/state/outline.ts';
+import { narrowDifference, rootFocus } from '../../../services/state/outline.ts';
 import type { Topic } from '../../peers/index.ts';
 import { backOff, callPeer, hasContact, isUnknownCall, takesCalls } from '../../peers/index.ts';
 import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/index.ts';
@@ -24,7 +24,7 @@ import { comparisonsOf, type Sample } from '../state/divergence.ts';
 import type { Partition } from '../state/partition.ts';
 import {
   checkpointComparisonId,
-  refused,
+  refusedSample,
   type SampleRequest,
   sampleTopic,
 } from './state-sample.ts';
@@ -122,7 +122,7 @@ async function differingPath(
     const [one, other] = samples.values();
     if (one?.kind !== 'taken' || other?.kind !== 'taken') break;
     try {
-      const next = narrowed(focus, one.bytes, other.bytes);
+      const next = narrowDifference(focus, one.bytes, other.bytes);
       if (next === undefined) break;
       position = next;
     } catch (error) {
@@ -169,8 +169,8 @@ async function requestSample(
   const isOwn = nodeId === replicas.settings.nodeId;
   for (let attempt = 0; ; attempt++) {
     if (!isOwn && !hasContact(replicas.peers, nodeId))
-      return refused('there is no contact with it');
-    if (!isOwn && !takesCalls(replicas.peers, nodeId)) return refused(earlierRelease);
+      return refusedSample('there is no contact with it');
+    if (!isOwn && !takesCalls(replicas.peers, nodeId)) return refusedSample(earlierRelease);
     try {
       const limits = {
         deadlineMs: Math.min(deadlineMs, callDeadlineMs(replicas)),
@@ -186,7 +186,7 @@ async function requestSample(
       if (!isKommanderError(error)) throw error;
       if (nowMs(replicas) >= deadlineMs) return { kind: 'pending' };
       if (error.code !== 'QUEUE_FULL')
-        return refused(isUnknownCall(error) ? earlierRelease : error.message);
+        return refusedSample(isUnknownCall(error) ? earlierRelease : error.message);
       await backOff(replicas.peers, { deadlineMs, signal: undefined }, attempt);
     }
   }

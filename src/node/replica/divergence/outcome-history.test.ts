@@ -18,8 +18,8 @@ import {
   outcomeAt,
   outcomeBytes,
   outcomeIn,
+  outcomeRangesOf,
   outcomesOf,
-  stretchesOf,
   trailLimits,
   viewOf,
 } from './outcome-history.ts';
@@ -37,7 +37,7 @@ function propose({ partition }: ComparedReplica, firstIndex: number, more: objec
 
 function toldIndexes({ partition }: ComparedReplica): number[] {
   const all = { afterIndex: 0, throughIndex: Infinity };
-  return stretchesOf(outcomesOf(partition).trail, all).flatMap((stretch) =>
+  return outcomeRangesOf(outcomesOf(partition).trail, all).flatMap((stretch) =>
     Array.from({ length: stretch.bytes.byteLength / outcomeBytes }, (_, at) =>
       viewOf(stretch).getInt32(at * outcomeBytes, true) & told ? stretch.fromIndex + at : [],
     ).flat(),
@@ -55,7 +55,7 @@ test('an outcome is found by its index, and an entry that is no command has none
     indexes.map((index) => outcomeAt(trail, index)),
     expected,
   );
-  const stretches = stretchesOf(trail, { afterIndex: 0, throughIndex: 50 });
+  const stretches = outcomeRangesOf(trail, { afterIndex: 0, throughIndex: 50 });
   assert.deepEqual(
     indexes.map((index) => outcomeIn(stretches, index)),
     expected,
@@ -68,7 +68,7 @@ test('stretches have exactly the indexes that are asked for, across chunks', () 
   const replica = comparedReplica();
   replica.apply(...successes(1, 30));
   const shapeOf = (afterIndex: number, throughIndex: number): string[] =>
-    stretchesOf(outcomesOf(replica.partition).trail, { afterIndex, throughIndex }).map(
+    outcomeRangesOf(outcomesOf(replica.partition).trail, { afterIndex, throughIndex }).map(
       (stretch) =>
         `${stretch.bytes.byteLength / outcomeBytes} from ${viewOf(stretch).getInt32(4, true)}`,
     );

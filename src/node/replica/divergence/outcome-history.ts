@@ -141,7 +141,7 @@ function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogInd
 }
 
 /** The trail's outcomes after `afterIndex`, through `throughIndex`. The bytes are not copied. */
-export function stretchesOf(
+export function outcomeRangesOf(
   trail: readonly Chunk[],
   { afterIndex, throughIndex }: { readonly afterIndex: LogIndex; readonly throughIndex: LogIndex },
 ): OutcomeRange[] {
@@ -161,7 +161,7 @@ export function stretchesOf(
 
 /** A string that is equal for equal outcomes; undefined if the trail lacks the index. */
 export function outcomeAt(trail: readonly Chunk[], index: LogIndex): string | undefined {
-  return outcomeIn(stretchesOf(trail, { afterIndex: index - 1, throughIndex: index }), index);
+  return outcomeIn(outcomeRangesOf(trail, { afterIndex: index - 1, throughIndex: index }), index);
 }
 
 /** As `outcomeAt`. */

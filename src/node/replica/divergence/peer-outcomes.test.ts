@@ -12,8 +12,12 @@ import {
   success,
   told,
 } from '../../../../test/support/compared-replica.ts';
-import { outcomesOf, stretchesOf } from './outcome-history.ts';
-import { type OutcomesRequest, type OutcomesResponse, takeAnswer } from './peer-outcomes.ts';
+import { outcomeRangesOf, outcomesOf } from './outcome-history.ts';
+import {
+  compareWithPeerOutcomes,
+  type OutcomesRequest,
+  type OutcomesResponse,
+} from './peer-outcomes.ts';
 import type { DoubtFacts } from './stored-divergences.ts';
 
 interface Telling extends Partial<OutcomesResponse & OutcomesRequest> {
@@ -26,10 +30,10 @@ function tell(replica: ComparedReplica, outcomes: Hashed[], telling: Telling = {
   const other = comparedReplica();
   other.apply(...outcomes);
   const question = { partitionId: 1, afterIndex, throughIndex, doubtIndex };
-  const stretches = stretchesOf(outcomesOf(other.partition).trail, question);
+  const stretches = outcomeRangesOf(outcomesOf(other.partition).trail, question);
   const usual = { stretches, doubtedOutcome: undefined, doubt: undefined, isChecked: false };
   const answer = { ...question, ...usual, ...telling };
-  takeAnswer(replica.replicas, replica.partition, { peer, question, answer });
+  compareWithPeerOutcomes(replica.replicas, replica.partition, { peer, question, answer });
 }
 
 function replicaWith(...outcomes: Hashed[]): ComparedReplica {

@@ -19,8 +19,8 @@ import {
   outcomeAt,
   outcomeBytes,
   outcomeIn,
+  outcomeRangesOf,
   outcomesOf,
-  stretchesOf,
   viewOf,
 } from './outcome-history.ts';
 import type { DoubtFacts } from './stored-divergences.ts';
@@ -52,7 +52,11 @@ interface Reply {
   readonly answer: OutcomesResponse;
 }
 
-export function takeAnswer(replicas: Replicas, partition: Partition, reply: Reply): void {
+export function compareWithPeerOutcomes(
+  replicas: Replicas,
+  partition: Partition,
+  reply: Reply,
+): void {
   const { peer, question, answer } = reply;
   assert(peer !== replicas.settings.nodeId, 'a replica does not ask itself');
   assert(answer.partitionId === partition.id, 'an answer is taken by its own partition');
@@ -64,7 +68,8 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
   comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
   if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
   else weights.delete(peer);
-  if (majorityLacksForgottenOutcome(replicas, partition, answer)) noteContradiction(partition, peer);
+  if (majorityLacksForgottenOutcome(replicas, partition, answer))
+    noteContradiction(partition, peer);
   for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
     if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
       raiseDoubt(replicas, partition, evidence);
@@ -139,7 +144,7 @@ function worstDifference(partition: Partition, { peer, answer }: Reply): Evidenc
     const peerView = viewOf(peerRange);
     const afterIndex = peerRange.fromIndex - 1;
     const throughIndex = afterIndex + Math.floor(peerView.byteLength / outcomeBytes);
-    for (const ownRange of stretchesOf(outcomes.trail, { afterIndex, throughIndex })) {
+    for (const ownRange of outcomeRangesOf(outcomes.trail, { afterIndex, throughIndex })) {
       const view = viewOf(ownRange);
       const shift = (ownRange.fromIndex - peerRange.fromIndex) * outcomeBytes;
       for (let offset = 0; offset < view.byteLength; offset += outcomeBytes) {

@@ -45,7 +45,12 @@ export function compareAtCheckpoint(
   if (partition.machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   // Nobody asks for the checkpoints that a start applies again.
   if (replicas.node.isReplaying || partition.raft.progress.size < 2) return;
-  const sampleRequest = { partitionId: partition.id, index, isOnlyIfSmall: false, focus: undefined };
+  const sampleRequest = {
+    partitionId: partition.id,
+    index,
+    isOnlyIfSmall: false,
+    focus: undefined,
+  };
   void sampleOf(replicas, partition, { ...sampleRequest, comparisonId: checkpointComparisonId });
   if (!isLeading(replicas, partition)) return;
   const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
@@ -66,7 +71,11 @@ export function tickComparisons(replicas: Replicas): void {
   }
 }
 
-function beginComparison(replicas: Replicas, partition: Partition, { lastIndex, awaitedIndex }: Due): void {
+function beginComparison(
+  replicas: Replicas,
+  partition: Partition,
+  { lastIndex, awaitedIndex }: Due,
+): void {
   const { comparisons } = replicas;
   const { comparedIndex, isLarge } = comparisonsOf(comparisons, partition.id);
   if (comparedIndex >= lastIndex || isLarge) return;

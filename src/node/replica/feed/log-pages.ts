@@ -17,8 +17,8 @@ import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../..
 import type { Topic } from '../../peers/index.ts';
 import { checkOpen, nowMs, waited, withPayload } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging-replica.ts';
-import { stepIn } from '../range-versions.ts';
-import { decidedEntries } from '../skip-gate.ts';
+import { rangeStepIn } from '../range-versions.ts';
+import { entriesAfterSkips } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';
 import { within } from '../state/log-pages.ts';
@@ -92,7 +92,7 @@ export async function servePage(
   waiting: Waiting,
 ): Promise<PageAnswer> {
   checkOpen(replicas);
-  const partition = withLog(replicas, partitionId);
+  const partition = partitionWithLog(replicas, partitionId);
   if (partition === undefined) return { kind: 'missing', firstIndex: undefined };
   const { log } = partition.raft;
   const missing = { kind: 'missing', firstIndex: log.compactedIndex + 1 } as const;
@@ -151,7 +151,10 @@ export async function storedPage(
 }
 
 /** The partition, if this node has a log of it. */
-export function withLog(replicas: Replicas, partitionId: PartitionId): Partition | undefined {
+export function partitionWithLog(
+  replicas: Replicas,
+  partitionId: PartitionId,
+): Partition | undefined {
   const partition =
     replicas.partitions.get(partitionId) ??
     [...replicas.ranges.retired].find((each) => each.id === partitionId && !isLogDropped(each));
@@ -212,8 +215,8 @@ function shownEntries(
   entries: readonly Entry[],
 ): readonly Entry[] {
   const { version, sealedFor } = partition.ranging.applied;
-  return decidedEntries(replicas, partition, entries).map((entry) => {
-    const step = stepIn(entry);
+  return entriesAfterSkips(replicas, partition, entries).map((entry) => {
+    const step = rangeStepIn(entry);
     const isVoid = step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
     return isVoid ? withPayload(entry, undefined) : entry;
   });
@@ -230,7 +233,7 @@ async function appliedEntries(
   const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
   const pageEnd = Math.min(applying.lastApplied + 1, fromIndex + pageEntriesMax);
   const isGone = (): boolean =>
-    fromIndex <= log.compactedIndex || withLog(replicas, partitionId) === undefined;
+    fromIndex <= log.compactedIndex || partitionWithLog(replicas, partitionId) === undefined;
   if (fromIndex >= pageEnd || isGone()) return [];
   const { tail, tailFirstIndex } = log;
   if (fromIndex >= tailFirstIndex) {

@@ -50,7 +50,7 @@ function isBehind(partition: Partition): boolean {
 }
 
 /** Whether the tick timer must check the replica for lag, even if it is idle and gets no ticks. */
-export function needsSurvey(partition: Partition): boolean {
+export function needsLagCheck(partition: Partition): boolean {
   return isLagging(partition) || isBehind(partition);
 }
 
@@ -91,7 +91,7 @@ export function notePeerPositions({ raft, lag }: Partition): void {
  * Notes that a peer has served a caller in this replica's place, so that no later read here shows
  * an older state. That holds also for a replica that is yet to arrive.
  */
-export function noteShown(replicas: Replicas, partition: Partition, index: LogIndex): void {
+export function noteServedByPeer(replicas: Replicas, partition: Partition, index: LogIndex): void {
   if (index <= partition.lag.shownIndex) return;
   partition.lag.shownIndex = index;
   if (hasReplica(partition)) watch(replicas, partition);

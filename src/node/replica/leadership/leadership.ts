@@ -37,7 +37,9 @@ export function noteSoftState(replicas: Replicas, partition: Partition, { role }
 }
 
 function settleLeaderWaits({ leadership }: Partition, leader: NodeId): void {
-  leadership.waits.settle((wantedLeader) => ((wantedLeader ?? leader) === leader ? leader : undefined));
+  leadership.waits.settle((wantedLeader) =>
+    (wantedLeader ?? leader) === leader ? leader : undefined,
+  );
 }
 
 /**
@@ -120,7 +122,9 @@ export function expireLeaderWaits(replicas: Replicas, partition: Partition): voi
   const leader = leaderNode(replicas, partition);
   if (leader !== undefined) settleLeaderWaits(partition, leader);
   waits.expire(nowMs(replicas), (wantedLeader) =>
-    wantedLeader === undefined ? noLeader(replicas, partition) : transferTimeout(partition, wantedLeader),
+    wantedLeader === undefined
+      ? noLeader(replicas, partition)
+      : transferTimeout(partition, wantedLeader),
   );
 }
 

@@ -8,7 +8,7 @@ import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
 import { screenAppend } from '../ranges/message-filter.ts';
 import { breaksPromise } from '../reads/promises.ts';
-import { passesGate } from '../skip-gate.ts';
+import { passesSkipGate } from '../skip-gate.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -43,7 +43,7 @@ export function receiveForPartition(
     return;
   }
   const mayBeGated = isForReplica && replicas.skips.decided.size > 0;
-  if (mayBeGated && !passesGate(replicas, partition, from)) return;
+  if (mayBeGated && !passesSkipGate(replicas, partition, from)) return;
   switch (item.kind) {
     case 'raft':
       receiveMessage(replicas, partition, from, item);

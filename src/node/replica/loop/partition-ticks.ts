@@ -4,11 +4,11 @@
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
-import { cannotStore, needsSurvey } from '../lag/lagging-replica.ts';
+import { cannotStore, needsLagCheck } from '../lag/lagging-replica.ts';
 import { repeatHandOver } from '../leadership/handing-over.ts';
 import { expireLeaderWaits } from '../leadership/leadership.ts';
 import { advanceReadmissions, noteCommitIndex } from '../membership/readmission-leader.ts';
-import { timedOut } from '../proposals/errors.ts';
+import { proposalTimedOut } from '../proposals/errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { awaitsPromise } from '../reads/promises.ts';
 import { sweepReads } from '../reads/reads.ts';
@@ -54,7 +54,7 @@ export function sweepPartitions(replicas: Replicas): void {
       expireProposals(replicas, partition);
       sweepReads(replicas, partition);
       expireLeaderWaits(replicas, partition);
-      partition.membership.waits.expire(nowMs(replicas), () => timedOut(partition));
+      partition.membership.waits.expire(nowMs(replicas), () => proposalTimedOut(partition));
     } else if (!needsTimer(replicas, partition)) {
       unwatch(replicas, partition);
       replicas.owner.onUnwatched(partition);
@@ -100,7 +100,7 @@ function needsTimer(replicas: Replicas, partition: Partition): boolean {
   const { raft, quiet, machine, ranging } = partition;
   // A replica that has stopped while asleep (`ticks/sleeping.ts`) has yet to tell its peers.
   if (partition.stopped !== undefined) return quiet.sleep !== undefined;
-  if (hasReplica(partition) ? needsSurvey(partition) : isLagging(partition)) return true;
+  if (hasReplica(partition) ? needsLagCheck(partition) : isLagging(partition)) return true;
   const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;

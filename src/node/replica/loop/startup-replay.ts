@@ -7,8 +7,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { isBorrowed } from '../../shared/index.ts';
-import { noteShown } from '../lag/lagging-replica.ts';
-import { lackedVersion, machineFailed } from '../machine-failed.ts';
+import { noteServedByPeer } from '../lag/lagging-replica.ts';
+import { machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
 import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
@@ -86,10 +86,11 @@ export async function restoreAll(
  * splits, which have no state without it. Any other error ends the start.
  */
 function stopForVersion(replicas: Replicas, partition: Partition, error: unknown): void {
-  if (lackedVersion(error) !== undefined) return replicas.loop.stopPartition(partition, error);
+  if (missingVersionOf(error) !== undefined) return replicas.loop.stopPartition(partition, error);
   const space = spaceHere(replicas, partition.id);
   const source = [...replicas.partitions.values()].find(
-    ({ id, stopped }) => lackedVersion(stopped) !== undefined && spaceHere(replicas, id) === space,
+    ({ id, stopped }) =>
+      missingVersionOf(stopped) !== undefined && spaceHere(replicas, id) === space,
   );
   if (source === undefined || !isBorrowed(partition.storage.durableBase)) throw error;
   const failure = machineFailed(partition, 'gets its state from a split', source.stopped);
@@ -146,7 +147,7 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     const watchSwitch = (): void => {
       timer = clock.setTimer(electionMs, () => {
         if (!mayReplayBehind(replicas, partition)) return watchSwitch();
-        noteShown(replicas, partition, partition.applying.restoreThroughIndex);
+        noteServedByPeer(replicas, partition, partition.applying.restoreThroughIndex);
         settle(resolve);
       });
     };

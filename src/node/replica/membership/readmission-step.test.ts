@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isFormerOf, nextReplicaId } from '../../../cluster/roster.ts';
+import { isFormerReplicaIdOf, nextReplicaId } from '../../../cluster/roster.ts';
 import { genesisState } from '../../../cluster/system-state.ts';
 import { changedConfState, isJoint, leaveJoint } from '../../../raft/membership.ts';
 import { type ConfState, emptyConfState, type ReplicaId } from '../../../raft/types.ts';
@@ -76,12 +76,12 @@ test('nothing is proposed in a joint configuration', () => {
 });
 
 test('a replica id identifies its member, and the higher of two ids is the later one', () => {
-  assert.equal(isFormerOf(nextReplicaId(3), 3), true);
-  assert.equal(isFormerOf(nextReplicaId(nextReplicaId(3)), 3), true);
-  assert.equal(isFormerOf(3, 3), false);
-  assert.equal(isFormerOf(3, nextReplicaId(3)), false);
-  assert.equal(isFormerOf(nextReplicaId(3), 4), false);
-  assert.equal(isFormerOf(nextReplicaId(1_024), 1), false);
+  assert.equal(isFormerReplicaIdOf(nextReplicaId(3), 3), true);
+  assert.equal(isFormerReplicaIdOf(nextReplicaId(nextReplicaId(3)), 3), true);
+  assert.equal(isFormerReplicaIdOf(3, 3), false);
+  assert.equal(isFormerReplicaIdOf(3, nextReplicaId(3)), false);
+  assert.equal(isFormerReplicaIdOf(nextReplicaId(3), 4), false);
+  assert.equal(isFormerReplicaIdOf(nextReplicaId(1_024), 1), false);
   assert.deepEqual(formerReplicas(confOf([1, 2, 3], [1_027]), 2_051), [3, 1_027]);
 });
 

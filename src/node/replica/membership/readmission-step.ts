@@ -5,14 +5,14 @@
 // learner that no node answers for. Its presence is the only record that the new one is to become a
 // voter, and it is enough for a new leader to continue.
 
-import { isFormerOf, isRemoved, type Roster } from '../../../cluster/roster.ts';
+import { isFormerReplicaIdOf, isRemoved, type Roster } from '../../../cluster/roster.ts';
 import { type ConfChange, ConfChangeKind, Transition } from '../../../raft/conf-change.ts';
 import { isJoint, membersOf } from '../../../raft/membership.ts';
 import type { ConfState, ReplicaId } from '../../../raft/types.ts';
 
 /** The former replica ids in `conf` of the member whose current id is `present`, ascending. */
 export function formerReplicas(conf: ConfState, present: ReplicaId): ReplicaId[] {
-  return membersOf(conf).filter((replica) => isFormerOf(present, replica));
+  return membersOf(conf).filter((replica) => isFormerReplicaIdOf(present, replica));
 }
 
 /**
@@ -24,7 +24,7 @@ export function isReturning(
   present: ReplicaId,
 ): boolean {
   const isOwn = (replica: ReplicaId): boolean =>
-    replica === present || isFormerOf(present, replica);
+    replica === present || isFormerReplicaIdOf(present, replica);
   return !voters.some(isOwn) && learners.filter(isOwn).length > 1;
 }
 

@@ -16,7 +16,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
 import type { Partition } from '../state/partition.ts';
 import { hasReceipt, keyPrefix } from '../state/sessions.ts';
-import { measureMemory, roomBytesOf } from './memory-usage.ts';
+import { freeMemoryBytesOf, measureMemory } from './memory-usage.ts';
 import { holdsState, needsMemory } from './state-sizes.ts';
 
 /**
@@ -42,11 +42,11 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const { memory } = replicas;
   for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
   const { admittedBytes, status } = memory;
-  if (admittedBytes >= measureAfterBytes && admittedBytes >= roomShare * roomBytesOf(status))
+  if (admittedBytes >= measureAfterBytes && admittedBytes >= roomShare * freeMemoryBytesOf(status))
     measureMemory(replicas);
   const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;
-  const refusal = refusalOf(replicas, partition);
+  const refusal = memoryRefusalOf(replicas, partition);
   if (refusal === undefined || isDuplicate(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
@@ -56,14 +56,17 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
  */
 function isDuplicate({ sessionTable }: Partition, { once }: Write): boolean {
   if (once?.idempotencyKey === undefined) return false;
-  return hasReceipt(sessionTable, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
+  return hasReceipt(sessionTable, {
+    session: keyPrefix + once.idempotencyKey,
+    sequence: once.sequence,
+  });
 }
 
 /**
  * Makes the error for a write that adds data to the partition now; undefined if such a write is
  * allowed.
  */
-export function refusalOf(
+export function memoryRefusalOf(
   replicas: Replicas,
   partition: Partition,
 ): (() => KommanderError) | undefined {

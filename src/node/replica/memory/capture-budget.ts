@@ -6,7 +6,7 @@ import { memoryShares } from '../../../base/thresholds.ts';
 import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
 import { isNodeStopped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { takingTurns } from '../turns.ts';
+import { periodicYielder } from '../turns.ts';
 
 /**
  * No entry may be applied until this function and the machine's method for `purpose` have returned.
@@ -22,7 +22,7 @@ export async function captureState(
   const { memory } = replicas;
   // The other half is for captures that begin meanwhile.
   const budgetBytes = Math.floor(freeBytes(replicas) / 2);
-  const yieldToEventLoop = takingTurns(replicas);
+  const yieldToEventLoop = periodicYielder(replicas);
   let heldBytes = 0;
   if (budgetBytes <= 0) return () => {};
   memory.capturedBytes += budgetBytes;

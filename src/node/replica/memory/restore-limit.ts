@@ -9,8 +9,8 @@ import type { NodeSettings } from '../../shared/index.ts';
 import { exhaustedLimit, machinePart, partOf } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { takingTurns } from '../turns.ts';
-import { holdsState, usedBy } from './state-sizes.ts';
+import { periodicYielder } from '../turns.ts';
+import { holdsState, memoryUseOf } from './state-sizes.ts';
 
 const mib = 1_048_576;
 /**
@@ -36,7 +36,7 @@ export function restorePacing(
   partition: Partition,
   { byteLength }: { readonly byteLength: number },
 ): (readBytes: number) => Promise<void> {
-  const yieldToEventLoop = takingTurns(replicas);
+  const yieldToEventLoop = periodicYielder(replicas);
   return async (readBytes) => {
     if (partition.id !== 0) checkFits(replicas, partition, { partition, readBytes, byteLength });
     await yieldToEventLoop();
@@ -86,7 +86,7 @@ function checkFits(
   restoring?: RestoreProgress,
 ): MemoryReading | undefined {
   const { nodeId, memoryBytesMax } = replicas.settings;
-  const { imminentHeapBytes } = usedBy(partition.machine);
+  const { imminentHeapBytes } = memoryUseOf(partition.machine);
   const reading = readingOf(replicas.settings, imminentHeapBytes);
   if (reading === undefined) return undefined;
   replicas.memory.firstReading ??= reading;

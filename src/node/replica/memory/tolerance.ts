@@ -23,19 +23,24 @@ const slack = 0.03;
 const toleratedFullness = 1.06;
 
 /** The fullness of a limit from which writes are refused now. Called once per measurement. */
-export function refusalMark(
+export function refusalThreshold(
   replicas: Replicas,
   figures: Figures,
   { limit, fullness }: { readonly limit: 'heap' | 'resident'; readonly fullness: number },
 ): number {
   const { status, phase } = replicas.memory;
-  const threshold = isGuardRequested(replicas) ? 1 : toleratedThreshold(replicas, figures, limit, fullness);
-  if (isShort(status)) return threshold === 1 ? fullnessMarks.relieved : threshold - slack / 2;
-  return phase === 'snapshotting' && limit === 'heap' ? threshold * fullnessMarks.fullInSnapshot : threshold;
+  const threshold = isGuardRequested(replicas)
+    ? 1
+    : toleratedThreshold(replicas, figures, limit, fullness);
+  if (isShortOfMemory(status))
+    return threshold === 1 ? fullnessMarks.relieved : threshold - slack / 2;
+  return phase === 'snapshotting' && limit === 'heap'
+    ? threshold * fullnessMarks.fullInSnapshot
+    : threshold;
 }
 
 /** Whether writes are refused for lack of memory, and not for a quota. */
-export function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
+export function isShortOfMemory({ isRefusing, nearestLimit }: MemoryStatus): boolean {
   return isRefusing && nearestLimit !== 'quota';
 }
 

@@ -13,7 +13,7 @@ import { isLagging } from '../state/lag.ts';
 import { missedRemovalOf, type Partition } from '../state/partition.ts';
 
 /** NO_LEADER for a write. */
-export function unledWrite(replicas: Replicas, partition: Partition): KommanderError {
+export function noLeaderForWrite(replicas: Replicas, partition: Partition): KommanderError {
   return noLeader(replicas, partition, 'nothing was written, try again');
 }
 
@@ -28,7 +28,7 @@ export function noReplica(replicas: Replicas, partition: Partition): KommanderEr
   );
 }
 
-export function dropped(partition: Pick<Partition, 'id'>): KommanderError {
+export function proposalDropped(partition: Pick<Partition, 'id'>): KommanderError {
   return new KommanderError(
     `the leader of partition ${partition.id} is giving up its leadership; nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
@@ -45,8 +45,8 @@ export function diskFull(replicas: Replicas, partition: Partition): KommanderErr
 }
 
 /** The write never left the queue, so it has not been written. */
-export function neverTaken(replicas: Replicas, partition: Partition): KommanderError {
-  if (leaderNode(replicas, partition) === undefined) return unledWrite(replicas, partition);
+export function proposalNotAccepted(replicas: Replicas, partition: Partition): KommanderError {
+  if (leaderNode(replicas, partition) === undefined) return noLeaderForWrite(replicas, partition);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
@@ -74,14 +74,14 @@ export function queueFull(replicas: Replicas, partition: Partition): KommanderEr
   );
 }
 
-export function lost(partition: Partition, index: LogIndex): KommanderError {
+export function proposalLost(partition: Partition, index: LogIndex): KommanderError {
   return new KommanderError(
     `another leader of partition ${partition.id} replaced the entry at index ${index} before it was committed; it had no effect, try again`,
     { code: 'PROPOSAL_LOST', details: { partitionId: partition.id, index } },
   );
 }
 
-export function timedOut(partition: Partition): KommanderError {
+export function proposalTimedOut(partition: Partition): KommanderError {
   const reason = isLagging(partition)
     ? `the replica of partition ${partition.id} that took the write lags, and did not apply it in time`
     : `no quorum of partition ${partition.id} answered in time`;
@@ -95,7 +95,7 @@ export function timedOut(partition: Partition): KommanderError {
  * The entries of a batch are sent one after the other, so another leader may have received only the
  * first ones.
  */
-export function cutShort(partition: Partition): KommanderError {
+export function batchCutShort(partition: Partition): KommanderError {
   return outcomeUnknown(partition, 'another leader committed only the first entries of the batch');
 }
 

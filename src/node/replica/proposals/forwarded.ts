@@ -3,14 +3,14 @@
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
-import { FreeKommanderError, KommanderError } from '../../../base/errors.ts';
+import { KommanderError, UntypedKommanderError } from '../../../base/errors.ts';
 import { clientError } from '../../../base/http-errors.ts';
 import { decodeMembershipChanges } from '../../../cluster/membership-changes.ts';
 import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { SessionRequest, OutgoingPayload } from '../../shared/index.ts';
+import type { OutgoingPayload, SessionRequest } from '../../shared/index.ts';
 import {
   decodeSessionRequest,
   isReserved,
@@ -28,9 +28,9 @@ import type { Partition } from '../state/partition.ts';
 import { type PeerOrigin, Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
-import { diskFull, dropped, outcomeUnknown } from './errors.ts';
+import { diskFull, outcomeUnknown, proposalDropped } from './errors.ts';
 import { answerForwarded, answerRefusal } from './forwarding.ts';
-import { awaitApplied, refuse, submitProposal, uncount } from './proposals.ts';
+import { awaitApplied, refuseProposal, submitProposal, uncountProposal } from './proposals.ts';
 
 /** Handles a proposal that another node has forwarded. */
 export function handlePropose(
@@ -54,7 +54,7 @@ export function handlePropose(
   try {
     if (partition.stopped !== undefined) throw partition.stopped;
     if (partition.raft.transferee !== undefined) {
-      throw isDiskFull(replicas) ? diskFull(replicas, partition) : dropped(partition);
+      throw isDiskFull(replicas) ? diskFull(replicas, partition) : proposalDropped(partition);
     }
     if (request === undefined) checkForwarded(replicas, partition, proposal);
     else checkForwardedSizes(replicas, request.commands);
@@ -184,15 +184,15 @@ export function handleProposeResponse(
     const firstIndex = (appended?.firstIndex ?? 0) + entryCount;
     entryCount += proposal.entryCount;
     if (proposal.origin.kind === 'response') {
-      uncount(partition, proposal);
+      uncountProposal(partition, proposal);
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
-      refuse(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
+      refuseProposal(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
     } else if (firstIndex <= partition.applying.lastApplied) {
       // The entries arrived from another leader before this response. They are applied, but their
       // results are gone.
       const error = outcomeUnknown(partition, 'its result is no longer available');
-      refuse(replicas, partition, proposal, error);
+      refuseProposal(replicas, partition, proposal, error);
     } else awaitApplied(partition, proposal, firstIndex, appended.term);
   }
 }
@@ -219,7 +219,7 @@ function refusalOf(
       { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
     );
   }
-  return new FreeKommanderError(message, { code, details });
+  return new UntypedKommanderError(message, { code, details });
 }
 
 /** Fails forwarded writes that were not sent. */
@@ -230,7 +230,7 @@ export function failUnsent(replicas: Replicas, peer: NodeId, items: Frame['items
     if (partition === undefined) continue;
     // If the frame had several items, a part of it may have been sent anyway.
     for (const proposal of takeForwarded(partition, item.requestId))
-      refuse(
+      refuseProposal(
         replicas,
         partition,
         proposal,
@@ -259,7 +259,7 @@ export function failForwardsTo(replicas: Replicas, partition: Partition, peer: N
   for (const [requestId, { leader }] of partition.proposals.forwarded) {
     if (leader !== peer) continue;
     for (const proposal of takeForwarded(partition, requestId))
-      refuse(replicas, partition, proposal, outcomeUnknown(partition, why));
+      refuseProposal(replicas, partition, proposal, outcomeUnknown(partition, why));
   }
 }
 
@@ -272,9 +272,10 @@ export function failForwardsToFormer(replicas: Replicas, partition: Partition): 
   const currentLeader = leaderNode(replicas, partition);
   if (currentLeader === undefined) return;
   for (const [requestId, { leader, proposals }] of partition.proposals.forwarded) {
-    if (leader === currentLeader || proposals.some(({ request }) => request === undefined)) continue;
+    if (leader === currentLeader || proposals.some(({ request }) => request === undefined))
+      continue;
     const why = `"${leader}" has lost the leadership, and has not answered`;
     for (const proposal of takeForwarded(partition, requestId))
-      refuse(replicas, partition, proposal, outcomeUnknown(partition, why));
+      refuseProposal(replicas, partition, proposal, outcomeUnknown(partition, why));
   }
 }

@@ -12,7 +12,7 @@ import { encodePayload, takeRequestId } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Forwarded, PeerOrigin, Proposal } from '../state/proposals.ts';
-import { dropped } from './errors.ts';
+import { proposalDropped } from './errors.ts';
 
 /**
  * Entries that the writes of several callers may have in one message. The leader's queue must have
@@ -123,6 +123,8 @@ export function answerRefusal(
 ): void {
   // An error that stops this node does not concern the caller: its write was not accepted, and it
   // may try again.
-  const { code, message, details } = forwardedErrors.has(error.code) ? error : dropped(partition);
+  const { code, message, details } = forwardedErrors.has(error.code)
+    ? error
+    : proposalDropped(partition);
   answerForwarded(replicas, partition, origin, { refused: { code, message, details } });
 }

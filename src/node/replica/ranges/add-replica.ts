@@ -15,19 +15,23 @@ import { pauseApplying } from '../units/stages.ts';
 export function addPartition(
   replicas: Replicas,
   partitionId: PartitionId,
-  members: FirstReplicas = nobody,
+  members: FirstReplicas = noFirstReplicas,
 ): Partition {
-  const isFirstReplica = [...members.voters, ...members.learners].includes(ownReplicaId(replicas.peers));
-  const index = isFirstReplica ? storedIndex(gapsOf(replicas.cluster.genesis.gaps, partitionId), 0) : 0;
+  const isFirstReplica = [...members.voters, ...members.learners].includes(
+    ownReplicaId(replicas.peers),
+  );
+  const index = isFirstReplica
+    ? storedIndex(gapsOf(replicas.cluster.genesis.gaps, partitionId), 0)
+    : 0;
   const stored = newStoredPartition(partitionId, members, index);
   const partition = replicas.loop.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
-  openOwnStore(replicas, partition);
+  openMachineStore(replicas, partition);
   return partition;
 }
 
 /** Opens the state machine's own durable store, if it has one (and so has `appliedIndex`). */
-export function openOwnStore(replicas: Replicas, partition: Partition): void {
+export function openMachineStore(replicas: Replicas, partition: Partition): void {
   // The machine's own store may have outlived an earlier data directory, so nothing is applied
   // before the index of that store is known.
   if (partition.machine?.appliedIndex !== undefined)
@@ -36,4 +40,4 @@ export function openOwnStore(replicas: Replicas, partition: Partition): void {
     );
 }
 
-export const nobody: FirstReplicas = { voters: [], learners: [] };
+export const noFirstReplicas: FirstReplicas = { voters: [], learners: [] };

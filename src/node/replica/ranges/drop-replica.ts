@@ -13,7 +13,7 @@ import { emptyConfState } from '../../../raft/types.ts';
 import type { RangeState } from '../../shared/index.ts';
 import { encodeDescriptor, nowMs } from '../../shared/index.ts';
 import { failCallersOfRemoved, retirePartition } from '../failure.ts';
-import { lackedVersion } from '../machine-failed.ts';
+import { missingVersionOf } from '../machine-failed.ts';
 import { noReplica } from '../proposals/errors.ts';
 import { isNeededBySplit, partitionMoved } from '../range-versions.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
@@ -21,7 +21,7 @@ import { emptyMachine } from '../snapshots/range-machine.ts';
 import { endSnapshotReceive } from '../snapshots/receiving.ts';
 import { dropHolds } from '../snapshots/retention.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
-import { adoptSnapshot, forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
+import { adoptSnapshot, forgetLatestSnapshot, sweepSnapshots } from '../snapshots/stored.ts';
 import { isApplierBusy } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLogDropped, type Partition } from '../state/partition.ts';
@@ -72,7 +72,7 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
   leaveGroup(raft);
   partition.ranging.applied = emptiedRange;
-  forgetLatest(partition);
+  forgetLatestSnapshot(partition);
   dropHolds(replicas, partition);
   // The state machine is emptied when this base is durable.
   const base = { index, term, confState: emptyConfState, data: emptiedData };
@@ -94,7 +94,7 @@ export function dropRetired(replicas: Replicas): void {
       // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       // Only a node with the right code can tell whether another partition needs this state.
-      if (lackedVersion(partition.stopped) !== undefined) continue;
+      if (missingVersionOf(partition.stopped) !== undefined) continue;
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
       if (needsFinalSnapshot(replicas, partition)) {
@@ -120,7 +120,7 @@ function stopRetired(replicas: Replicas, partition: Partition): void {
     : unknownPartition(replicas.cluster.map, id);
   retirePartition(replicas, partition, goneError);
   endSnapshotReceive(partition);
-  forgetLatest(partition);
+  forgetLatestSnapshot(partition);
 }
 
 /**

@@ -6,14 +6,18 @@
 import { campaign, inheritLeadership } from '../../../raft/raft.ts';
 import type { Term } from '../../../raft/types.ts';
 import { isLeading } from '../replicas.ts';
-import type { Sides } from '../snapshots/range-machine.ts';
+import type { SourceAndTarget } from '../snapshots/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { guard, markDirty } from '../turns.ts';
 
 /** Called once the start of the target's log is durable. @param term of the split's entry */
-export function leadAfterSplit(replicas: Replicas, { source, target }: Sides, term: Term): void {
+export function leadAfterSplit(
+  replicas: Replicas,
+  { source, target }: SourceAndTarget,
+  term: Term,
+): void {
   if (!isLeading(replicas, source) || !mayLead(replicas)) return;
   // Only one process ever leads the source in the split's term, and that process applies the split
   // once.

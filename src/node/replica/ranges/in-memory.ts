@@ -15,7 +15,7 @@ import type { Partition } from '../state/partition.ts';
  * store (one that has `appliedIndex`) cannot, because a restart does not rebuild that store from a
  * log.
  */
-export function canCopy(...partitions: readonly (Partition | undefined)[]): boolean {
+export function canCopyInMemory(...partitions: readonly (Partition | undefined)[]): boolean {
   return partitions.every(
     (each) => each?.machine?.copyRange !== undefined && each.machine.appliedIndex === undefined,
   );
@@ -37,7 +37,7 @@ export function stopStrandedSources(replicas: Replicas): void {
  * merge). Undefined unless a restart would recover that final state, from a snapshot or by
  * replaying the log up to the seal.
  */
-export function durableSeal(replicas: Replicas, source: Partition): RangeState | undefined {
+export function durableSealedRange(replicas: Replicas, source: Partition): RangeState | undefined {
   const { durableBase } = source.storage;
   if (durableBase?.range?.sealedFor !== undefined) return durableBase.range;
   // The range state as of the last applied entry, which may not be in a snapshot yet.
@@ -45,5 +45,5 @@ export function durableSeal(replicas: Replicas, source: Partition): RangeState |
   // To repeat the merge, a restart replays the source's log early, outside the usual order of
   // partitions. That is impossible if the source's own state depends on a third partition's log.
   if (applied.sealedFor === undefined || isBorrowed(durableBase)) return undefined;
-  return canCopy(source, replicas.partitions.get(applied.sealedFor)) ? applied : undefined;
+  return canCopyInMemory(source, replicas.partitions.get(applied.sealedFor)) ? applied : undefined;
 }

@@ -13,7 +13,7 @@ import type { Topic } from '../../peers/index.ts';
 import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
-import { stepIn } from '../range-versions.ts';
+import { rangeStepIn } from '../range-versions.ts';
 import { skipOfChange } from '../skip-gate.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
@@ -21,7 +21,7 @@ import type { Partition } from '../state/partition.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { lacksFirstVersion } from '../versions/own-version.ts';
 import { sealedSource } from './fence.ts';
-import { durableSeal } from './in-memory.ts';
+import { durableSealedRange } from './in-memory.ts';
 import { awaitedParent } from './split.ts';
 
 /**
@@ -69,7 +69,7 @@ export function screenAppend(
  * merge).
  */
 export function noteRangeStored(replicas: Replicas, partition: Partition): void {
-  const targetId = durableSeal(replicas, partition)?.sealedFor;
+  const targetId = durableSealedRange(replicas, partition)?.sealedFor;
   const target = targetId === undefined ? undefined : replicas.partitions.get(targetId);
   resumeHeld(replicas, partition);
   if (target !== undefined) resumeHeld(replicas, target);
@@ -99,7 +99,7 @@ function firstMergeWithoutSource(
 ): number | undefined {
   for (let at = 0; at < entries.length; at++) {
     const entry = entries[at] as Entry;
-    const step = stepIn(entry);
+    const step = rangeStepIn(entry);
     if (step?.kind !== 'merge' || entry.index <= raft.log.commitIndex) continue;
     if (skipOfChange(replicas, id, step.version) !== undefined) continue;
     if (sealedSource(replicas, step) === undefined) return at;

@@ -3,25 +3,29 @@
 
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
-import { securedVersion } from './fence.ts';
+import { recoverableRangeVersion } from './fence.ts';
 import { dependentTarget } from './merge.ts';
 
 /**
  * Schedules the snapshot after a split or merge in memory. Writing it at once would slow the
  * election and the writes that have waited.
  */
-export function storeSoon({ settings, ranges, node: { tickCount } }: Replicas): void {
+export function scheduleRangeSnapshots({ settings, ranges, node: { tickCount } }: Replicas): void {
   ranges.storeAtTick ??= tickCount + Math.ceil(settings.electionTicks / 4);
 }
 
 /**
- * Called at every tick. It acts at the tick that `storeSoon` has set, and otherwise once per
- * election timeout.
+ * Called at every tick. It acts at the tick that `scheduleRangeSnapshots` has set, and otherwise
+ * once per election timeout.
  */
-export function storeRanges(replicas: Replicas, isPeriodicTick: boolean): void {
+export function takeDueRangeSnapshots(replicas: Replicas, isPeriodicTick: boolean): void {
   const { map } = replicas.cluster;
   const { partitions, ranges } = replicas;
-  if (ranges.storeAtTick === undefined ? !isPeriodicTick : replicas.node.tickCount < ranges.storeAtTick)
+  if (
+    ranges.storeAtTick === undefined
+      ? !isPeriodicTick
+      : replicas.node.tickCount < ranges.storeAtTick
+  )
     return;
   ranges.storeAtTick = undefined;
   const merges = map.changes.filter(({ kind }) => kind === 'merge');
@@ -37,7 +41,7 @@ export function storeRanges(replicas: Replicas, isPeriodicTick: boolean): void {
   ];
   for (const partition of affectedPartitions.filter((each) => each !== undefined)) {
     const { applied, sinceIndex } = partition.ranging;
-    if (securedVersion(replicas, partition) < applied.version)
+    if (recoverableRangeVersion(replicas, partition) < applied.version)
       wantSnapshotFrom(replicas, partition, sinceIndex);
   }
 }

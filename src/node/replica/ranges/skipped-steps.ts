@@ -5,14 +5,14 @@
 import { must } from '../../../base/assert.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { originalEntry } from '../../shared/index.ts';
-import { stepIn } from '../range-versions.ts';
+import { rangeStepIn } from '../range-versions.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteRange } from '../state/ranges.ts';
 import { sealedFor } from './fence.ts';
 
 /** May be called even if the replica has begun the step. */
 export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {
-  const step = must(stepIn(originalEntry(gaps, stored)), 'the entry is a step');
+  const step = must(rangeStepIn(originalEntry(gaps, stored)), 'the entry is a step');
   noteRange(
     ranging,
     { version: step.version, sealedFor: sealedFor(step), isEmptied: false },

@@ -12,9 +12,9 @@ import { stopPartition } from '../failure.ts';
 import { moveOf } from '../feed/moves.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleApplied } from '../proposals/proposals.ts';
-import { stepIn } from '../range-versions.ts';
+import { rangeStepIn } from '../range-versions.ts';
 import { splitSessionTable } from '../sessions/replica.ts';
-import { stepNaming } from '../skips/failing-entry.ts';
+import { runStepTracingFailure } from '../skips/failing-entry.ts';
 import { missingMethods, replaceRange } from '../snapshots/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
@@ -23,10 +23,10 @@ import { enqueueCommit } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
 import { enqueueNext, noteMachineAt } from '../units/queue.ts';
 import { sealedFor, sealedSource } from './fence.ts';
-import { canCopy } from './in-memory.ts';
+import { canCopyInMemory } from './in-memory.ts';
 import { takeSource } from './merge.ts';
 import { noteRangeStored } from './message-filter.ts';
-import { storeSoon } from './pending-snapshots.ts';
+import { scheduleRangeSnapshots } from './pending-snapshots.ts';
 import { seedTarget } from './split.ts';
 
 /**
@@ -40,10 +40,11 @@ export async function tryApplyStep(
 ): Promise<boolean> {
   const entry = originalEntry(partition.gaps, stored);
   const { ranging, applying, machine } = partition;
-  const step = must(stepIn(entry), 'the entry is a step');
+  const step = must(rangeStepIn(entry), 'the entry is a step');
   const { timestamp } = decodePayload(entry);
   const missingMethodNames = missingMethods(machine);
-  if (missingMethodNames !== '') throw machineFailed(partition, `lacks ${missingMethodNames} for a split or merge`);
+  if (missingMethodNames !== '')
+    throw machineFailed(partition, `lacks ${missingMethodNames} for a split or merge`);
   ranging.isChanging = true;
   // The step is committed, so its driver may continue while the replicas apply it. `fence.ts`
   // blocks writes until they have.
@@ -69,15 +70,17 @@ export async function tryApplyStep(
       else await takeSource(replicas, partition, { step, index: entry.index, timestamp });
       return true;
     };
-    const running = stepNaming(replicas, partition, { entry, step, run });
+    const running = runStepTracingFailure(replicas, partition, { entry, step, run });
     const sides = { source: partition, targetId: step.targetId };
-    if (!(await (step.kind === 'split' ? stoppingTargetOnFailure(replicas, sides, running) : running)))
+    if (
+      !(await (step.kind === 'split' ? stoppingTargetOnFailure(replicas, sides, running) : running))
+    )
       return false;
     noteMachineAt(partition, entry.index);
   } else if (step.kind === 'merge') {
     // The machine's own store has the merge, but the session table is not in that store.
     await takeSource(replicas, partition, { step, index: entry.index, timestamp });
-  } else if (step.kind === 'seal' && canCopy(partition) && applying.isRestored) {
+  } else if (step.kind === 'seal' && canCopyInMemory(partition) && applying.isRestored) {
     // With the commit index stored, the log stands in for a snapshot of the final state.
     await enqueueCommit(replicas, partition);
   }
@@ -90,7 +93,7 @@ export async function tryApplyStep(
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // During a restart, a machine with its own store may already lack the keys of a later split, so
-  // `storeRanges` takes the snapshot later.
+  // `takeDueRangeSnapshots` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
   return !isNodeStopped(replicas);
 }
@@ -123,6 +126,6 @@ async function stoppingTargetOnFailure<Result>(
 function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): void {
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)
     noteRangeStored(replicas, partition);
-  else if (step.kind !== 'seal' && canCopy(partition)) storeSoon(replicas);
+  else if (step.kind !== 'seal' && canCopyInMemory(partition)) scheduleRangeSnapshots(replicas);
   else if (step.kind !== 'split') enqueueNext(partition, { kind: 'snapshot', why: 'checkpoint' });
 }

@@ -8,12 +8,12 @@ import type { CallAnswer, Instance, QueryLimits } from '../../../services/instan
 import { instanceOf } from '../../../services/machine.ts';
 import { versionFailure } from '../../../services/service/apply-entry.ts';
 import { readProbe, Wait } from '../../shared/index.ts';
-import { refused } from '../machine-failed.ts';
+import { refusedByMachine } from '../machine-failed.ts';
 import { isAtVersion, partitionMoved, routedVersion } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import type { QueryCaller, ReadableQuery } from '../state/reads.ts';
-import { knownIndex, queryLimitsOf, type Read, submitWaiting } from './consistency.ts';
+import { knownIndex, queryLimitsOf, type Read, submitWaitingRead } from './consistency.ts';
 import { isReadable } from './reads.ts';
 
 /** Runs a query once the replica is as recent as `read` asks. The read may move to the leader. */
@@ -40,7 +40,7 @@ export function submitQuery(
   try {
     const index = knownIndex(replicas, partition, read);
     if (isReadable(partition, index)) wait.succeed(undefined);
-    else submitWaiting(replicas, partition, wait, index ?? read.consistency);
+    else submitWaitingRead(replicas, partition, wait, index ?? read.consistency);
   } catch (error) {
     wait.fail(asError(error));
   }
@@ -128,5 +128,6 @@ function giveError(partition: Partition, caller: QueryCaller, error: unknown): v
   // error has the query sent the ordinary way.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
   if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
-  else caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refused('query', error));
+  else
+    caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refusedByMachine('query', error));
 }

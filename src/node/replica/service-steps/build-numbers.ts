@@ -118,7 +118,9 @@ async function proposalFor(
     return isAvailable(replicas.peers, 'builds') ? adoption : undefined;
   if (version !== proposal?.version.number) return undefined;
   const machineSurvey = await surveyMachine(replicas, partition);
-  const partitionVersions = machineSurvey.partitionIds.map((id) => planSwitch(machineSurvey, id).version);
+  const partitionVersions = machineSurvey.partitionIds.map(
+    (id) => planSwitch(machineSurvey, id).version,
+  );
   const latest = partitionVersions.reduce((one, other) => Math.max(one, other), 0);
   if (latest >= version) throw partitionBusy(partition.id, `version ${version} is taken`);
   const history = historyOf(replicas.cluster.map.builds, buildNewsOf(replicas, partition).space);

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
 import { developmentId } from '../../../base/node-limits.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import { beginAnew } from '../../../services/service/versions.ts';
+import { startOverAdvice } from '../../../services/service/versions.ts';
 import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
@@ -72,7 +72,8 @@ function maintainBuilds(
   const onFirstBuild = spacePartitions.find(({ versioning: { facts } = {} }) => {
     return facts !== undefined && facts.version === facts._build?.adoption?.version.number;
   });
-  if (onFirstBuild !== undefined && hasReplica(onFirstBuild)) recordFirstBuild(replicas, onFirstBuild);
+  if (onFirstBuild !== undefined && hasReplica(onFirstBuild))
+    recordFirstBuild(replicas, onFirstBuild);
 }
 
 /**
@@ -103,7 +104,7 @@ export async function checkBuilds(replicas: Replicas): Promise<void> {
     if (facts !== undefined) seen.add(space);
     if (facts?._build?.isRefused !== true) continue;
     const name = machineNameOf(replicas, partition);
-    const hint = replicas.settings.nodeId === developmentId ? `. ${beginAnew}` : '';
+    const hint = replicas.settings.nodeId === developmentId ? `. ${startOverAdvice}` : '';
     throw invalidOption('machines', `has "${name}", which ${facts._build.problem}${hint}`);
   }
 }

@@ -15,8 +15,8 @@ import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { DryRun, Versioning } from '../state/service-steps.ts';
-import { codeIdAt, holdsWrites, reviewVersion } from '../versions/own-version.ts';
-import { inTurn, migrationKindOf } from './migration-cost.ts';
+import { blocksWritesForDryRun, codeIdAt, reviewVersion } from '../versions/own-version.ts';
+import { migrationKindOf, runExclusiveDryRun } from './migration-cost.ts';
 
 export interface DryRunRequest {
   readonly partitionId: PartitionId;
@@ -102,7 +102,9 @@ export function tryMigration(
   const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
     ? dryRun()
-    : serviceSteps.lastDryRun.then(() => inTurn(replicas, { partition, version }, dryRun));
+    : serviceSteps.lastDryRun.then(() =>
+        runExclusiveDryRun(replicas, { partition, version }, dryRun),
+      );
   versioning.trying = trying.then(() => {
     versioning.trying = undefined;
   });
@@ -145,7 +147,8 @@ function tryFromPause(
   const attempt = async (): Promise<void> => {
     const [index, beganMs] = [triedIndex(), nowMs(replicas)];
     const verdict = await verdictOf(replicas, partition, version);
-    if (verdict !== undefined) recordDryRun({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
+    if (verdict !== undefined)
+      recordDryRun({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
     // The machine may have found that it can start no process, which makes its migrations
     // `blocking`. So its facts are read again.
     if (replicas.node.state === 'running' && partition.stopped === undefined)
@@ -160,7 +163,11 @@ function tryFromPause(
   };
   const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
   const { commitIndex, lastIndex } = partition.raft.log;
-  const pause: Pause = { index: holdsWrites(partition) ? lastIndex : commitIndex, miss, run };
+  const pause: Pause = {
+    index: blocksWritesForDryRun(partition) ? lastIndex : commitIndex,
+    miss,
+    run,
+  };
   addPause(replicas, partition, pause);
   return promise;
 }
@@ -194,7 +201,8 @@ async function verdictOf(
     };
   const passed = { failure: undefined };
   try {
-    if (!isUnusable(partition)) await machine?.tryVersion?.(version, holdsWrites(partition));
+    if (!isUnusable(partition))
+      await machine?.tryVersion?.(version, blocksWritesForDryRun(partition));
     return passed;
   } catch (error) {
     // The replica will get the state of a peer, which makes a dry run of its own.

@@ -14,7 +14,7 @@ import { tickNumbers } from './build-numbers.ts';
 import { tickBuilds } from './build-upkeep.ts';
 import { tickHolds } from './held-version-dry-run.ts';
 import { tickMigrations } from './running-migrations.ts';
-import { isLed, noteStepFailed, submitStep } from './steps.ts';
+import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
 
 /** Called when a replica has applied entries, among them the first entry of each leader. */
@@ -36,11 +36,11 @@ export function tickServiceSteps(replicas: Replicas): void {
   if (changed.size + pending.size === 0) return;
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of pending) {
-    if (!isLed(replicas, partition)) pending.delete(partition);
+    if (!mayAppendSteps(replicas, partition)) pending.delete(partition);
     else if (isDue(agenda, timeMs)) changed.add(partition);
   }
   for (const partition of changed) {
-    if (!isLed(replicas, partition)) changed.delete(partition);
+    if (!mayAppendSteps(replicas, partition)) changed.delete(partition);
     else if (!busy.has(partition)) void fireDueTimers(replicas, partition);
   }
 }
@@ -53,7 +53,7 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
   const { changed, pending, busy } = replicas.serviceSteps;
   busy.add(partition);
   try {
-    while (isLed(replicas, partition)) {
+    while (mayAppendSteps(replicas, partition)) {
       changed.delete(partition);
       const agenda = await partition.machine?.agenda?.();
       if (agenda === undefined) return;

@@ -11,7 +11,7 @@ import type { WaitLimits } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
 import { dryRunTopic } from './dry-runs.ts';
-import { survey } from './survey.ts';
+import { surveyVersions } from './survey.ts';
 
 /** Why one of these nodes must get no replica or vote in a partition, if it has said so. */
 export async function codeRefusal(
@@ -20,7 +20,7 @@ export async function codeRefusal(
   nodeIds: readonly NodeId[],
 ): Promise<string | undefined> {
   if (nodeIds.length === 0 || !hasVersions(replicas, partitionId)) return undefined;
-  const versionSurvey = await survey(replicas, [partitionId]);
+  const versionSurvey = await surveyVersions(replicas, [partitionId]);
   const { version } = planSwitch(versionSurvey, partitionId);
   return missingCodeReason(versionSurvey, { partitionId, nodeIds, from: version, to: version });
 }
@@ -37,7 +37,10 @@ interface Need {
   readonly to: number;
 }
 
-function missingCodeReason({ members }: Survey, { partitionId, nodeIds, from, to }: Need): string | undefined {
+function missingCodeReason(
+  { members }: Survey,
+  { partitionId, nodeIds, from, to }: Need,
+): string | undefined {
   for (const { nodeId, facts } of members) {
     const memberFacts = facts?.get(partitionId);
     const { oldestVersion = 0, newestVersion = 0 } = memberFacts ?? {};
@@ -63,7 +66,7 @@ export async function checkMergeVersions(
 ): Promise<void> {
   if (!hasVersions(replicas, targetId)) return;
   const isTried = await poll(replicas.peers, limits, async () => {
-    const versionSurvey = await survey(replicas, [targetId, sourceId]);
+    const versionSurvey = await surveyVersions(replicas, [targetId, sourceId]);
     const ofTarget = planSwitch(versionSurvey, targetId).version;
     const ofSource = planSwitch(versionSurvey, sourceId).version;
     const [from, to] = [Math.min(ofTarget, ofSource), Math.max(ofTarget, ofSource)];
@@ -78,7 +81,9 @@ export async function checkMergeVersions(
     for (const nodeId of holders(partitionId)) {
       const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
       if (await callPeer(replicas.peers, nodeId, call).catch(unanswered)) continue;
-      const facts = versionSurvey.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
+      const facts = versionSurvey.members
+        .find((each) => each.nodeId === nodeId)
+        ?.facts?.get(partitionId);
       const { triedVersion, failure } = facts?.replica ?? {};
       if (triedVersion !== to || failure === undefined) return false;
       const reason = `its migration to version ${to} has failed in a dry run on "${nodeId}": ${failure}`;

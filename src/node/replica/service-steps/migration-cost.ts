@@ -8,7 +8,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { instanceOf } from '../../../services/machine.ts';
 import { hasContact, peerLacks, poll } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
-import { handLeadershipOver, until } from '../leadership/handing-over.ts';
+import { handLeadershipOver, waitUntil } from '../leadership/handing-over.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Migration } from '../state/service-steps.ts';
@@ -18,7 +18,7 @@ import {
   endMigration,
   noteDuration,
   notePeerMigrations,
-  tellPeers,
+  reportMigrationsToPeers,
   underWayLimits,
 } from './running-migrations.ts';
 
@@ -53,7 +53,9 @@ function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number
   const { electionMs, storeHome } = replicas.settings;
   if (migrationKindOf(partition, version) !== 'blocking' || isInOtherThread(partition)) return 0;
   if (partition.versioning?.facts.isBuiltIn) return 0;
-  const longestMs = replicas.serviceSteps.durations.get(durationKeyOf(replicas, partition, version));
+  const longestMs = replicas.serviceSteps.durations.get(
+    durationKeyOf(replicas, partition, version),
+  );
   if (longestMs === undefined)
     return storeHome.isRealTime ? underWayLimits.silentElectionsMax * electionMs : 0;
   return longestMs < electionMs / 4 ? 0 : silenceFactor * (longestMs + Math.ceil(electionMs));
@@ -76,7 +78,7 @@ function durationKeyOf(replicas: Replicas, partition: Partition, version: number
  * Runs `dryRun` when no other node is in one. Never rejects, and does nothing if the turn does not
  * come in time.
  */
-export async function inTurn(
+export async function runExclusiveDryRun(
   replicas: Replicas,
   { partition, version }: { readonly partition: Partition; readonly version: number },
   dryRun: () => Promise<void>,
@@ -93,7 +95,8 @@ export async function inTurn(
   const { dryRun: finishedDryRun } = partition.versioning ?? {};
   // A quick failure does not tell how long the whole migration takes.
   const showsDuration =
-    finishedDryRun?.failure === undefined || finishedDryRun.durationMs >= replicas.settings.electionMs;
+    finishedDryRun?.failure === undefined ||
+    finishedDryRun.durationMs >= replicas.settings.electionMs;
   if (finishedDryRun !== undefined && finishedDryRun !== before && showsDuration)
     noteDuration(replicas, durationKeyOf(replicas, partition, version), finishedDryRun.durationMs);
   endMigration(replicas, migration);
@@ -115,11 +118,15 @@ async function tryTakeTurn(
     stage,
     silentMsMax,
   });
-  await tellPeers(replicas);
+  await reportMigrationsToPeers(replicas);
   if (!mustWait()) return migration;
   endMigration(replicas, migration);
   // Another node may have given way too. A random pause keeps both from trying again together.
-  await until(replicas, replicas.random.below(Math.ceil(replicas.settings.tickMs)), () => false);
+  await waitUntil(
+    replicas,
+    replicas.random.below(Math.ceil(replicas.settings.tickMs)),
+    () => false,
+  );
   return undefined;
 }
 
@@ -167,7 +174,9 @@ export function announcingSwitch(
   const applyIfOpen = (): Promise<void> | undefined => (node.isDrained ? undefined : apply());
   let work: Promise<void> | undefined;
   try {
-    work = isAwaited ? tellPeers(replicas, settings.tickMs).then(applyIfOpen) : apply();
+    work = isAwaited
+      ? reportMigrationsToPeers(replicas, settings.tickMs).then(applyIfOpen)
+      : apply();
     return work?.finally(end);
   } finally {
     if (work === undefined) end();

@@ -71,7 +71,10 @@ export const migrationsTopic: Topic<MigrationReport, MigrationReport, Replicas> 
   },
 };
 
-/** Notes a migration of this node. The peers learn of it by `tellPeers`, or if it lasts. */
+/**
+ * Notes a migration of this node. The peers learn of it by `reportMigrationsToPeers`, or if it
+ * lasts.
+ */
 export function beginMigration(
   replicas: Replicas,
   fields: Omit<Migration, 'beganMs' | 'step' | 'stayCount'>,
@@ -85,11 +88,11 @@ export function beginMigration(
 export function endMigration(replicas: Replicas, migration: Migration): void {
   const { migrations, informed } = replicas.serviceSteps;
   migrations.delete(migration);
-  if (informed.size > 0) void tellPeers(replicas);
+  if (informed.size > 0) void reportMigrationsToPeers(replicas);
 }
 
 /** Resolves when all peers have answered with their own news, or after `timeoutMs`. */
-export async function tellPeers(
+export async function reportMigrationsToPeers(
   replicas: Replicas,
   timeoutMs: number = replicas.settings.electionMs,
 ): Promise<void> {
@@ -129,7 +132,7 @@ export function tickMigrations(replicas: Replicas): void {
   if (node.tickCount % Math.ceil(settings.electionTicks / reviewsPerElection) !== 0) return;
   for (const peer of informed) if (!peers.table.has(peer)) informed.delete(peer);
   for (const migration of migrations) void reviewStep(replicas, migration);
-  void tellPeers(replicas);
+  void reportMigrationsToPeers(replicas);
 }
 
 /**
@@ -220,7 +223,11 @@ export function notePeerMigrations(
   else serviceSteps.ofPeers.set(peer, { migrations, toldAtTick: node.tickCount, heardTicks: 0 });
 }
 
-function noteReport(replicas: Replicas, peer: NodeId, { migrations, durations }: MigrationReport): void {
+function noteReport(
+  replicas: Replicas,
+  peer: NodeId,
+  { migrations, durations }: MigrationReport,
+): void {
   const begun = migrations.map(({ elapsedMs, ...reported }) => ({
     ...reported,
     beganMs: nowMs(replicas) - elapsedMs,

@@ -8,11 +8,11 @@ import { type LeaderStep, serviceStepCodec } from '../../../ports/service-steps.
 import { Role } from '../../../raft/types.ts';
 import type { CommitResult } from '../../shared/index.ts';
 import { limitsIn, OutgoingPayload, systemTypes, typeBytes, waited } from '../../shared/index.ts';
-import { overtake, submitProposal } from '../proposals/proposals.ts';
+import { moveLastProposalToFront, submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
-import { holdsWrites } from '../versions/own-version.ts';
+import { blocksWritesForDryRun } from '../versions/own-version.ts';
 
 /** Resolves when this node has applied the step. @throws as `replicate` */
 export function submitStep(
@@ -36,8 +36,8 @@ export function submitStep(
     };
     submitProposal(replicas, partition, new Proposal([payload], handling));
     // The writes in the queue wait for this step.
-    if (step.kind === 'begin' || step.kind === 'journal' || holdsWrites(partition))
-      overtake(partition);
+    if (step.kind === 'begin' || step.kind === 'journal' || blocksWritesForDryRun(partition))
+      moveLastProposalToFront(partition);
   });
 }
 
@@ -51,7 +51,7 @@ export function noteStepFailed(replicas: Replicas, { id }: Partition, error: unk
  * Whether this node leads the partition and may append steps. A partition that is sealed (frozen
  * for a merge) takes none: its state continues in the target of the merge.
  */
-export function isLed({ partitions, node }: Replicas, partition: Partition): boolean {
+export function mayAppendSteps({ partitions, node }: Replicas, partition: Partition): boolean {
   const { id, raft, stopped, ranging } = partition;
   if (partitions.get(id) !== partition || ranging.applied.sealedFor !== undefined) return false;
   return raft.role === Role.leader && stopped === undefined && node.state === 'running';

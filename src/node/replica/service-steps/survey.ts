@@ -152,7 +152,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
 }
 
 /** Asks all members, this node included. Each call has at most an election timeout. */
-export async function survey(
+export async function surveyVersions(
   replicas: Replicas,
   partitionIds: readonly PartitionId[],
   {
@@ -207,14 +207,16 @@ function assuredVersions(
 }
 
 /**
- * As `survey`, for a caller who waits for a partition's switch. Concurrent callers share one
- * result.
+ * As `surveyVersions`, for a caller who waits for a partition's switch. Concurrent callers share
+ * one result.
  */
 export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
-  return shared(replicas, partitionId, () => survey(replicas, [partitionId], { isAwaited: true }));
+  return shared(replicas, partitionId, () =>
+    surveyVersions(replicas, [partitionId], { isAwaited: true }),
+  );
 }
 
-/** As `survey`, for all partitions that have the machine of this one. */
+/** As `surveyVersions`, for all partitions that have the machine of this one. */
 export async function surveyMachine(
   replicas: Replicas,
   partition: Partition,
@@ -225,7 +227,7 @@ export async function surveyMachine(
     .filter((each) => each.versioning && map.entries.has(each.id))
     .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
     .sort((one, other) => one - other);
-  const versionSurvey = await survey(replicas, partitionIds);
+  const versionSurvey = await surveyVersions(replicas, partitionIds);
   // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
   const isOutdated = replicas.cluster.map.nextPartitionId !== map.nextPartitionId;
   const changingIds = partitionIds.filter((id) => changeOf(map, id) !== undefined);

@@ -12,7 +12,7 @@ import { planSwitch, type SwitchPlan } from '../versions/switch-plan.ts';
 import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
 import { isDryRunLong } from './running-migrations.ts';
-import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
+import { sharedMachineSurvey, sharedSurvey, surveyVersions } from './survey.ts';
 
 /** A call that the version of its partition does not support yet. */
 export interface EarlyCall {
@@ -88,7 +88,7 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
     if (ownFacts !== undefined && ownFacts.version > version) return true;
     if (isDryRunLong(replicas)) return true;
     const deadlineMs = nowMs(replicas) + electionMs / 4;
-    const surveyResult = await survey(replicas, [partitionId], { deadlineMs });
+    const surveyResult = await surveyVersions(replicas, [partitionId], { deadlineMs });
     const plan = planSwitch(surveyResult, partitionId);
     if (plan.version > version) return true;
     const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
@@ -112,8 +112,14 @@ async function obstaclesInDryRun(
   const partition = replicas.partitions.get(partitionId);
   if (ownObstacles.length > 0 || plan.version === 0 || partition === undefined) return ownObstacles;
   if (partition.versioning?.facts.isBuiltIn) return ownObstacles;
-  const surveyResult = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
-  return surveyResult === undefined ? [] : planFirstSwitch(surveyResult, plan.nextVersion).obstacles;
+  const surveyResult = await withinLimits(
+    replicas,
+    limits,
+    sharedMachineSurvey(replicas, partition),
+  );
+  return surveyResult === undefined
+    ? []
+    : planFirstSwitch(surveyResult, plan.nextVersion).obstacles;
 }
 
 /** Resolves with undefined at the deadline. @throws ABORTED */

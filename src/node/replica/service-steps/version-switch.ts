@@ -10,12 +10,12 @@ import { termAt } from '../../../raft/log.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { callPeer, checkUpgraded, isAvailable, poll } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
-import { checkTrusted } from '../divergence/forced-comparison.ts';
+import { checkNotDiverged } from '../divergence/forced-comparison.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/service-steps.ts';
-import { heldVersionOf, holdsWrites, machineNameOf } from '../versions/own-version.ts';
+import { blocksWritesForDryRun, heldVersionOf, machineNameOf } from '../versions/own-version.ts';
 import { planSwitch } from '../versions/switch-plan.ts';
 import { prepareNumber } from './build-numbers.ts';
 import { wantedVersionOf } from './demands.ts';
@@ -23,8 +23,8 @@ import { type DryRunRequest, dryRunTopic, tryMigration } from './dry-runs.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
 import { needsLastDryRun, passesLastDryRun, releaseWrites } from './last-dry-run.ts';
 import { mayFallSilent, notingDryRun } from './migration-cost.ts';
-import { isLed, noteStepFailed, submitStep } from './steps.ts';
-import { survey, surveyMachine } from './survey.ts';
+import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
+import { surveyMachine, surveyVersions } from './survey.ts';
 
 /** Called when the machine of a led partition has reported its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
@@ -61,7 +61,7 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
   const { raft, applying, versioning } = partition;
   if (versioning === undefined || isSwitching(replicas, partition)) return false;
   const { version, newestVersion, isOnDemand } = versioning.facts;
-  if (version === newestVersion || !isLed(replicas, partition)) return false;
+  if (version === newestVersion || !mayAppendSteps(replicas, partition)) return false;
   if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
   if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
     return false;
@@ -73,7 +73,7 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
 async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]): Promise<void> {
   const { serviceSteps } = replicas;
   serviceSteps.isSurveying = true;
-  const versionSurvey = await survey(
+  const versionSurvey = await surveyVersions(
     replicas,
     partitions.map(({ id }) => id),
   );
@@ -88,7 +88,9 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
   serviceSteps.isSurveying = false;
   const withVersion = switchable.filter(({ version }) => version > 0);
   const groups = groupsOf(replicas, withVersion);
-  for (const [name, machineGroups] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
+  for (const [name, machineGroups] of Map.groupBy(groups, ({ first }) =>
+    machineNameOf(replicas, first),
+  ))
     if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, machineGroups);
 }
 
@@ -200,18 +202,22 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   const { id: partitionId } = partition;
   /** The replicas that have yet to pass; undefined if the switch is not possible. */
   const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
-    const versionSurvey = await survey(replicas, [partitionId]);
+    const versionSurvey = await surveyVersions(replicas, [partitionId]);
     const plan = planSwitch(versionSurvey, partitionId, wantedVersionOf(replicas, partition));
     const isOpen = plan.version < version && plan.nextVersion === version;
     return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
   };
   // No switch while a replica may have diverged: it would rule out a return to the code with which
   // the replicas agreed.
-  await checkTrusted(replicas, partition);
+  await checkNotDiverged(replicas, partition);
   const giveNumber =
     partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
-  if (untried === undefined || !(await passesDryRunsOn(replicas, untried, { partitionId, version }))) return;
+  if (
+    untried === undefined ||
+    !(await passesDryRunsOn(replicas, untried, { partitionId, version }))
+  )
+    return;
   const isLast = needsLastDryRun(replicas, partition, version);
   const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
   // No switch during a merge, which would then migrate the other partition without a dry run.
@@ -224,13 +230,14 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     // The passed dry runs of other replicas may have expired during the last dry run. They are
     // renewed now, because they would expire again during another last dry run.
     const stale = isLast ? await untriedNow() : [];
-    if (stale === undefined || !(await passesDryRunsOn(replicas, stale, { partitionId, version }))) return;
+    if (stale === undefined || !(await passesDryRunsOn(replicas, stale, { partitionId, version })))
+      return;
     if (isRepeated || untried.length > 0) {
-      await checkTrusted(replicas, partition);
+      await checkNotDiverged(replicas, partition);
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    const isDue = (): boolean => !isMerging() && (!isLast || holdsWrites(partition));
+    const isDue = (): boolean => !isMerging() && (!isLast || blocksWritesForDryRun(partition));
     if (giveNumber !== undefined && isDue()) await giveNumber();
     if (!isDue()) return;
     checkUpgraded(replicas.peers, 'services');

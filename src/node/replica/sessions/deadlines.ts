@@ -26,7 +26,7 @@ export function sightingOf(replicas: Replicas, ticket: Ticket): TicketSighting {
   return sighting;
 }
 
-export function isOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): boolean {
+export function isTicketOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): boolean {
   const { atMs, stepCount } = sightingOf(replicas, ticket);
   const ageInLifetimes =
     ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);

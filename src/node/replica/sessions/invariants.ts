@@ -3,7 +3,7 @@
 // are also asserted in production, by the code that changes the session table.
 
 import { assert } from '../../../base/assert.ts';
-import { type SessionTable, ownerOf } from '../state/sessions.ts';
+import { ownerOf, type SessionTable } from '../state/sessions.ts';
 import { decidedMax, receiptsOf, resultBytesMax, resultBytesOf } from './table-updates.ts';
 
 /** @throws AssertionError naming the broken invariant */
@@ -12,7 +12,10 @@ export function checkSessionTableInvariants(sessionTable: SessionTable): void {
   checkTickets(sessionTable);
   checkClaims(sessionTable);
   const { placeholders, index, marks } = sessionTable;
-  assert(placeholders.throughIndex <= index, 'Invariant: the session table includes its placeholders');
+  assert(
+    placeholders.throughIndex <= index,
+    'Invariant: the session table includes its placeholders',
+  );
   for (let at = 1; at < marks.length; at++)
     assert((marks[at - 1]?.atMs ?? 0) <= (marks[at]?.atMs ?? 0), 'Invariant: marks are in order');
 }
@@ -21,11 +24,20 @@ function checkReceipts(sessionTable: SessionTable): void {
   sessionTable.writes.checkInvariants();
   let bytes = 0;
   for (const receipt of receiptsOf(sessionTable)) {
-    assert(receipt.sinceIndex <= sessionTable.index, 'Invariant: the session table includes its receipts');
-    assert(receipt.sinceIndex > sessionTable.expiredIndex, 'Invariant: expired receipts are forgotten');
+    assert(
+      receipt.sinceIndex <= sessionTable.index,
+      'Invariant: the session table includes its receipts',
+    );
+    assert(
+      receipt.sinceIndex > sessionTable.expiredIndex,
+      'Invariant: expired receipts are forgotten',
+    );
     bytes += resultBytesOf(receipt);
   }
-  assert(bytes === sessionTable.resultBytes, 'Invariant: the session table counts the bytes of its results');
+  assert(
+    bytes === sessionTable.resultBytes,
+    'Invariant: the session table counts the bytes of its results',
+  );
   assert(bytes <= resultBytesMax, 'Invariant: resultBytes <= resultBytesMax');
 }
 

@@ -3,8 +3,8 @@
 import type {
   CommitResult,
   Expiry,
-  SessionRequest,
   OutgoingPayload,
+  SessionRequest,
   WaitLimits,
 } from '../../shared/index.ts';
 import { Wait } from '../../shared/index.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { compactResult, type PackedResult } from '../../shared/formats/results.ts';
-import { type SessionTable, newSessionTable } from '../state/sessions.ts';
+import { newSessionTable, type SessionTable } from '../state/sessions.ts';
 import { decodeSessionTable, encodeSessionTable, sliceBytesMin } from './table-format.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
@@ -45,7 +45,10 @@ function decoded(bytes: Uint8Array, pieceBytes: number, byteLength = bytes.lengt
   let sessionTable = newSessionTable();
   for (let step = decoding.next(), end = pieceBytes; step.done !== true; end += pieceBytes) {
     sessionTable = step.value;
-    pauses.push({ count: sessionTable.open.size + sessionTable.writes.size, end: Math.min(end, bytes.length) });
+    pauses.push({
+      count: sessionTable.open.size + sessionTable.writes.size,
+      end: Math.min(end, bytes.length),
+    });
     step = decoding.next(end < bytes.length ? bytes.subarray(end, end + pieceBytes) : undefined);
   }
   return { sessionTable, pauses };

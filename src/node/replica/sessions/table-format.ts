@@ -22,7 +22,7 @@ import {
   writeIdCodec,
 } from '../../shared/index.ts';
 import type { EntryLocation, Receipt } from '../state/cached-responses.ts';
-import { type SessionTable, newSessionTable, type Ticket } from '../state/sessions.ts';
+import { newSessionTable, type SessionTable, type Ticket } from '../state/sessions.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
 /**
@@ -151,7 +151,11 @@ function* slicesOf<Value>(
  * The format has no lengths of records, so a value that the end of a chunk has cut is read again
  * with more bytes.
  */
-function* nextValue<Value>(input: Input, codec: Codec<Value>, sessionTable: SessionTable): Decoding<Value> {
+function* nextValue<Value>(
+  input: Input,
+  codec: Codec<Value>,
+  sessionTable: SessionTable,
+): Decoding<Value> {
   if (input.sliceBytes >= sliceBytesMin) yield* pause(input, sessionTable);
   for (;;) {
     const { reader } = input;

@@ -2,7 +2,7 @@
 // is called a stop. An operator can skip only such an entry, so a mistyped name costs no write.
 
 import { encode } from '../../../base/codec.ts';
-import { FreeKommanderError, type KommanderError } from '../../../base/errors.ts';
+import { type KommanderError, UntypedKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
   entryName,
@@ -14,7 +14,7 @@ import {
   stopsCodec,
   stopText,
 } from '../../shared/index.ts';
-import { lackedVersion } from '../machine-failed.ts';
+import { missingVersionOf } from '../machine-failed.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { storeMeta } from '../storage/queue.ts';
@@ -46,10 +46,10 @@ export function stoppedAt(
   error: KommanderError,
 ): KommanderError {
   // A skip does not help against a damaged store, or against code that the node lacks.
-  const lacksCode = lackedVersion(error) !== undefined && stop.switchTo === undefined;
+  const lacksCode = missingVersionOf(error) !== undefined && stop.switchTo === undefined;
   if (partition.trouble !== undefined || lacksCode) return error;
   keepStop(replicas, stop);
-  return new FreeKommanderError(`${error.message}. It failed in ${stopText(stop)}`, {
+  return new UntypedKommanderError(`${error.message}. It failed in ${stopText(stop)}`, {
     code: 'APPLY_FAILED',
     details: { ...error.details, ...nameOf(stop) },
     cause: error.cause,

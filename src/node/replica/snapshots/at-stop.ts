@@ -67,7 +67,10 @@ export function snapshotAtStop(
   });
 }
 
-async function storeFinalSnapshot(replicas: Replicas, partition: Partition): Promise<string | undefined> {
+async function storeFinalSnapshot(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<string | undefined> {
   const { id: partitionId, snapshots, applying, gaps, raft } = partition;
   await snapshots.taking;
   if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;

@@ -7,12 +7,12 @@
 import { assert } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { usualCheckpoint } from '../../shared/index.ts';
-import { usedBy } from '../memory/state-sizes.ts';
+import { memoryUseOf } from '../memory/state-sizes.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { bytesAt, indexAt } from './marks.ts';
-import { forgetLatest, lastSnapshotBytes } from './stored.ts';
+import { forgetLatestSnapshot, lastSnapshotBytes } from './stored.ts';
 
 /** What all partitions of a node may keep in this way. */
 export const cheaperLogLimits: Readonly<Record<'diskShare' | 'freeShare' | 'blindBytes', number>> =
@@ -32,7 +32,7 @@ export function keepCheaperLog(replicas: Replicas, partition: Partition, index: 
   allowUpTo(replicas, partition, cheaperIndex);
   // The copy that a peer once got of a machine's own store must not stay for as long as this log.
   const isOld = (snapshots.latest?.index ?? 0) < retention.trailingIndex;
-  if (retention.cheaperBytes > 0 && isOld) forgetLatest(partition);
+  if (retention.cheaperBytes > 0 && isOld) forgetLatestSnapshot(partition);
 }
 
 /**
@@ -95,7 +95,7 @@ function snapshotCostOf({ settings }: Replicas, partition: Partition): number {
   const { machine, retention } = partition;
   if (settings.hasExplicitTrailing || machine === undefined) return 0;
   if (machine.appliedIndex === undefined) return lastSnapshotBytes(partition);
-  return retention.storeBytes ?? usedBy(machine).stateBytes ?? settings.trailingBytes;
+  return retention.storeBytes ?? memoryUseOf(machine).stateBytes ?? settings.trailingBytes;
 }
 
 function diskBudgetBytesOf(replicas: Replicas): number {

@@ -5,7 +5,7 @@ import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { rebuiltName, takeRequestId } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { discarded, holdSnapshot } from './stored.ts';
+import { awaitRemoval, holdSnapshot } from './stored.ts';
 
 /** A snapshot of another replica. */
 export interface CopiedState extends SnapshotDescriptor {
@@ -32,7 +32,7 @@ export async function storeCopy(
     holdSnapshot(partition, name);
     return { ...copy, stored };
   } catch (error) {
-    await discarded(replicas, writer.discard());
+    await awaitRemoval(replicas, writer.discard());
     throw error;
   }
 }

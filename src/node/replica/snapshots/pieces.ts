@@ -17,11 +17,11 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Transfer } from '../state/transfers.ts';
 import type { ReadPiece } from './piece-buffers.ts';
-import { giveBack, readPiece } from './piece-buffers.ts';
+import { readPiece, returnBuffer } from './piece-buffers.ts';
 import {
-  discarded,
+  awaitRemoval,
   endSnapshotHold,
-  forgetLatest,
+  forgetLatestSnapshot,
   holdSnapshot,
   isStoreFailure,
   openStored,
@@ -34,12 +34,12 @@ import {
 const burstMsMax = 10;
 
 /** Key of a partition's transfer to `peer`. */
-export function keyOf(partition: Partition, peer: NodeId): string {
+export function transferKeyOf(partition: Partition, peer: NodeId): string {
   return `${partition.id} ${peer}`;
 }
 
 /** Whether both are the same snapshot. */
-export function isSame(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
+export function isSameSnapshot(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
   return a.index === b.index && a.byteLength === b.byteLength && a.checksum === b.checksum;
 }
 
@@ -82,7 +82,7 @@ export function endTransfer(
   const { partition, peer, stored } = transfer;
   assert(!transfer.isEnded, 'a transfer ends its hold once');
   transfer.isEnded = true;
-  transfers.delete(keyOf(partition, peer));
+  transfers.delete(transferKeyOf(partition, peer));
   transfer.timer?.cancel();
   endSnapshotHold(replicas, partition, stored?.name);
   if (!transfer.isPumping) void closeReader(replicas, transfer);
@@ -136,7 +136,7 @@ export function trySendPiece(
   const position = { partitionId: partition.id, snapshot, offset };
   const item: FrameItem = { kind: 'snapshotPiece', ...position, bytes, checksum: crc32(bytes) };
   const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
-  const reuse = (): void => giveBack(idleBuffers, buffer);
+  const reuse = (): void => returnBuffer(idleBuffers, buffer);
   const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, reuse);
   if (isQueued) allowance.bytes -= bytes.byteLength;
   else reuse();
@@ -196,11 +196,11 @@ function noteUnreadable(replicas: Replicas, { partition, stored }: Transfer, err
   const fields = { partitionId: partition.id, snapshot: stored?.name, error };
   replicas.observe({ level: 'error', name: 'snapshot-not-read', fields });
   const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
-  if (isNewest) forgetLatest(partition);
+  if (isNewest) forgetLatestSnapshot(partition);
 }
 
 async function closeReader(replicas: Replicas, transfer: Transfer): Promise<void> {
   const { reader } = transfer;
   transfer.reader = undefined;
-  if (reader !== undefined) await discarded(replicas, reader.close());
+  if (reader !== undefined) await awaitRemoval(replicas, reader.close());
 }

@@ -21,7 +21,9 @@ export function askForSizes(replicas: Replicas): void {
     replicas.node.tickCount % (refusingElections * replicas.settings.electionTicks) !== 0
   )
     return;
-  const bytesMin = isOverQuota ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
+  const bytesMin = isOverQuota
+    ? 1
+    : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
   // A node over its quota looks at all partitions, because one whose deletes have ended may sleep.
   for (const partition of isOverQuota ? replicas.partitions.values() : replicas.turns.watched) {
     const { machine, applying, checkpoints } = partition;

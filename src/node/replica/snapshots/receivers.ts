@@ -9,7 +9,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { bytesAt } from './marks.ts';
-import { keyOf } from './pieces.ts';
+import { transferKeyOf } from './pieces.ts';
 import { endSnapshotHold, holdSnapshot } from './stored.ts';
 
 /** Election timeouts after the last reminder for which the snapshot, and the log, are kept. */
@@ -48,7 +48,7 @@ function sentSnapshot(
   partition: Partition,
   { peer, index }: { readonly peer: NodeId; readonly index: LogIndex },
 ): Snapshot | undefined {
-  const key = keyOf(partition, peer);
+  const key = transferKeyOf(partition, peer);
   const sent = [sends.get(key)?.message.snapshot, serves.has(key) && partition.snapshots.latest];
   return sent.find((each) => each && each.index === index) || undefined;
 }

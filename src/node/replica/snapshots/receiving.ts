@@ -36,7 +36,7 @@ import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
-import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';
+import { endOutgoingTransfers, isSameSnapshot, transmit } from './pieces.ts';
 import {
   askForPieces,
   beginFetching,
@@ -46,7 +46,7 @@ import {
   remindMembers,
   tickFetching,
 } from './resumed-transfer.ts';
-import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
+import { awaitRemoval, isSnapshotNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */
 const snapshotBytesMax = 1_099_511_627_776;
@@ -86,7 +86,11 @@ export function beginSnapshotReceive(
   }
   const announced = readAnnouncement(replicas, partition, message);
   if (announced === undefined || isTooEarly(replicas, partition, announced.descriptor)) return;
-  if (currentReceive !== undefined && !currentReceive.isOver && isSame(currentReceive.identity, announced.identity)) {
+  if (
+    currentReceive !== undefined &&
+    !currentReceive.isOver &&
+    isSameSnapshot(currentReceive.identity, announced.identity)
+  ) {
     currentReceive.from = from;
     currentReceive.message = message;
     currentReceive.silentTicks = 0;
@@ -215,7 +219,7 @@ export function handleSnapshotPiece(
   if (receive === undefined || receive.isOver || receive.writer === undefined) return;
   // The sender does not matter: the complete file is checked against the checksum that the leader
   // announced.
-  if (!isSame(receive.identity, item.snapshot)) return;
+  if (!isSameSnapshot(receive.identity, item.snapshot)) return;
   const { bytes, offset } = item;
   // The piece is a duplicate.
   if (offset < receive.receivedBytes) return;
@@ -242,7 +246,7 @@ export function handleFetchRefusal(
   if (receive?.fetch === undefined || receive.from !== from || !needsResend || receivedBytes > 0)
     return;
   const isWhole = receive.receivedBytes === receive.identity.byteLength;
-  if (isSame(receive.identity, snapshot) && !isWhole) endSnapshotReceive(partition);
+  if (isSameSnapshot(receive.identity, snapshot) && !isWhole) endSnapshotReceive(partition);
 }
 
 /** Whether the piece is intact, inside the snapshot, and fits into the receive queue. */
@@ -282,7 +286,7 @@ async function receiveAll(
     // one.
     if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(replicas);
     // A file that cannot be resumed would block every later attempt.
-    await discarded(replicas, receive.writer?.discard() ?? replicas.wal.snapshots.remove(name));
+    await awaitRemoval(replicas, receive.writer?.discard() ?? replicas.wal.snapshots.remove(name));
   } finally {
     replicas.snapshots.receives.delete(receive);
     if (partition.snapshots.receive === receive) partition.snapshots.receive = undefined;
@@ -382,7 +386,7 @@ function install(
   if (isNodeStopped(replicas) || partition.stopped !== undefined) return;
   partition.snapshots.draft = undefined;
   partition.snapshots.names.add(name);
-  if (!isSame(identity, { index: identity.index, byteLength, checksum })) {
+  if (!isSameSnapshot(identity, { index: identity.index, byteLength, checksum })) {
     sweepSnapshots(replicas, partition);
     const reason = `the snapshot's checksum is ${checksum}, expected ${identity.checksum}`;
     return refuse(replicas, partition, message, reason);
@@ -392,7 +396,7 @@ function install(
   if (!isNeededBySplit(replicas, partition))
     stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(replicas, partition);
-  if (isNeeded(partition, name)) return;
+  if (isSnapshotNeeded(partition, name)) return;
   // The core has not taken the snapshot: it knows no leader, or the target of a split needs the
   // log. The file stays, because the same bytes may be announced again.
   partition.snapshots.names.delete(name);
@@ -421,7 +425,7 @@ export function dropPassedDraft(replicas: Replicas, partition: Partition): void 
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
   partition.snapshots.draft = undefined;
   partition.snapshots.receiving = partition.snapshots.receiving
-    .then(() => discarded(replicas, replicas.wal.snapshots.remove(name)))
+    .then(() => awaitRemoval(replicas, replicas.wal.snapshots.remove(name)))
     .catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 

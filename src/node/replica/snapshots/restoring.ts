@@ -15,7 +15,7 @@ import {
   storedData,
   storedName,
 } from '../../shared/index.ts';
-import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
+import { adviceFor, machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { restorePacing } from '../memory/restore-limit.ts';
 import { restoreSessionTable } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
@@ -56,7 +56,9 @@ export async function restoreState(
   // A borrowed base belongs to the target of a split in memory, which has already copied the
   // session table and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
-  await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
+  await restoreSessionTable(replicas, partition, () =>
+    storedSessionTable(replicas, partition, descriptor),
+  );
   await restoreMachine(replicas, partition, snapshot);
 }
 
@@ -101,7 +103,7 @@ async function restoreMachine(
     }
   } catch (error) {
     if (failure !== undefined) throw damagedBase(partition.id, snapshot.index, failure);
-    if (lackedVersion(error) !== undefined)
+    if (missingVersionOf(error) !== undefined)
       throw machineFailed(partition, 'cannot take its snapshot', error);
     throw new KommanderError(
       `the state machine of partition ${partition.id} failed in restore() of the snapshot at index ${snapshot.index}; ${adviceFor(error)}`,
@@ -145,7 +147,9 @@ export async function restoreBase(
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined)
-    await restoreSessionTable(replicas, partition, () => storedSessionTable(replicas, partition, descriptor));
+    await restoreSessionTable(replicas, partition, () =>
+      storedSessionTable(replicas, partition, descriptor),
+    );
   const isLogEmpty = partition.raft.log.lastIndex === 0;
   const neededIndex = descriptor?.machineIndex ?? 0;
   let durableIndex: LogIndex | undefined;

@@ -23,7 +23,7 @@ import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
 import { trailingBytesIndex } from './marks.ts';
 import { forgetReceiver, reviewReceivers } from './receivers.ts';
-import { forgetLatest } from './stored.ts';
+import { forgetLatestSnapshot } from './stored.ts';
 
 /** Holds that one partition can have at a time. */
 const holdsMax = 64;
@@ -127,7 +127,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   compactLog(raft, throughIndex);
   partition.pages.clear();
   // A peer that installed this snapshot would miss the entries compacted after it.
-  if ((partition.snapshots.latest?.index ?? 0) < throughIndex) forgetLatest(partition);
+  if ((partition.snapshots.latest?.index ?? 0) < throughIndex) forgetLatestSnapshot(partition);
 }
 
 /**

@@ -15,11 +15,11 @@ import { peerWindowBytes } from './piece-buffers.ts';
 import {
   beginTransfer,
   endTransfer,
-  isSame,
-  keyOf,
+  isSameSnapshot,
   pump,
   readPieceOf,
   type TransferRules,
+  transferKeyOf,
   transmit,
   trySendPiece,
 } from './pieces.ts';
@@ -83,18 +83,20 @@ function serveFor(
 ): SnapshotServe | undefined {
   const { nodeId, snapshotSendsMax } = replicas.settings;
   if (isInDoubt(partition)) return undefined;
-  const currentServe = replicas.snapshots.serves.get(keyOf(partition, to));
-  if (currentServe !== undefined && isSame(currentServe.identity, identity)) return currentServe;
+  const currentServe = replicas.snapshots.serves.get(transferKeyOf(partition, to));
+  if (currentServe !== undefined && isSameSnapshot(currentServe.identity, identity))
+    return currentServe;
   const pinnedSnapshot = partition.retention.receivers?.get(to)?.snapshot;
-  const latest = pinnedSnapshot?.index === identity.index ? pinnedSnapshot : partition.snapshots.latest;
+  const latest =
+    pinnedSnapshot?.index === identity.index ? pinnedSnapshot : partition.snapshots.latest;
   const stored = descriptorOf(latest?.data)?.stored;
   if (to === nodeId || latest === undefined || stored === undefined) return undefined;
-  if (!isSame(identity, { index: latest.index, ...stored })) return undefined;
+  if (!isSameSnapshot(identity, { index: latest.index, ...stored })) return undefined;
   if (currentServe !== undefined) endTransfer(replicas, replicas.snapshots.serves, currentServe);
   if (replicas.snapshots.serves.size >= snapshotSendsMax) return undefined;
   const transfer = beginTransfer(partition, to, latest);
   const serve: SnapshotServe = { ...transfer, leader: from, offsets: [], silentTicks: 0 };
-  replicas.snapshots.serves.set(keyOf(partition, to), serve);
+  replicas.snapshots.serves.set(transferKeyOf(partition, to), serve);
   const fields = { partitionId: partition.id, snapshot: stored.name, peer: to };
   replicas.observe({ level: 'info', name: 'snapshot-served', fields });
   return serve;

@@ -5,7 +5,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
-import { sessionTablePart, partOf, storedData } from '../../shared/index.ts';
+import { partOf, sessionTablePart, storedData } from '../../shared/index.ts';
 import { decodeSessionTable } from '../sessions/table-format.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -39,7 +39,10 @@ export async function storedSessionTable(
 }
 
 /** @throws MalformedBytesError, errors of the store */
-async function sessionTableIn(replicas: Replicas, data: SnapshotData): Promise<SessionTable | undefined> {
+async function sessionTableIn(
+  replicas: Replicas,
+  data: SnapshotData,
+): Promise<SessionTable | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
   // The chunk is copied, because the state machine will get views of it while the store may still

@@ -11,9 +11,9 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { NamedSnapshot, SnapshotDescriptor } from '../../shared/index.ts';
 import {
   descriptorOf,
-  sessionTablePart,
   partOf,
   receivedPosition,
+  sessionTablePart,
   storedName,
 } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
@@ -106,9 +106,9 @@ export function checkpointBytesOf(partition: Partition): number {
 /** Removes the snapshots that are no longer needed. */
 export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
   for (const name of partition.snapshots.names) {
-    if (isNeeded(partition, name)) continue;
+    if (isSnapshotNeeded(partition, name)) continue;
     partition.snapshots.names.delete(name);
-    discarded(replicas, replicas.wal.snapshots.remove(name)).catch((error: unknown) => {
+    awaitRemoval(replicas, replicas.wal.snapshots.remove(name)).catch((error: unknown) => {
       stopPartition(replicas, partition, error);
     });
   }
@@ -118,7 +118,7 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
  * Whether a stored or queued base refers to the snapshot, or the snapshot is being read, offered to
  * peers or installed.
  */
-export function isNeeded(partition: Partition, name: string): boolean {
+export function isSnapshotNeeded(partition: Partition, name: string): boolean {
   const { holds, latest: snapshot } = partition.snapshots;
   const { baseNames } = partition.storage;
   const { raft } = partition;
@@ -142,7 +142,8 @@ export async function openSnapshots(replicas: Replicas): Promise<void> {
   const { snapshots } = replicas.wal;
   const all = [...replicas.partitions.values()];
   for (const { storage, snapshots: partitionSnapshots } of all) {
-    if (storage.durableBase?.stored !== undefined) partitionSnapshots.names.add(storage.durableBase.stored.name);
+    if (storage.durableBase?.stored !== undefined)
+      partitionSnapshots.names.add(storage.durableBase.stored.name);
   }
   const needed = new Set(all.flatMap((each) => [...each.snapshots.names]));
   const unneeded = (await snapshots.list()).filter(
@@ -178,7 +179,8 @@ async function checkBase(replicas: Replicas, partition: Partition): Promise<void
 
 function canResume(replicas: Replicas, name: string): boolean {
   const position = receivedPosition(name);
-  const partition = position === undefined ? undefined : replicas.partitions.get(position.partitionId);
+  const partition =
+    position === undefined ? undefined : replicas.partitions.get(position.partitionId);
   if (position === undefined || partition === undefined) return false;
   // One unfinished transfer per partition can be resumed.
   const isResumable =
@@ -216,7 +218,7 @@ export function damagedBase(partitionId: PartitionId, index: LogIndex, cause: un
 }
 
 /** Awaits the removal of a file. If it fails, the next start removes the file. */
-export async function discarded(replicas: Replicas, removal: Promise<void>): Promise<void> {
+export async function awaitRemoval(replicas: Replicas, removal: Promise<void>): Promise<void> {
   try {
     await removal;
   } catch (error) {
@@ -231,6 +233,6 @@ export function isStoreFailure(error: unknown): error is KommanderError {
 }
 
 /** Stops offering the latest snapshot to peers. A sweep removes it once nothing else needs it. */
-export function forgetLatest({ snapshots }: Partition): void {
+export function forgetLatestSnapshot({ snapshots }: Partition): void {
   snapshots.latest = undefined;
 }

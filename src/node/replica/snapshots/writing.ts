@@ -3,10 +3,10 @@
 
 import { nextTurn } from '../../../base/sleep.ts';
 import type { NamedSnapshot, SnapshotPart, StateStream } from '../../shared/index.ts';
-import { appendAll, sessionTablePart, machinePart, slicingSink } from '../../shared/index.ts';
+import { appendAll, machinePart, sessionTablePart, slicingSink } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { takingTurns } from '../turns.ts';
-import { discarded } from './stored.ts';
+import { periodicYielder } from '../turns.ts';
+import { awaitRemoval } from './stored.ts';
 
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
 const writesMax = 4;
@@ -56,17 +56,20 @@ export async function writeState(
       }
       parts.push({ name: sessionTablePart, byteLength: writer.byteLength });
     }
-    const sink = slicingSink(writer, takingTurns(replicas, isInBackground ? turnMsMax : undefined));
+    const sink = slicingSink(
+      writer,
+      periodicYielder(replicas, isInBackground ? turnMsMax : undefined),
+    );
     const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
     if (byteLength !== undefined) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
       return { stored: { name, ...(await writer.finish()) }, parts };
     }
   } catch (error) {
-    await discarded(replicas, writer.discard());
+    await awaitRemoval(replicas, writer.discard());
     throw error;
   }
-  await discarded(replicas, writer.discard());
+  await awaitRemoval(replicas, writer.discard());
   return undefined;
 }
 

@@ -21,7 +21,7 @@ import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
 import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
-import { type SessionWork, newSessionWork } from './sessions.ts';
+import { newSessionWork, type SessionWork } from './sessions.ts';
 import { newSkips, type Skips } from './skips.ts';
 import type { Batches } from './ticks/batching.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';

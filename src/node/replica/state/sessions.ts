@@ -121,7 +121,9 @@ export function newSessionTable(): SessionTable {
  * Whether the partition's log has had an entry of the session table. Until then, earlier releases
  * can read its data.
  */
-export function isInUse(sessionTable: SessionTable | undefined): sessionTable is SessionTable {
+export function isSessionTableInUse(
+  sessionTable: SessionTable | undefined,
+): sessionTable is SessionTable {
   return sessionTable !== undefined && sessionTable.index > 0;
 }
 
@@ -156,7 +158,11 @@ export function ownerOf(session: string): string {
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
 }
 
-export function countSession({ sessionCounts }: SessionTable, session: string, change: 1 | -1): void {
+export function countSession(
+  { sessionCounts }: SessionTable,
+  session: string,
+  change: 1 | -1,
+): void {
   const owner = ownerOf(session);
   const count = (sessionCounts.get(owner) ?? 0) + change;
   assert(count >= 0, 'Invariant: only counted sessions end');

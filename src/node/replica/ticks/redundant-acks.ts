@@ -7,7 +7,7 @@ import type { StorageAppend } from '../../../raft/ready.ts';
 import type { Partition } from '../state/partition.ts';
 
 /** The storage request of a `Ready`, without a response that would tell the leader nothing. */
-export function withoutRepetition(partition: Partition, request: StorageAppend): StorageAppend {
+export function withoutRedundantAck(partition: Partition, request: StorageAppend): StorageAppend {
   const { responses, hardState, mustSync } = request;
   const former = partition.acknowledged;
   let repeatedAt: number | undefined;

@@ -105,7 +105,7 @@ function forgetFailures({ node, settings }: Replicas, partition: Partition): voi
  * For a leader that steps down because its entries do not arrive. It has the longest log, and would
  * win the next election. With a timeout of four times the length, it campaigns after all others.
  */
-export function holdBack({ node }: Replicas, partition: Partition): void {
+export function delayNextCampaign({ node }: Replicas, partition: Partition): void {
   const { backoff } = partition;
   countFailures(partition, backoff.failureCount === 0 ? 3 : 2);
   backoff.calmSinceTick = node.tickCount;

@@ -6,7 +6,7 @@ import type { StorageApply } from '../../../raft/ready.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { EntryKind } from '../../../raft/types.ts';
 import { isSessionEntry, isSystemType, payloadType } from '../../shared/index.ts';
-import { decidedEntries } from '../skip-gate.ts';
+import { entriesAfterSkips } from '../skip-gate.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -20,7 +20,9 @@ export function enqueueApply(
   const { units } = partition.applying;
   const { response } = request;
   const hasSkips = replicas.skips.decided.size > 0;
-  const entries = hasSkips ? decidedEntries(replicas, partition, request.entries) : request.entries;
+  const entries = hasSkips
+    ? entriesAfterSkips(replicas, partition, request.entries)
+    : request.entries;
   let from = 0;
   for (let at = 0; at < entries.length; at++) {
     const special = specialUnit(entries[at] as Entry);

@@ -47,7 +47,8 @@ export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | 
   if (leadingOffer === undefined) return undefined;
   // The first build needs no number, and stands for the same code before it was frozen.
   if (!leadingOffer.isFirst && party.buildGate !== undefined) return gated[party.buildGate];
-  const isSame = newestVersion === version && (offer ? offer.id === leadingOffer.id : leadingOffer.isFirst);
+  const isSame =
+    newestVersion === version && (offer ? offer.id === leadingOffer.id : leadingOffer.isFirst);
   if (newestVersion === 0 || isSame) return undefined;
   if (offer?.build === leadingOffer.build)
     return ['unanswered', 'has not learnt the latest version yet; see whether it is connected'];

@@ -18,7 +18,7 @@ import {
   workflowsVersionIf,
 } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
-import { lackedVersion } from '../machine-failed.ts';
+import { missingVersionOf } from '../machine-failed.ts';
 import { spaceHere } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
@@ -114,7 +114,7 @@ export function awaitsVersion(
 /**
  * Whether writes wait for a last dry run. That ends with the term, as another leader may append.
  */
-export function holdsWrites({ versioning, raft }: Partition): boolean {
+export function blocksWritesForDryRun({ versioning, raft }: Partition): boolean {
   return versioning?.heldInTerm === raft.currentTerm;
 }
 
@@ -135,7 +135,9 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
   const allowed = workflowsVersionIf((name) =>
     obstaclesOf(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
   );
-  return allowed < facts.newestVersion ? Math.min(allowed, configuredVersion ?? allowed) : configuredVersion;
+  return allowed < facts.newestVersion
+    ? Math.min(allowed, configuredVersion ?? allowed)
+    : configuredVersion;
 }
 
 /**
@@ -147,7 +149,7 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
   const stored = storedVersionOf(replicas, partition);
   if (stored === undefined) return undefined;
   const needed = stored || (partition.versioning?.facts.oldestVersion ?? 0);
-  return Math.min(needed, lackedVersion(partition.stopped) ?? needed);
+  return Math.min(needed, missingVersionOf(partition.stopped) ?? needed);
 }
 
 /** The version in which a start would begin; 0 if that is not known, and undefined without data. */

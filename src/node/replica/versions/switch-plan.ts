@@ -265,9 +265,14 @@ function firstVersion(parties: readonly Party[], assured: number): number {
   if (factsWithCode.length === 0) return 0;
   const earliest = Math.max(...factsWithCode.map(({ oldestVersion }) => oldestVersion));
   const latest = Math.min(...factsWithCode.map(({ newestVersion }) => newestVersion));
-  const heldVersionMin = Math.min(...factsWithCode.map(({ heldVersion = Infinity }) => heldVersion));
+  const heldVersionMin = Math.min(
+    ...factsWithCode.map(({ heldVersion = Infinity }) => heldVersion),
+  );
   const leading = leadingOf(parties);
   if (leading !== undefined) return firstBuildOf(parties, leading, heldVersionMin);
   const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
-  return Math.min(latest, Math.max(earliest, isUnknown ? Math.min(assured, heldVersionMin) : heldVersionMin));
+  return Math.min(
+    latest,
+    Math.max(earliest, isUnknown ? Math.min(assured, heldVersionMin) : heldVersionMin),
+  );
 }

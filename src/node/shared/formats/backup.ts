@@ -12,10 +12,10 @@ import {
 } from '../../../base/bytes.ts';
 import type { ErrorDetailsOf } from '../../../base/error-details.ts';
 import {
-  FreeKommanderError,
   isErrorCode,
   isErrorDetails,
   KommanderError,
+  UntypedKommanderError,
 } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -283,7 +283,7 @@ export function* frameOf(kind: FrameKind, bytes: Uint8Array): Generator<Uint8Arr
 export async function* framesOf(
   stream: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<BackupFrame, undefined> {
-  const source = bytesOf(stream);
+  const source = byteSourceOf(stream);
   try {
     for (;;) {
       const head = await source.take(frameHeadBytes);
@@ -311,7 +311,7 @@ export interface ByteSource {
   close(): Promise<void>;
 }
 
-export function bytesOf(stream: AsyncIterable<Uint8Array>): ByteSource {
+export function byteSourceOf(stream: AsyncIterable<Uint8Array>): ByteSource {
   const pieces = stream[Symbol.asyncIterator]();
   let buffered: Uint8Array[] = [];
   let bufferedBytes = 0;
@@ -329,7 +329,8 @@ export function bytesOf(stream: AsyncIterable<Uint8Array>): ByteSource {
     await fill(byteLength);
     if (bufferedBytes === 0) return undefined;
     if (bufferedBytes < byteLength) throw corruptBackup('it is truncated');
-    const all = buffered.length === 1 && buffered[0] !== undefined ? buffered[0] : Buffer.concat(buffered);
+    const all =
+      buffered.length === 1 && buffered[0] !== undefined ? buffered[0] : Buffer.concat(buffered);
     buffered = all.byteLength > byteLength ? [all.subarray(byteLength)] : [];
     bufferedBytes -= byteLength;
     return all.subarray(0, byteLength);
@@ -360,7 +361,7 @@ export function decodeFailure(bytes: Uint8Array): KommanderError {
     const parsed: unknown = JSON.parse(utf8Text(bytes));
     const { code, message, details } = (parsed ?? {}) as Readonly<Record<string, unknown>>;
     if (typeof message === 'string' && isErrorCode(code))
-      return new FreeKommanderError(message, {
+      return new UntypedKommanderError(message, {
         code,
         details: isErrorDetails(details) ? details : {},
       });

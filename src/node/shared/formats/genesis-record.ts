@@ -169,7 +169,7 @@ export function recoveredFrom({ origin }: Genesis): string | undefined {
 }
 
 /** The options that lead to this cluster id, for an error message. Long lists are shortened. */
-export function formedBy(genesis: Genesis): string {
+export function describeFormation(genesis: Genesis): string {
   const { members, map } = genesis.record;
   const list = members
     .map(({ nodeId, endpoint }) => (endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`))

@@ -25,13 +25,6 @@ import {
   messagesType,
 } from '../../../services/service/message-formats.ts';
 import { type Gaps, originalIndex } from './gaps.ts';
-import {
-  commandsMax,
-  effectsOf,
-  type SessionEntry,
-  sessionEntryIn,
-  sessionPayload,
-} from './session-entries.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 import {
   decodePayload,
@@ -40,6 +33,13 @@ import {
   payloadTimestamp,
   payloadType,
 } from './payload.ts';
+import {
+  commandsMax,
+  effectsOf,
+  type SessionEntry,
+  sessionEntryIn,
+  sessionPayload,
+} from './session-entries.ts';
 import { systemTypes } from './system-types.ts';
 
 /** The most skips that a node keeps, and also the most records of the type `Stop`. */
@@ -93,7 +93,10 @@ export const skipsCodec: Codec<readonly NamedEntry[]> = versioned(
 
 export const stopsCodec: Codec<readonly Stop[]> = versioned(
   1,
-  list(record<Stop>({ ...namedEntryFields, fromIndex: optional(whole), isSkipWanted: flag }), skipsMax),
+  list(
+    record<Stop>({ ...namedEntryFields, fromIndex: optional(whole), isSkipWanted: flag }),
+    skipsMax,
+  ),
 );
 
 /** @throws WAL_CORRUPT */
@@ -141,7 +144,9 @@ export function withoutSkipped(
   const terms = new Set(ahead.map(({ term }) => term));
   if (terms.size === 0) return entries;
   return entries.map((entry) =>
-    terms.has(entry.term) ? withSkipsApplied(ahead, originalIndex(gaps, entry.index), entry) : entry,
+    terms.has(entry.term)
+      ? withSkipsApplied(ahead, originalIndex(gaps, entry.index), entry)
+      : entry,
   );
 }
 
@@ -171,7 +176,11 @@ function withSkipsApplied(skips: readonly NamedEntry[], index: LogIndex, entry: 
   return withPayload(entry, new OutgoingPayload(utf8Bytes(systemTypes.service), step));
 }
 
-function withoutCommands(entry: Entry, content: SessionEntry, skipFlags: readonly boolean[]): Entry {
+function withoutCommands(
+  entry: Entry,
+  content: SessionEntry,
+  skipFlags: readonly boolean[],
+): Entry {
   if (!('commands' in content) || !skipFlags.includes(true)) return entry;
   const skipped = { type: systemTypes.skipped, data: new Uint8Array(0) };
   const commands = content.commands.map((command, place) => (skipFlags[place] ? skipped : command));

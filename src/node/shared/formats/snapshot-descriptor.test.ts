@@ -7,7 +7,7 @@ import { MalformedBytesError } from '../../../base/bytes.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
-  ownName,
+  localSnapshotName,
   receivedName,
   receivedPosition,
   type SnapshotDescriptor,
@@ -75,6 +75,6 @@ test('the name of a received snapshot identifies its bytes', () => {
   const identity = { index: 100, byteLength: 5, checksum: 0xabc };
   assert.equal(receivedName(3, identity), 'p3-i100-b5-cabc');
   assert.deepEqual(receivedPosition('p3-i100-b5-cabc'), { partitionId: 3, index: 100 });
-  assert.equal(ownName(3, { index: 100, term: 2 }), 'p3-i100-t2-own');
+  assert.equal(localSnapshotName(3, { index: 100, term: 2 }), 'p3-i100-t2-own');
   assert.equal(receivedPosition('p3-i100-t2-own'), undefined);
 });

@@ -152,7 +152,7 @@ function newerVersion(what: string): KommanderError {
 }
 
 /** Name of a snapshot that this replica takes itself. */
-export function ownName(
+export function localSnapshotName(
   partitionId: PartitionId,
   position: { readonly index: LogIndex; readonly term: Term },
 ): string {
@@ -183,7 +183,7 @@ export function receivedName(
   return `p${partitionId}-i${index}-b${byteLength}-c${checksum.toString(16)}`;
 }
 
-/** Parses the name of a received snapshot; undefined for names that `ownName` made. */
+/** Parses the name of a received snapshot; undefined for names that `localSnapshotName` made. */
 export function receivedPosition(
   name: string,
 ): { readonly partitionId: PartitionId; readonly index: LogIndex } | undefined {

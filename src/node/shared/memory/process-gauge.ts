@@ -174,7 +174,8 @@ class ProcessGauge implements MemoryGauge {
       return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
     // A result that was refused is garbage by now, and must not have the next one refused too.
-    const isOutdated = this.#lastCollection?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
+    const isOutdated =
+      this.#lastCollection?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
     if (phase === 'restoring' && isOutdated && exhaustedLimit(reading, imminentBytes) !== undefined)
       return this.#collectNow();
     if (this.#requestedAtMs !== undefined)

@@ -93,7 +93,7 @@ export function noteMarkStored(
 }
 
 /** Keeps the marks from going back. Call it before timestamps are set back. */
-export function keepMarks(time: Marking): void {
+export function keepMarksRising(time: Marking): void {
   const mark = Math.max(time.hybrid.now(), nextLeadingMark(time));
   time.leadingMark = { mark, sinceMs: time.clock.monotonicMs() };
 }

@@ -9,7 +9,7 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { Observer } from '../../../ports/observer.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { keepMarks } from './marks.ts';
+import { keepMarksRising } from './marks.ts';
 import { driftMsMax, type Timekeeping } from './state.ts';
 
 interface Timed {
@@ -76,7 +76,7 @@ export function moveTime({ time, observe }: Timed, toMs: number): void {
   const isTooFar = timestampWallMs(hybrid.now()) - toMs > driftMsMax;
   const isUnused = start !== undefined && start.use !== 'stamped' && byMs < 0;
   if (isTooFar || isUnused) {
-    keepMarks(time);
+    keepMarksRising(time);
     hybrid.setBack(isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0);
   }
   observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });

@@ -6,12 +6,12 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
 import type { Group, GroupOutcome } from '../../../client/protocol/batch.ts';
 import type { Caller } from '../../../http/caller.ts';
-import { onceOptions, scopedOptions } from '../../../http/idempotency.ts';
+import { idempotentWriteOptions, scopedOptions } from '../../../http/idempotency.ts';
 import type { RoutedCommit } from '../../../index.ts';
 import { commandEntryType, type KeyValueCommand } from '../store/command.ts';
 import { encodeWrite } from '../store/extended-command.ts';
 import { commandOf } from './batch-operations.ts';
-import { versionOf, whenFree } from './calls.ts';
+import { versionOf, whenKeysReleased } from './calls.ts';
 import { requireLifetimes } from './extended-writes.ts';
 import type { ServedKeys } from './state.ts';
 
@@ -25,10 +25,10 @@ export async function writeGroup(
   const commands = group.writes.map(commandOf);
   const keys = commands.map(({ key }) => key);
   for (const key of keys) caller.check('write', { key });
-  const idempotency = scopedOptions(caller, keys[0] ?? '', onceOptions(group, store));
+  const idempotency = scopedOptions(caller, keys[0] ?? '', idempotentWriteOptions(group, store));
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
   if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});
-  const keysReleased = whenFree(store, keys);
+  const keysReleased = whenKeysReleased(store, keys);
   if (keysReleased !== undefined) await keysReleased;
   checkRange(store, keys, group.rangeVersion);
   const entries = commands.map((each) => ({ type: commandEntryType, data: encodeWrite(each) }));
@@ -54,7 +54,8 @@ function checkRange(
   const partitionId = node.partitionOf(keys[0] ?? '');
   const knownVersion = leaders.ranges().get(partitionId)?.rangeVersion ?? 0;
   if (knownVersion > rangeVersion) return;
-  if (knownVersion === rangeVersion && keys.every((key) => node.partitionOf(key) === partitionId)) return;
+  if (knownVersion === rangeVersion && keys.every((key) => node.partitionOf(key) === partitionId))
+    return;
   throw new KommanderError(
     `this node knows no range of version ${rangeVersion} with all keys of the group; nothing was written, ask another node, or send the writes one by one`,
     { code: 'PARTITION_MOVED', details: { partitionId } },

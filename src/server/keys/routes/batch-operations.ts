@@ -11,7 +11,7 @@ import {
 } from '../../../client/protocol/batch.ts';
 import { lifetimeRules } from '../../../client/protocol/lifetimes.ts';
 import { isBase64 } from '../../../client/protocol/limits.ts';
-import { checkFields, onceRules } from '../../../http/fields.ts';
+import { checkFields, idempotencyRules } from '../../../http/fields.ts';
 import { bodyTooLarge } from '../../../net/index.ts';
 import { isValidKey, type KeyValueCommand, keyValueLimits } from '../store/command.ts';
 import { lifetimeOf } from './parameters.ts';
@@ -31,8 +31,8 @@ export const valueRules: Readonly<Record<keyof ValueFields, Rule>> = {
   valueBase64: { expected: 'base64 with padding', accepts: isBase64 },
 };
 
-const writeRules = { ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 }, ...onceRules };
-const groupRules = new Map(Object.entries<Rule>({ rangeVersion: aCount, ...onceRules }));
+const writeRules = { ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 }, ...idempotencyRules };
+const groupRules = new Map(Object.entries<Rule>({ rangeVersion: aCount, ...idempotencyRules }));
 
 const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
   Object.entries<Record<string, Rule>>({

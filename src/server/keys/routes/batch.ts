@@ -9,7 +9,7 @@ import {
 import { countAs } from '../../../http/batch.ts';
 import type { Fields } from '../../../http/fields.ts';
 import type { BatchOperations, BatchPart, HttpContext } from '../../../http/group.ts';
-import { onceOptions, scopedOptions } from '../../../http/idempotency.ts';
+import { idempotentWriteOptions, scopedOptions } from '../../../http/idempotency.ts';
 import type { RoutedCommit } from '../../../index.ts';
 import { valueField } from '../watch/events.ts';
 import { writeGroup } from './batch-groups.ts';
@@ -66,8 +66,12 @@ async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<
 }
 
 function write({ store, context }: Batch, operation: Operation): Promise<RoutedCommit> {
-  const idempotency = onceOptions(operation, store);
-  return writeKey(store, commandOf(operation), scopedOptions(context.caller, operation.key, idempotency));
+  const idempotency = idempotentWriteOptions(operation, store);
+  return writeKey(
+    store,
+    commandOf(operation),
+    scopedOptions(context.caller, operation.key, idempotency),
+  );
 }
 
 function writeOutcome(key: string, commit: RoutedCommit, at: number): OperationOutcome {
@@ -85,7 +89,10 @@ function readOutcome(
 ): OperationOutcome {
   if (stored === undefined) return { at, error: errorFields(keyNotFound(key, partition)) };
   const { index, term, value, expiry } = stored;
-  const availableBytes = Math.min(batchLimits.valueBytesMax, batchLimits.bytesMax - batch.valueBytes);
+  const availableBytes = Math.min(
+    batchLimits.valueBytesMax,
+    batchLimits.bytesMax - batch.valueBytes,
+  );
   if (value.byteLength > availableBytes) return { at, tooLarge: true };
   batch.valueBytes += value.byteLength;
   const text = shortText(value);

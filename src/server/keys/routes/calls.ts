@@ -31,7 +31,10 @@ export function writeKey(
 }
 
 /** Resolves when the present holders of these keys are done; undefined if there are none. */
-export function whenFree(writer: KeyWriter, keys: readonly string[]): Promise<unknown> | undefined {
+export function whenKeysReleased(
+  writer: KeyWriter,
+  keys: readonly string[],
+): Promise<unknown> | undefined {
   const { heldKeys } = writer;
   if (heldKeys.size === 0 || !keys.some((key) => heldKeys.has(key))) return undefined;
   return Promise.all(keys.flatMap((key) => heldKeys.get(key) ?? []));
@@ -83,7 +86,7 @@ export async function queryKey(
   const request = encodeShared(requestCodec, { kind: 'value', key });
   const { partitionId, answer } = await node.route(key).query(request, options);
   const stored = decode(valueCodec, answer);
-  if (stored === undefined && knowsNothing(node, options))
+  if (stored === undefined && isLocalReadWhileForming(node, options))
     return await queryKey(node, key, { ...options, consistency: 'linearizable' });
   return { partitionId, stored };
 }
@@ -93,7 +96,10 @@ export async function queryKey(
  * the loss of its disk. A linearizable read then fails with an error that says whom the node waits
  * for.
  */
-export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions): boolean {
+export function isLocalReadWhileForming(
+  node: KommanderNode,
+  { consistency }: ReadOptions,
+): boolean {
   return consistency === 'local' && node.status({ limit: 0 }).state === 'forming';
 }
 

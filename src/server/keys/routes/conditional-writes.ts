@@ -56,7 +56,8 @@ export async function writeConditionally(
       // After the deadline, another retry may have got further.
       if (step > conditionalWritesMax)
         throw contentionError('try again, with a new Idempotency-Key if it has one');
-      if (systemClock.monotonicMs() > deadlineMs) throw contentionError('send the same request again');
+      if (systemClock.monotonicMs() > deadlineMs)
+        throw contentionError('send the same request again');
       commit = await writeHeldKey(writer, { ...command, ifIndex }, stepOptions(options, step));
     }
   });

@@ -7,13 +7,13 @@
 
 import { must } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
-import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
+import { isKommanderError, UntypedKommanderError } from '../../../base/errors.ts';
 import { stepOptions } from '../../../http/idempotency.ts';
 import type { Owner } from '../../../http/leaders.ts';
 import type { KommanderNode, WriteOptions } from '../../../index.ts';
 import { commandEntryType, hashEnd } from '../store/command.ts';
 import { extendedCommandCodec, type RangeDelete } from '../store/extended-command.ts';
-import { movedThroughout, movesMax } from '../store/key-partitions.ts';
+import { movesMax, tooManyMovesError } from '../store/key-partitions.ts';
 import type { RangeDeleteResult } from '../store/machine.ts';
 import { requestCodec } from '../store/requests.ts';
 import { requireExtended } from './extended-writes.ts';
@@ -54,7 +54,7 @@ export async function deleteKeys(
     if (!isKommanderError(error) || deleted === 0) throw error;
     const { code, details } = error;
     const message = `${deleted} keys are deleted, and the request can be repeated for the rest; the next step has failed: ${error.message}`;
-    throw new FreeKommanderError(message, { code, details, mayHaveCommitted: true });
+    throw new UntypedKommanderError(message, { code, details, mayHaveCommitted: true });
   }
   return { deleted, cursor: hash < hashEnd ? hash : undefined };
 }
@@ -86,7 +86,7 @@ async function deleteAt(
       if (!isKommanderError(error) || !hasMoved()) throw error;
     }
   }
-  throw movedThroughout(writer.leaders.ownerOf(hash).partitionId);
+  throw tooManyMovesError(writer.leaders.ownerOf(hash).partitionId);
 }
 
 /** A read waits until the map knows of the split or merge. If it fails, the map tells why. */

@@ -8,7 +8,7 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import type { KommanderNode, RoutedCommit, WriteOptions } from '../../../index.ts';
 import { extendedCommandCodec, keysOf, type Transaction } from '../store/extended-command.ts';
-import { movedThroughout, movesMax } from '../store/key-partitions.ts';
+import { movesMax, tooManyMovesError } from '../store/key-partitions.ts';
 import { queryKey } from './calls.ts';
 import { hasSwitched, writePuts } from './extended-writes.ts';
 import { withSession } from './own-sessions.ts';
@@ -39,7 +39,10 @@ export function commitTransaction(
       ) {
         // With an outdated range version, nothing is written: the leader only looks for a cached
         // result.
-        const pinned = { ...sessionOptions, ifRangeVersion: keyElsewhere === undefined ? version : version - 1 };
+        const pinned = {
+          ...sessionOptions,
+          ifRangeVersion: keyElsewhere === undefined ? version : version - 1,
+        };
         const puts = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
         const commit = await writePuts(writer, puts, pinned).catch(ignoreOutdatedRange);
         if (commit !== undefined) return commit;
@@ -47,9 +50,10 @@ export function commitTransaction(
         // This read brings the node's map up to date, in case that it has missed a merge.
         await queryKey(node, key, options.signal ? { signal: options.signal } : {});
       }
-      if (keyElsewhere !== undefined && versionNow() === version) throw crossPartition(node, key, keyElsewhere);
+      if (keyElsewhere !== undefined && versionNow() === version)
+        throw crossPartition(node, key, keyElsewhere);
     }
-    throw movedThroughout(node.partitionOf(key));
+    throw tooManyMovesError(node.partitionOf(key));
   });
 }
 

@@ -6,7 +6,7 @@
 import { decode, encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { KommanderNode, PartitionId, ReadOptions } from '../../../index.ts';
-import { keyMapOf, movedThroughout, movesMax, visitRanges } from './key-partitions.ts';
+import { keyMapOf, movesMax, tooManyMovesError, visitRanges } from './key-partitions.ts';
 import {
   answeredEntries,
   type EntriesAnswer,
@@ -78,7 +78,7 @@ export async function listEntries(
       if (outcome.status === 'rejected') throw outcome.reason;
       return outcome.value;
     }
-    if (round === movesMax) throw movedThroughout(0);
+    if (round === movesMax) throw tooManyMovesError(0);
   }
 }
 

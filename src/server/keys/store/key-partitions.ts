@@ -27,7 +27,7 @@ function isOfKeys({ machine }: PartitionInfo): boolean {
 /** Times that a request tries again while splits and merges keep changing the map. */
 export const movesMax = 32;
 
-export function movedThroughout(partitionId: PartitionId): KommanderError {
+export function tooManyMovesError(partitionId: PartitionId): KommanderError {
   return new KommanderError('partitions were split or merged all through the request; try again', {
     code: 'PARTITION_MOVED',
     details: { partitionId },
@@ -55,7 +55,7 @@ export async function visitRanges(
       (each) => each.range && askedVersions.get(each.partitionId) !== each.rangeVersion,
     );
     if (missing[0] === undefined) break;
-    if (round === movesMax) throw movedThroughout(missing[0].partitionId);
+    if (round === movesMax) throw tooManyMovesError(missing[0].partitionId);
     await askEach(missing, async ({ partitionId, rangeVersion }) => {
       try {
         await visit(partitionId);

@@ -57,13 +57,19 @@ export function planTransaction(
       found.push({});
       continue;
     }
-    const index = earlierWrite ? (earlierWrite.kind === 'put' ? version : 0) : state.versionOf(step.key);
+    const index = earlierWrite
+      ? earlierWrite.kind === 'put'
+        ? version
+        : 0
+      : state.versionOf(step.key);
     if (step.kind === 'delete' || index === 0) {
       found.push({ index });
       continue;
     }
     const { value, expiry }: Pick<FoundValue, 'value' | 'expiry'> =
-      earlierWrite?.kind === 'put' ? earlierWrite : must(state.get(step.key), 'a key with a version exists');
+      earlierWrite?.kind === 'put'
+        ? earlierWrite
+        : must(state.get(step.key), 'a key with a version exists');
     bytes += value.byteLength;
     if (bytes > readBytesMax) return { writes: [], result: { outcome: 'tooLarge', bytes } };
     found.push({ index, value: Buffer.from(value).toString('base64'), ...(expiry && { expiry }) });

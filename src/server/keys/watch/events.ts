@@ -4,16 +4,16 @@
 import { isUtf8 } from 'node:buffer';
 import type { KommanderError } from '../../../base/errors.ts';
 import { errorBody } from '../../../base/http-errors.ts';
-import { harmless } from '../../../base/shown-json.ts';
+import { escapeControlCharacters } from '../../../base/shown-json.ts';
 import type { Change } from '../store/watch-queries.ts';
 
-export function markEvent(name: 'reset' | 'ready' | 'progress', id?: string): string {
+export function controlEvent(name: 'reset' | 'ready' | 'progress', id?: string): string {
   return eventText(name, '{}', id);
 }
 
 /** An expiry is a `delete` with a further field, so that every watcher drops the key. */
 export function changeEvent({ key, version: index, value, isExpiry }: Change, id?: string): string {
-  const json = harmless(
+  const json = escapeControlCharacters(
     JSON.stringify({ key, index, expired: isExpiry, ...(value && valueField(value)) }),
   );
   return eventText(value === undefined ? 'delete' : 'put', json, id);

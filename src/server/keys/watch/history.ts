@@ -102,7 +102,12 @@ export class History {
     this.trackOf(move.partitionId).version = version;
     const target = this.trackOf(move.targetId);
     const isSourceComplete = kind === 'split' || source.isSealed;
-    const handover = { range, rangeVersion, version, source: isSourceComplete ? source : undefined };
+    const handover = {
+      range,
+      rangeVersion,
+      version,
+      source: isSourceComplete ? source : undefined,
+    };
     // After a restart, the parent may pass its split later than the child passes a merge.
     if (kind === 'split') target.handovers.unshift(handover);
     else target.handovers.push(handover);

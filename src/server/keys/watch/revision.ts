@@ -6,7 +6,7 @@
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
-import { evenSpans, readSpans, type Spans, writeSpans } from '../../../base/hash-spans.ts';
+import { readSpans, type Spans, uniformSpans, writeSpans } from '../../../base/hash-spans.ts';
 import { hashOfKey } from '../../../index.ts';
 
 const format = 1;
@@ -27,7 +27,7 @@ export interface Issuer {
 
 /** The revision before the first write. */
 export function firstRevision(): Revision {
-  return evenSpans(0);
+  return uniformSpans(0);
 }
 
 export function formatRevision(revision: Revision, { clusterId, roster }: Issuer): string {

@@ -33,7 +33,7 @@ import { revisionGone } from './revision.ts';
 /**
  * Milliseconds that a partition may be unavailable before the watchers are told to try elsewhere.
  */
-export const patienceMs = 5_000;
+export const unavailableMsMax = 5_000;
 
 /**
  * The renewal of a lease changes no key and wakes no watcher. After this many in a row they are
@@ -188,7 +188,7 @@ export class ChangeSource {
     query: WatchQuery,
     options: QueryOptions,
   ): ReturnType<KommanderNode['query']> {
-    const all = { ...options, timeoutMs: patienceMs, signal: this.#closing.signal };
+    const all = { ...options, timeoutMs: unavailableMsMax, signal: this.#closing.signal };
     try {
       return await this.#options.node.query(partitionId, encode(watchQueryCodec, query), all);
     } catch (cause) {
@@ -209,7 +209,7 @@ export class ChangeSource {
     this.#alarms.set(partitionId, alarm);
     const { signal } = this.#closing;
     try {
-      const options = { from: index + 1, steps: true, signal, timeoutMs: patienceMs };
+      const options = { from: index + 1, steps: true, signal, timeoutMs: unavailableMsMax };
       let passedCount = 0;
       for await (const entry of node.entries(partitionId, options))
         if (!isRenewal(entry) || ++passedCount > passedRenewalsMax) break;

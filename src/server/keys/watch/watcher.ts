@@ -7,7 +7,7 @@ import { askEach } from '../../../http/operators/partition-survey.ts';
 import type { Hashes } from '../../../index.ts';
 import { hashEnd } from '../store/command.ts';
 import type { ChangesPage } from '../store/watch-queries.ts';
-import { changeEvent, markEvent } from './events.ts';
+import { changeEvent, controlEvent } from './events.ts';
 import { formatRevision, type Issuer, type Revision } from './revision.ts';
 import type { ChangeSource } from './source.ts';
 
@@ -59,7 +59,7 @@ export function checkKept(watcher: Watcher): Promise<void> {
 export async function* eventsOf(watcher: Watcher, isListing: boolean): AsyncGenerator<string> {
   if (isListing) yield* listEvents(watcher);
   watcher.isReady = true;
-  yield markEvent('ready', idOf(watcher));
+  yield controlEvent('ready', idOf(watcher));
   addRange(watcher.due, { fromHash: 0, endHash: hashEnd });
   for (;;) {
     yield* changeEvents(watcher, watcher.due);
@@ -92,7 +92,7 @@ function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): 
  */
 async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
   const { source, prefix, revision } = watcher;
-  yield markEvent('reset');
+  yield controlEvent('reset');
   const rest: (Hashes & { after?: string })[] = [{ fromHash: 0, endHash: hashEnd }];
   for (let part = rest.pop(); part !== undefined; part = rest.pop()) {
     const { endHash, changes, after } = await source.values(part, { prefix, after: part.after });

@@ -3,7 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { Clock, KommanderNode, Timer } from '../../../index.ts';
-import { failureEvent, markEvent } from './events.ts';
+import { controlEvent, failureEvent } from './events.ts';
 import { handoversMax } from './history.ts';
 import { firstRevision, parseRevision, revisionGone } from './revision.ts';
 import { ChangeSource } from './source.ts';
@@ -149,11 +149,11 @@ export class Watches {
         watcher.ending.signal.throwIfAborted();
         if (!watcher.isProgressDue) continue;
         watcher.isProgressDue = false;
-        yield Buffer.from(markEvent('progress', idOf(watcher)));
+        yield Buffer.from(controlEvent('progress', idOf(watcher)));
       }
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      const position = isWithheld ? '' : markEvent('progress', idOf(watcher));
+      const position = isWithheld ? '' : controlEvent('progress', idOf(watcher));
       yield Buffer.from(position + failureEvent(error));
     } finally {
       this.#remove(watcher);

@@ -48,12 +48,18 @@ export function* secondConversion(
   if (conversions.length === 0) return undefined;
   const [sent, senderInput] = [decodeValue(texts.input), inputOf(origin)];
   const senderSchema = origin.version.commands.get(origin.command)?.options?.input;
-  const senderConversions = conversionsBetween(senderInput, yield* outputIfValid(senderSchema, encodeValue(senderInput)));
+  const senderConversions = conversionsBetween(
+    senderInput,
+    yield* outputIfValid(senderSchema, encodeValue(senderInput)),
+  );
   for (const { path, input, output } of conversions) {
     const isSame = (other: Conversion): boolean =>
       other.path.at(-1) === path.at(-1) &&
       isDeepStrictEqual([other.input, other.output], [input, output]) &&
-      agreeInSharedFields(valueAt(sent, path.slice(0, -1)), valueAt(senderInput, other.path.slice(0, -1)));
+      agreeInSharedFields(
+        valueAt(sent, path.slice(0, -1)),
+        valueAt(senderInput, other.path.slice(0, -1)),
+      );
     if (senderConversions.some(isSame)) return path;
   }
   return undefined;

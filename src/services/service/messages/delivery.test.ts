@@ -8,18 +8,18 @@ import {
   relayed,
   timestamp,
 } from '../../../../test/support/message-store.ts';
-import { allHashes, evenSpans } from '../../../base/hash-spans.ts';
+import { allHashes, uniformSpans } from '../../../base/hash-spans.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { StoredValue } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { decodeValue } from '../formats.ts';
 import { addRecord } from '../journal.ts';
 import { type Batch, messageLimits, type Relayed, tooEarly } from '../message-formats.ts';
-import { allHeld, applyMessageStep } from './delivery.ts';
-import { addMessage, lacksRoom, noteSender } from './outgoing-messages.ts';
+import { allHeldBack, applyMessageStep } from './delivery.ts';
+import { addMessage, isBlockedByOutbox, noteSender } from './outgoing-messages.ts';
 
 function batchOf(messages: Relayed[], more: Partial<Batch> = {}): Batch {
-  const positions = evenSpans(Math.max(...messages.map(({ position }) => position)));
+  const positions = uniformSpans(Math.max(...messages.map(({ position }) => position)));
   const sender = { service: 'shop', space: 1, positions, unsentBytes: 0 };
   return { kind: 'batch', ...sender, range: allHashes, lastVersion: 1, messages, ...more };
 }
@@ -101,7 +101,7 @@ test('a report has both the held and the answered messages', () => {
 
 test('messages wait while a consumer guards a full journal', () => {
   const bank = messageStore({ journal: { bytesMax: 1 } });
-  const consumer = { name: 'mails', isHold: false, positions: evenSpans(1), claims: [] };
+  const consumer = { name: 'mails', isHold: false, positions: uniformSpans(1), claims: [] };
   Object.assign(bank.store.header.marks, { consumers: [{ ...consumer, guarded: ['event'] }] });
   addRecord(bank.store, bank, { key: 'bob', kind: 'event', name: 'paid', data: '' });
   const { held, reason } = receive(bank, [relayed(1)]) ?? {};
@@ -109,7 +109,7 @@ test('messages wait while a consumer guards a full journal', () => {
 });
 
 test('a batch before the upgrade of the journal is held as a whole', () => {
-  const { code, details } = allHeld(batchOf([relayed(1), relayed(2)])).error;
+  const { code, details } = allHeldBack(batchOf([relayed(1), relayed(2)])).error;
   assert.deepEqual([code, details.held, details.answered], ['REQUEST_REFUSED', [0, 1], []]);
 });
 
@@ -209,7 +209,8 @@ test('a full partition holds back commands that send, unless their sender is as 
   const bank = messageStore({ journal: { bytesMax } });
   for (const name of ['pay', 'audit', 'pay']) noteSender(bank.store, name);
   assert.deepEqual(bank.store.header.messages?.senders, ['audit', 'pay']);
-  const lacking = () => ['pay', 'note'].filter((name) => lacksRoom(bank.store, bank.version, name));
+  const lacking = () =>
+    ['pay', 'note'].filter((name) => isBlockedByOutbox(bank.store, bank.version, name));
   assert.deepEqual([lacking(), receive(bank, [relayed(1)])], [[], undefined]);
   send(bank);
   assert.deepEqual(lacking(), ['pay']);

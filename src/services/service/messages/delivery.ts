@@ -12,14 +12,14 @@ import { type Spans, update } from '../../../base/hash-spans.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { keptCause } from '../../commands/kept-cause.ts';
+import { serializeCause } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { NotDataError } from '../../data/rows.ts';
 import type { Instance } from '../../instance.ts';
 import type { Invocation } from '../context.ts';
 import { type EntryContext, type Failed, hashRange } from '../deliveries.ts';
 import { encodeValue } from '../formats.ts';
-import { addRecord, blockerOf, boundsOf } from '../journal.ts';
+import { addRecord, blockingConsumerOf, journalBoundsOf } from '../journal.ts';
 import {
   type Batch,
   type BatchReport,
@@ -35,8 +35,8 @@ import {
 } from '../message-formats.ts';
 import { isReceived, noMessageMarks, raised } from '../message-watermarks.ts';
 import type { Timer } from '../store.ts';
-import { editedVersion } from '../versions.ts';
-import { addMessage, isFull } from './outgoing-messages.ts';
+import { editedVersionError } from '../versions.ts';
+import { addMessage, isOutboxFull } from './outgoing-messages.ts';
 
 export interface Arrival extends EntryContext {
   readonly entry: CommittedEntry;
@@ -75,7 +75,7 @@ export function applyMessageStep(
  * The outcome of a `MessageStep` while the journal still has the format of earlier releases: all
  * its messages are held back.
  */
-export function allHeld({ messages }: MessageStep): Failure {
+export function allHeldBack({ messages }: MessageStep): Failure {
   const reason = 'its journal is not upgraded yet';
   return failureWith({ held: messages.map((_, at) => at), answered: [], reason });
 }
@@ -87,7 +87,8 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   const marks = store.header.messages;
   // A full partition still takes messages from a fuller one. So among partitions that send to each
   // other, the fullest can always send, and none waits for ever.
-  const isCrowded = isFull(store, version) && store.journal.tally.bytes.message > batch.unsentBytes;
+  const isCrowded =
+    isOutboxFull(store, version) && store.journal.tally.bytes.message > batch.unsentBytes;
   const positions: Spans = batch.positions.map(({ endHash, value }) => ({ endHash, value }));
   const heldHashes = new Set<number>();
   const report = { held: [] as number[], answered: [] as number[], reason: '' };
@@ -108,7 +109,7 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
       report.reason ||= obstacle ?? '';
       continue;
     }
-    const fault = batch.skipped?.includes(at) ? skippedFault : faultOf(arrival, message, at);
+    const fault = batch.skipped?.includes(at) ? skippedFault : runMessage(arrival, message, at);
     if (message.answers !== undefined)
       store.journal.deleteMessages([{ position: message.answers, key: message.key }]);
     if (fault === undefined) continue;
@@ -152,9 +153,12 @@ function obstacleTo(
 ): string | undefined {
   if (version.number < firstVersion || version.number > lastVersion)
     return `it runs version ${version.number}`;
-  const blocker = blockerOf(store, version);
+  const blocker = blockingConsumerOf(store, version);
   if (blocker !== undefined) return `its journal is full for the consumer "${blocker.name}"`;
-  if (onRefusal === undefined && store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
+  if (
+    onRefusal === undefined &&
+    store.journal.tally.bytes.failed >= journalBoundsOf(version).bytesMax
+  )
     return 'it has no room for further failed events and messages';
   const maySend = refusal === undefined && store.header.messages?.senders.includes(command);
   return isCrowded && maySend ? 'it has too many unsent messages of its own' : undefined;
@@ -163,7 +167,7 @@ function obstacleTo(
 const skippedFault: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
 
 /** Runs a message, unless the version does not take it. */
-export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
+export function runMessage(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
   const { store, version, entry, instance } = arrival;
   const { command, caller, refusal, hops = 0 } = message;
   if (hops >= thresholds.messageHops)
@@ -171,9 +175,9 @@ export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fa
   const input: string | Rejection =
     message.inputs?.[version.number - message.firstVersion] ?? message.input;
   if (typeof input !== 'string')
-    return { code: input.code, details: keptCause(input.reason), text: input.reason };
+    return { code: input.code, details: serializeCause(input.reason), text: input.reason };
   const operation = version.commands.get(command);
-  if (operation === undefined) throw editedVersion(version, command);
+  if (operation === undefined) throw editedVersionError(version, command);
   // A later version may have given the command a key, which this version must not see.
   const key = operation.options?.key === undefined && refusal === undefined ? '' : message.key;
   const { timeMs } = store.header;

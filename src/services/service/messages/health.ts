@@ -8,13 +8,13 @@ import type { Health, MachineFinding } from '../../health.ts';
 import { failedName, lostInRecovery, type Message } from '../message-formats.ts';
 import type { Version } from '../versions.ts';
 import { type OutboxSource, serviceNamed } from './outbox.ts';
-import { isFull } from './outgoing-messages.ts';
+import { isOutboxFull } from './outgoing-messages.ts';
 
 /** A chain of messages counts as ended after this time without a further message. */
 const chainPauseMs = 10_000;
 
 /** Adds to what the machine itself reports. Without messages it adds nothing. */
-export function withMessages(
+export function withMessageHealth(
   health: Health | undefined,
   source: OutboxSource,
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
@@ -30,7 +30,7 @@ export function withMessages(
   const [oldest] = store.journal.after(0, 'message');
   const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
   const findings: MachineFinding[] = [...(health?.findings ?? [])];
-  const isBlocking = isFull(store, version);
+  const isBlocking = isOutboxFull(store, version);
   if (oldest !== undefined && (isBlocking || delayMs >= thresholds.messageDelayMs)) {
     const { command } = JSON.parse(oldest.data) as Message;
     const receiver = shownName(source, oldest.name);

@@ -99,7 +99,9 @@ function pageAfter(source: OutboxSource, { after, watched }: OutboxRequest): Out
     through: isLast ? store.header.marks.lastPosition : (records.at(-1)?.position ?? after),
     isLast,
     unsentBytes: store.journal.tally.bytes.message,
-    gone: watched.flatMap((recordPosition, at) => (recordAt(store, recordPosition) === undefined ? at : [])),
+    gone: watched.flatMap((recordPosition, at) =>
+      recordAt(store, recordPosition) === undefined ? at : [],
+    ),
   };
 }
 
@@ -120,7 +122,10 @@ function messagesIn(
   });
 }
 
-async function pendingAt(source: OutboxSource, recordPosition: RecordPosition): Promise<Parsed | undefined> {
+async function pendingAt(
+  source: OutboxSource,
+  recordPosition: RecordPosition,
+): Promise<Parsed | undefined> {
   const { store, schemas, instance } = source;
   const record = recordAt(store, recordPosition);
   if (record?.kind !== 'message') return undefined;
@@ -148,7 +153,8 @@ export function serviceNamed(
     const numbers = { oldestVersion: first.number, newestVersion: last.number };
     return { receiver: { ...location, ...numbers }, versions };
   };
-  if (name === '' || name === senderVersions.newest.definition.name) return receiverOf(senderVersions, {});
+  if (name === '' || name === senderVersions.newest.definition.name)
+    return receiverOf(senderVersions, {});
   for (const [machine, factory] of instance.machines ?? []) {
     const { definition } = Object(factory) as { readonly definition?: AnyDefinition };
     if (definition?.name === name) return receiverOf(versionsOf(definition), { machine });

@@ -4,7 +4,7 @@
 
 import { Failure } from '../../commands/outcome.ts';
 import type { EntryContext } from '../deliveries.ts';
-import { addRecord, boundsOf } from '../journal.ts';
+import { addRecord, journalBoundsOf } from '../journal.ts';
 import type { SentMessage } from '../message-formats.ts';
 import { noMessageMarks } from '../message-watermarks.ts';
 import type { ServiceStore } from '../store.ts';
@@ -31,15 +31,15 @@ export function noteSender({ header }: ServiceStore, command: string): void {
  * send more. A command in memory cannot be rolled back, so this is decided before it runs, by
  * whether it has ever sent a message.
  */
-export function lacksRoom(store: ServiceStore, version: Version, command: string): boolean {
-  return store.header.messages?.senders.includes(command) === true && isFull(store, version);
+export function isBlockedByOutbox(store: ServiceStore, version: Version, command: string): boolean {
+  return store.header.messages?.senders.includes(command) === true && isOutboxFull(store, version);
 }
 
-export function isFull({ journal }: ServiceStore, version: Version): boolean {
-  return journal.tally.bytes.message >= boundsOf(version).bytesMax;
+export function isOutboxFull({ journal }: ServiceStore, version: Version): boolean {
+  return journal.tally.bytes.message >= journalBoundsOf(version).bytesMax;
 }
 
-/** The outcome of a command that `lacksRoom`. */
+/** The outcome of a command that `isBlockedByOutbox`. */
 export function tooManyUnsent(): Failure {
   const reason = 'the unsent messages of the partition have reached journal.bytesMax';
   const message = `${reason}; nothing was changed. Try again when they have arrived; the finding messages-waiting names their receiver`;

@@ -8,7 +8,7 @@ import type { Schema } from '../../commands/schema.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import { messageLimits, type Relayed } from '../message-formats.ts';
 import { type Versions, versionsOf } from '../versions.ts';
-import { awaited, parsing, unparsed } from './receiver-input.ts';
+import { parseMessage, rejectedByAllVersions, runParsing } from './receiver-input.ts';
 
 /** The command `pay`, whose schema does this. */
 function paying(validate: (input: number) => unknown, more: object = {}): object {
@@ -30,7 +30,7 @@ function versionsWith(all: (object | undefined)[], more: object = {}): Versions 
 
 /** The first version, and what each makes of a message with the input 1. */
 async function fateIn(versions: Versions, more: Partial<Relayed> = {}): Promise<string> {
-  const { firstVersion, inputs } = await awaited(parsing(versions, relayed(1, more)));
+  const { firstVersion, inputs } = await runParsing(parseMessage(versions, relayed(1, more)));
   const verdicts = inputs?.map((each) => (typeof each === 'string' ? each : each.code));
   return `from ${firstVersion}: ${verdicts?.join(' ') ?? 'as it is'}`;
 }
@@ -46,7 +46,7 @@ test('a message that no version takes fails at once, for the reason of the newes
   const expected = 'from 2: INVALID_ARGUMENT INVALID_ARGUMENT';
   assert.equal(await fateIn(versionsWith([undefined, {}, rejecting])), expected);
   assert.equal(await fateIn(versionsWith([rejecting]), { version: 1 }), 'from 1: INVALID_ARGUMENT');
-  const { inputs } = unparsed(versionsWith([taking]), relayed(1), 'x'.repeat(9_000));
+  const { inputs } = rejectedByAllVersions(versionsWith([taking]), relayed(1), 'x'.repeat(9_000));
   assert.match(JSON.stringify(inputs), /"INVALID_ARGUMENT".*pay is not valid: x{100,2000}"/);
 });
 

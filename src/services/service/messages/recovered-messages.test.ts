@@ -7,7 +7,7 @@ import {
   messageStore,
   relayed,
 } from '../../../../test/support/message-store.ts';
-import { allHashes, evenSpans } from '../../../base/hash-spans.ts';
+import { allHashes, uniformSpans } from '../../../base/hash-spans.ts';
 import { command } from '../../commands/operations.ts';
 import { unchecked } from '../../commands/schema.ts';
 import { firstMarks } from '../journal-watermarks.ts';
@@ -27,7 +27,7 @@ function keptOf(bank: MessageStore): string[] {
 
 test('a message above its mark is kept for an operator, and does not run', () => {
   const bank = messageStore();
-  const receipts = [{ space: 1, ...allHashes, positions: evenSpans(1) }];
+  const receipts = [{ space: 1, ...allHashes, positions: uniformSpans(1) }];
   Object.assign(bank.store.header, { messages: { senders: [], receipts }, marks: firstMarks() });
   recover(bank, []);
   assert.deepEqual(bank.store.header.marks, firstMarks(), 'an earlier release can still read it');

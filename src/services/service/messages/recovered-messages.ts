@@ -5,12 +5,12 @@
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
-import { boundsOf } from '../journal.ts';
+import { journalBoundsOf } from '../journal.ts';
 import { upgradeMarks } from '../journal-watermarks.ts';
 import { type LostMessage, lostInRecovery, type RecoveryStep } from '../message-formats.ts';
 import { isReceived, noMessageMarks } from '../message-watermarks.ts';
 import type { Versions } from '../versions.ts';
-import { type Arrival, type Fault, faultOf, keep } from './delivery.ts';
+import { type Arrival, type Fault, keep, runMessage } from './delivery.ts';
 
 /**
  * A service that repairs itself after a recovery names a command under this key of its definition.
@@ -31,13 +31,14 @@ export function applyRecovery(arrival: Arrival, versions: Versions, step: Recove
     if (isReceived(store.header.messages, lostMessage.space, lostMessage)) continue;
     const message = { ...lostMessage, timestamp: entry.timestamp, firstVersion: version.number };
     const runs = command !== undefined && canRunUnparsed(arrival, lostMessage);
-    const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lostFault;
+    const fault = runs ? runMessage(arrival, { ...message, tag: undefined }, at) : lostFault;
     // Half of the space for failed messages stays free, or later messages would have to wait. The
     // recovery's plan lists the messages that are left out.
-    const hasRoom = store.journal.tally.bytes.failed < boundsOf(version).bytesMax / 2;
+    const hasRoom = store.journal.tally.bytes.failed < journalBoundsOf(version).bytesMax / 2;
     if (fault !== undefined && hasRoom) keep(arrival, lostMessage, message, fault);
   }
-  if (command !== undefined && step.hasLostWrites !== undefined) runForEachKey(arrival, command, step);
+  if (command !== undefined && step.hasLostWrites !== undefined)
+    runForEachKey(arrival, command, step);
 }
 
 function afterRecoveryOf(definition: AnyDefinition): string | undefined {

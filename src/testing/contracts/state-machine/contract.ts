@@ -26,7 +26,7 @@ import {
   snapshotOf,
   sourceOf,
 } from './bench.ts';
-import { defineFigures } from './figures.ts';
+import { defineStateReports } from './figures.ts';
 import { defineRanges } from './ranges.ts';
 
 export type { StateMachineSubject } from './bench.ts';
@@ -64,7 +64,7 @@ export function stateMachineContract<Machine extends StateMachine>(
       );
     defineApply(rule);
     defineClients(rule);
-    defineFigures(rule);
+    defineStateReports(rule);
     if (snapshots) defineSnapshots(rule);
     else defineNoSnapshots(rule);
     if (ranges) defineRanges(rule);

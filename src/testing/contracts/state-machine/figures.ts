@@ -15,7 +15,7 @@ const slackBytes = 1_024;
 /** Writes that free memory may still add this much, for example to a counter. */
 const counterBytesMax = 32;
 
-export function defineFigures(rule: Rule): void {
+export function defineStateReports(rule: Rule): void {
   rule('equal states have equal digests, however they came about', async (bench) => {
     const stepwise = bench.trial();
     if (stepwise.machine.stateDigest === undefined) return;

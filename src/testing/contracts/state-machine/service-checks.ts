@@ -13,7 +13,7 @@ import { mapsOf } from '../../../services/memory/keyed.ts';
 import { Refused } from '../../../services/service/context.ts';
 import { callType } from '../../../services/service/formats.ts';
 import { timestampAt } from '../../../time/timestamp.ts';
-import { placeOf, shown } from '../../determinism/differences.ts';
+import { describeDifference, shown } from '../../determinism/differences.ts';
 
 /** The most entries that fire timers. A timer that sets itself again would never end. */
 export const firingsMax = 100;
@@ -67,7 +67,7 @@ export async function findLateRefusal(
       const after = structuredClone(state);
       if (isDeepStrictEqual(before, after)) return;
       const how = thrown instanceof Refused ? 'refuses' : 'throws for';
-      mistake ??= `the command "${name}" changes the state ${placeOf([before, after])}, and then ${how} ${given}\n  A change of a state in memory is not undone. Make all checks before the first change.`;
+      mistake ??= `the command "${name}" changes the state ${describeDifference([before, after])}, and then ${how} ${given}\n  A change of a state in memory is not undone. Make all checks before the first change.`;
     };
     return { threw };
   });

@@ -54,7 +54,7 @@ export interface BenchNode {
 }
 
 /** The identity of the node. All nodes share the defaults. */
-export interface NodeWish extends Partial<NodeIdentity> {
+export interface BenchNodeOptions extends Partial<NodeIdentity> {
   readonly nodeId: NodeId;
   readonly listen?: Endpoint;
   /** Answers the calls of other programs. */
@@ -67,9 +67,9 @@ export interface NodeWish extends Partial<NodeIdentity> {
 export interface TransportBench {
   readonly outboxBytesMax: number;
   make(): Transport;
-  node(options: NodeWish): Promise<BenchNode>;
+  node(options: BenchNodeOptions): Promise<BenchNode>;
   /** Opens a transport that `make` made. */
-  open(transport: Transport, options: NodeWish): Promise<BenchNode>;
+  open(transport: Transport, options: BenchNodeOptions): Promise<BenchNode>;
   /** Two nodes that reach each other. */
   connected(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
   /** Lets waiting callbacks run. */
@@ -118,7 +118,7 @@ export function transportBench(subject: TransportSubject): TransportBench {
 async function openBenchNode(
   subject: TransportSubject,
   transport: Transport,
-  options: NodeWish,
+  options: BenchNodeOptions,
 ): Promise<BenchNode> {
   const {
     nodeId,

@@ -16,7 +16,7 @@ import { type Entry, EntryKind, type LogIndex, type Term } from '../../../raft/t
 import {
   contentsOf,
   emptyModel,
-  factsOf,
+  entryText,
   laidOut,
   lastIndexOf,
   membersOf,
@@ -82,7 +82,7 @@ export function write(store: Store, content: Partial<PartitionWrite>): Promise<v
 }
 
 /** The store must refuse this write to partition 1. */
-export function refused(store: Store, content: Partial<PartitionWrite>): Promise<void> {
+export function assertWriteRejected(store: Store, content: Partial<PartitionWrite>): Promise<void> {
   return assert.rejects(store.wal.write(batchOf(partitionWrite(1, content))));
 }
 
@@ -100,7 +100,7 @@ export async function checkAll(store: Store): Promise<void> {
     const range = { from: partition.compactedIndex + 1, end: lastIndexOf(partition) + 1 };
     if (range.from === range.end) continue;
     const read = await factsOfLog(store.wal, partitionId, range);
-    assert.deepEqual(read, partition.entries.map(factsOf));
+    assert.deepEqual(read, partition.entries.map(entryText));
   }
   if (store.wal.stats().writeCount === 0) assert.deepEqual(store.contents, contentsOf(model));
 }
@@ -110,7 +110,7 @@ export async function factsOfLog(
   partitionId: PartitionId,
   range: { readonly from: LogIndex; readonly end: LogIndex },
 ): Promise<string[]> {
-  return (await entriesOfLog(wal, partitionId, range)).map(factsOf);
+  return (await entriesOfLog(wal, partitionId, range)).map(entryText);
 }
 
 export function entriesOfLog(

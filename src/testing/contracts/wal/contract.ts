@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { seededRandom } from '../../../base/random.ts';
 import { type ContractRunner, type Rule, rulesOf, withCleanUp } from '../runner.ts';
 import { checkAll, openStore, type Store, type WalPlace, writeBoth } from './bench.ts';
-import { defineLife } from './life.ts';
+import { defineLifecycle } from './life.ts';
 import { contentsOf, randomBatch } from './model.ts';
 import { defineReads } from './reads.ts';
 import { defineSnapshots } from './snapshots.ts';
@@ -53,7 +53,7 @@ export function walContract(
   definePartitions(define);
   defineReads(define);
   defineSnapshots(define);
-  defineLife(define, definePlace);
+  defineLifecycle(define, definePlace);
   const { seeds = Array.from({ length: 20 }, (_, i) => i + 1), batchesPerSeed = 60 } = options;
   for (const seed of seeds) {
     define(`random batches and restarts keep exactly what was written (seed ${seed})`, (store) =>

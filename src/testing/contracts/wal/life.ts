@@ -16,7 +16,7 @@ import {
 } from './bench.ts';
 import { writeToModel } from './model.ts';
 
-export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): void {
+export function defineLifecycle(define: Rule<Store>, definePlace: Rule<WalPlace>): void {
   define('figures count one sync per synced batch and none for the others', async (store) => {
     assert.equal(store.wal.stats().syncCount, 0);
     const parts = [1, 2, 3].map((id) =>

@@ -131,7 +131,7 @@ export function membersOf(voters: readonly number[]): ConfState {
 }
 
 /** The parts of an entry that a store keeps, in a form that compares and prints well. */
-export function factsOf(entry: Entry): string {
+export function entryText(entry: Entry): string {
   const payload = payloadOf(entry);
   const text = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength).toString('hex');
   return `${entry.index}/${entry.term}/${entry.kind}/${text}`;

@@ -14,7 +14,7 @@ import {
   write,
   writeThreeRuns,
 } from './bench.ts';
-import { factsOf } from './model.ts';
+import { entryText } from './model.ts';
 
 export function defineReads(define: Rule<Store>): void {
   define('a read gives at least one entry, and then as many as fit', async (store) => {
@@ -49,7 +49,7 @@ export function defineReads(define: Rule<Store>): void {
 
   define('every range within and across runs can be read', async (store) => {
     await writeThreeRuns(store);
-    const facts = (store.model.partitions.get(1)?.entries ?? []).map(factsOf);
+    const facts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
     for (let from = 1; from <= 15; from++) {
       for (let end = from + 1; end <= 16; end++) {
         const read = await factsOfLog(store.wal, 1, { from, end });
@@ -90,7 +90,7 @@ export function defineReads(define: Rule<Store>): void {
     await writeThreeRuns(store);
     const entries = entriesFrom(12, 9, ['n', 'o']);
     const writing = store.wal.write({ ...batchOf(partitionWrite(1, { entries })), sync: true });
-    const facts = (store.model.partitions.get(1)?.entries ?? []).map(factsOf);
+    const facts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
     assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 12 }), facts.slice(0, 11));
     await writing;
   });

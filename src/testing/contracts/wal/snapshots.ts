@@ -120,7 +120,12 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
 
   define('a snapshot that is not the one that is expected is refused', async ({ wal }) => {
     const bytes = sample(300_000, 10);
-    const { byteLength, checksum } = await writeSnapshot(wal.snapshots, 'own', bytes, byteLengthAll);
+    const { byteLength, checksum } = await writeSnapshot(
+      wal.snapshots,
+      'own',
+      bytes,
+      byteLengthAll,
+    );
     await assertOpenRejected(wal.snapshots, 'own', { byteLength, checksum: checksum ^ 1 });
     await assertOpenRejected(wal.snapshots, 'own', { byteLength: byteLength - 1, checksum });
     await assertOpenRejected(wal.snapshots, 'own', { byteLength: byteLength + 1, checksum });

@@ -11,6 +11,7 @@ import { partitionWrite } from '../../../ports/wal.ts';
 import { EntryKind, type LogIndex, payloadOf, proposedEntry } from '../../../raft/types.ts';
 import type { Rule } from '../runner.ts';
 import {
+  assertWriteRejected,
   baseAt,
   batchOf,
   bytesOf,
@@ -21,14 +22,13 @@ import {
   factsOfLog,
   isInvalid,
   metaBatch,
-  refused,
   type Store,
   vote,
   write,
   writeBoth,
   writeThreeRuns,
 } from './bench.ts';
-import { factsOf, numbered } from './model.ts';
+import { entryText, numbered } from './model.ts';
 
 export function defineRecords(define: Rule<Store>): void {
   define('a new store is empty', async ({ contents }) => {
@@ -42,9 +42,9 @@ export function defineRecords(define: Rule<Store>): void {
       ...entriesFrom(5, 2, ['e']),
     ];
     await write(store, { entries: written });
-    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(factsOf));
+    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(entryText));
     await store.reopen();
-    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(factsOf));
+    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(entryText));
     assert.deepEqual(store.contents.partitions[0]?.termRuns, [
       { firstIndex: 1, term: 1 },
       { firstIndex: 4, term: 2 },
@@ -156,7 +156,7 @@ export function defineTruncation(define: Rule<Store>): void {
 
   define('a gap between stored and new entries is refused and changes nothing', async (store) => {
     await writeThreeRuns(store);
-    await refused(store, { entries: entriesFrom(17, 9, ['gap']) });
+    await assertWriteRejected(store, { entries: entriesFrom(17, 9, ['gap']) });
     await checkRestart(store);
   });
 
@@ -173,14 +173,14 @@ export function defineTruncation(define: Rule<Store>): void {
   define('entries up to the base are settled: a write over them is refused', async (store) => {
     await writeThreeRuns(store);
     await write(store, { base: baseAt(8, 2) });
-    await refused(store, { entries: entriesFrom(8, 9, ['x']) });
+    await assertWriteRejected(store, { entries: entriesFrom(8, 9, ['x']) });
     await write(store, { entries: entriesFrom(9, 9, ['x']) });
     await checkRestart(store);
   });
 
   define('terms never fall along the log', async (store) => {
     await writeThreeRuns(store);
-    await refused(store, { entries: entriesFrom(16, 2, ['x']) });
+    await assertWriteRejected(store, { entries: entriesFrom(16, 2, ['x']) });
     await checkAll(store);
   });
 }
@@ -250,7 +250,7 @@ export function defineBase(define: Rule<Store>): void {
   define('a base that moves back is refused unless the log is reset', async (store) => {
     await writeThreeRuns(store);
     await write(store, { base: baseAt(8, 2) });
-    await refused(store, { base: baseAt(7, 2) });
+    await assertWriteRejected(store, { base: baseAt(7, 2) });
     await checkAll(store);
     await write(store, { base: baseAt(7, 2), resetLog: true });
     await checkRestart(store);
@@ -285,7 +285,7 @@ export function defineCompaction(define: Rule<Store>): void {
   define('compaction beyond the base is refused; below the mark it does nothing', async (store) => {
     await writeThreeRuns(store);
     await write(store, { base: baseAt(8, 2), compactThroughIndex: 7 });
-    await refused(store, { compactThroughIndex: 9 });
+    await assertWriteRejected(store, { compactThroughIndex: 9 });
     await write(store, { compactThroughIndex: 3 });
     await checkRestart(store);
   });

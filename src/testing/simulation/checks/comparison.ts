@@ -6,7 +6,7 @@ import type { Verdict } from '../../../node/shared/api/comparison.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { ObservedEvent } from '../../../ports/observer.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
 import { callNode, type NodeProcess, openProcesses, type World } from '../world.ts';
 
@@ -20,7 +20,7 @@ export function isCompared({ settings }: World, { machines }: NodeProcess): bool
 export function keepVerifying(world: World): void {
   const { settings, time } = world;
   if (settings.nodeSettings.compareReplicas === false) return;
-  const random = streamOf(settings.seed, 'verify');
+  const random = randomStreamOf(settings.seed, 'verify');
   const gapMs = oneOf(random, [500, 2_000, 8_000]);
   function verify(): void {
     if (world.isOver) return;

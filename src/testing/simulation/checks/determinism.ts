@@ -19,7 +19,7 @@ const readsMax = 1_000;
 const realTimeoutMs = 1_000;
 
 /** @returns the run's violation with its cause added, or a violation that the run has missed */
-export async function withCause(
+export async function explainViolation(
   world: World,
   reads: readonly SeenRead[],
 ): Promise<ViolationError | undefined> {

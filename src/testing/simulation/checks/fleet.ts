@@ -163,12 +163,17 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
 const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
 
 /** Even after a power failure, a quorum of voters must know that the node has lost its vote. */
-function checkVoteRemovalDurable({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
+function checkVoteRemovalDurable(
+  { configurations, disks }: Fleet,
+  { nodeId, replicaId }: RosterMember,
+): void {
   for (const [partitionId, { confState, votedUntil }] of configurations) {
     const index = votedUntil.get(replicaId) ?? 0;
     const voters =
       confState.votersOutgoing.length > 0 ? confState.votersOutgoing : confState.voters;
-    const informedVoters = voters.filter((id) => storedCommitIndex(disks.get(id), partitionId) >= index);
+    const informedVoters = voters.filter(
+      (id) => storedCommitIndex(disks.get(id), partitionId) >= index,
+    );
     if (informedVoters.length >= quorumSize(voters.length)) continue;
     const what = `${informedVoters.length} of ${voters.length} voters have stored that ${nodeId} lost its vote at ${index}`;
     throw new ViolationError(droppedRule, what, partitionId);

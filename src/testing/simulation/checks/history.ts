@@ -14,7 +14,7 @@ import {
   writeName,
 } from '../clients/clients.ts';
 import { partitionRecord, type Safety } from '../records/safety.ts';
-import { callUsers, ViolationError } from '../records/violation.ts';
+import { callUserCode, ViolationError } from '../records/violation.ts';
 import type { World } from '../world.ts';
 
 interface AppliedWrite {
@@ -36,12 +36,14 @@ export function checkHistory(
   clients: Clients,
   parts: { readonly model: Model; readonly isUnique: boolean },
 ): boolean {
-  const unknown = parts.isUnique ? resolveUnknownWrites(world, clients) : clients.unknown.map(asUnanswered);
+  const unknown = parts.isUnique
+    ? resolveUnknownWrites(world, clients)
+    : clients.unknown.map(asUnanswered);
   const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
   let isChecked = true;
   // The whole history is linearizable if the history of each object is.
   for (const history of histories.values()) {
-    const result = callUsers('the model', () => check(parts.model, history, world.safety));
+    const result = callUserCode('the model', () => check(parts.model, history, world.safety));
     if (result.verdict === 'unknown') isChecked = false;
     if (result.verdict !== 'illegal') continue;
     const where = result.key === undefined ? '' : ` on ${result.key}`;
@@ -96,7 +98,13 @@ function inLogOrder(
   return ordered;
 }
 
-function asUnanswered({ partitionId, object, client, input, calledAt }: UnknownWrite): SeenOperation {
+function asUnanswered({
+  partitionId,
+  object,
+  client,
+  input,
+  calledAt,
+}: UnknownWrite): SeenOperation {
   const nothing = { index: undefined, output: undefined, returnedAt: undefined };
   return { partitionId, object, client, input, calledAt, ...nothing };
 }
@@ -125,7 +133,7 @@ function resolveUnknownWrites(world: World, clients: Clients): readonly SeenOper
     // A single replica may store the write and die before `apply` returns; the others then get it
     // in a snapshot.
     if (!entry.isAnswered) return [asUnanswered({ ...write, client })];
-    const seen = callUsers('the output of a write', () => output(entry.result));
+    const seen = callUserCode('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;
     const row = { object, index, client, input, output: seen, calledAt, returnedAt };
     return [{ ...row, partitionId: entry.partitionId }];

@@ -3,12 +3,12 @@
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { isApplierBusy } from '../../../node/replica/state/apply.ts';
+import { decodePayload, payloadType } from '../../../node/shared/formats/payload.ts';
 import {
   applicationEntries,
   hasPayload,
   sessionEntryIn,
 } from '../../../node/shared/formats/session-entries.ts';
-import { decodePayload, payloadType } from '../../../node/shared/formats/payload.ts';
 import { replayCrashReport } from '../../../offline/replay.ts';
 import { serviceStepType } from '../../../ports/service-steps.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
@@ -21,9 +21,9 @@ import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
 import { type Clients, checkAcknowledged, writeName } from '../clients/clients.ts';
 import {
   type AppliedOrder,
-  type AppliedPlace,
+  type AppliedPosition,
   contentOf,
-  lastPlace,
+  lastAppliedPosition,
 } from '../records/applied-order.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -37,9 +37,9 @@ import {
   type World,
 } from '../world.ts';
 import { unsettledFleet } from './fleet-at-rest.ts';
-import { awaitsExpiry } from './sessions.ts';
 import { unsettledRanges } from './ranges-at-rest.ts';
-import { isSleepless } from './sleep.ts';
+import { awaitsExpiry } from './sessions.ts';
+import { hasYetToSleep } from './sleep.ts';
 
 /** The election timeouts that a healed cluster may take to elect leaders and catch up. */
 const recoveryElections = 60;
@@ -49,7 +49,7 @@ const balanceElections = 300;
 const recoveryMs = 20_000;
 
 /** Waits until the healed cluster is at rest. */
-export async function recover(world: World): Promise<void> {
+export async function waitUntilSettled(world: World): Promise<void> {
   const { time, settings } = world;
   const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
   const quickEndMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
@@ -118,7 +118,7 @@ function unsettledPartition(world: World, partitionId: PartitionId): string | un
     if (applying?.lastApplied !== log.lastIndex || isApplierBusy(applying)) return position;
     if (awaitsExpiry(world, nodeProcess.layers?.replicas.partitions.get(partitionId)))
       return `${nodeId} keeps old sessions`;
-    if (isSleepless(world, nodeProcess, partitionId)) return `${nodeId} does not fall asleep`;
+    if (hasYetToSleep(world, nodeProcess, partitionId)) return `${nodeId} does not fall asleep`;
   }
   return undefined;
 }
@@ -147,7 +147,7 @@ export function membersOfPartition(world: World, partitionId: PartitionId): Node
 export async function checkEqualStates(world: World): Promise<void> {
   for (const partitionId of partitionIds(world)) {
     let first: { readonly nodeId: string; readonly state: string } | undefined;
-    const end = lastPlace(partitionRecord(world.safety, partitionId).order);
+    const end = lastAppliedPosition(partitionRecord(world.safety, partitionId).order);
     for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const watched = nodeProcess.machines.get(partitionId);
       checkDestination(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.place, {
@@ -171,8 +171,8 @@ export async function checkEqualStates(world: World): Promise<void> {
 /** Checks that a state machine was really given every entry, whatever its replica reports. */
 function checkDestination(
   nodeProcess: NodeProcess,
-  place: AppliedPlace | undefined,
-  expected: { readonly partitionId: PartitionId; readonly end: AppliedPlace },
+  place: AppliedPosition | undefined,
+  expected: { readonly partitionId: PartitionId; readonly end: AppliedPosition },
 ): void {
   const { partitionId, end } = expected;
   if (place?.index === end.index && place.chain === end.chain) return;

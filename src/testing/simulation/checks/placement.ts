@@ -7,7 +7,7 @@ import type { PlacementOptions } from '../../../node/shared/api/balance.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { leaderOf, raftOf, rangesOf, type Unsettled, type World } from '../world.ts';
 
 /** All nodes have this label, except the fourth. */
@@ -21,17 +21,17 @@ export function siteOptions(
   nodeId: NodeId,
 ): Pick<NodeOptions, 'zone' | 'labels' | 'replicationFactor'> {
   if (world.ranges?.isPlaced !== true) return {};
-  const random = streamOf(world.settings.seed, 'sites');
+  const random = randomStreamOf(world.settings.seed, 'sites');
   const place = world.settings.nodeIds.indexOf(nodeId);
   const zoneCount = oneOf(random, [0, 2, 3]);
   return {
     ...(zoneCount === 0 ? {} : { zone: `zone-${place % zoneCount}` }),
     labels: place === 3 ? [] : [label],
-    replicationFactor: drawFactor(world, random),
+    replicationFactor: drawReplicationFactor(world, random),
   };
 }
 
-export function drawFactor(world: World, random: Random): number {
+export function drawReplicationFactor(world: World, random: Random): number {
   const { votersMin } = rangesOf(world);
   return oneOf(random, [0, votersMin, votersMin, votersMin + 1]);
 }
@@ -42,7 +42,10 @@ export function drawPlacement(world: World, random: Random): PlacementOptions {
   // its nodes (`fleet`), the last node with the label could not be removed.
   const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
   if (!isPlaced || random.below(3) === 0) return {};
-  return { replicationFactor: drawFactor(world, random), labels: hasLabel ? [label] : [] };
+  return {
+    replicationFactor: drawReplicationFactor(world, random),
+    labels: hasLabel ? [label] : [],
+  };
 }
 
 /** What the balancer has not done yet, or undefined. */
@@ -58,18 +61,23 @@ export function unsettledPlacement(world: World): Unsettled | undefined {
   return { partitionId: undefined, what: 'the balancer still makes moves' };
 }
 
-function placementProblemOf(world: World, { partitionId, placement }: MapEntry): string | undefined {
+function placementProblemOf(
+  world: World,
+  { partitionId, placement }: MapEntry,
+): string | undefined {
   const eligible = votersOf(world, 0).filter((nodeId) =>
     placement.labels.every((each) => siteOptions(world, nodeId).labels?.includes(each)),
   );
   const factor =
-    (placement.replicationFactor ?? rangesOf(world).map.policy.replicationFactor) || eligible.length;
+    (placement.replicationFactor ?? rangesOf(world).map.policy.replicationFactor) ||
+    eligible.length;
   const voters = votersOf(world, partitionId);
   const zoneCount = (nodeIds: readonly NodeId[]): number =>
     new Set(nodeIds.map((nodeId) => siteOptions(world, nodeId).zone ?? nodeId)).size;
   // While too few nodes have the labels, voters without them may stay.
   const isMet =
-    voters.filter((nodeId) => eligible.includes(nodeId)).length === Math.min(factor, eligible.length) &&
+    voters.filter((nodeId) => eligible.includes(nodeId)).length ===
+      Math.min(factor, eligible.length) &&
     (voters.length <= factor || eligible.length === 0) &&
     zoneCount(voters) >= Math.min(factor, zoneCount(eligible));
   if (isMet) return undefined;

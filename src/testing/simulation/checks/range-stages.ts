@@ -3,10 +3,16 @@
 // (`FaultPoint` in `world.ts`). A merge begins with a seal, the entry that freezes its source.
 
 import { partOf } from '../../../base/parts.ts';
-import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import { storedRangeVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { RangeState } from '../../../node/shared/formats/snapshot-descriptor.ts';
-import { type FaultPoint, type NodeProcess, rangesOf, tellMoment, type World } from '../world.ts';
+import {
+  announceFaultPoint,
+  type FaultPoint,
+  type NodeProcess,
+  rangesOf,
+  type World,
+} from '../world.ts';
 
 interface Stage {
   readonly applied: RangeState;
@@ -20,7 +26,7 @@ const newStages = (): WeakMap<Partition, Stage> => new WeakMap();
 export function noteStage(world: World, nodeProcess: NodeProcess, partition: Partition): void {
   const { id: partitionId, ranging } = partition;
   const { applied, isChanging, sinceIndex } = ranging;
-  const stored = storedVersion(partition);
+  const stored = storedRangeVersion(partition);
   const stages = partOf(world, newStages);
   const former = stages.get(partition);
   if (former?.applied === applied && former.isChanging === isChanging && former.stored === stored)
@@ -29,7 +35,8 @@ export function noteStage(world: World, nodeProcess: NodeProcess, partition: Par
   const where = { nodeId: nodeProcess.host.nodeId, partitionId };
   world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
   if (former === undefined) return;
-  const announce = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, nodeProcess);
+  const announce = (moment: FaultPoint): void =>
+    announceFaultPoint(world, moment, partitionId, nodeProcess);
   if (isChanging && !former.isChanging) announce('stepBegun');
   if (stored > former.stored) announce('stepStored');
   if (applied.isEmptied !== former.applied.isEmptied) {

@@ -10,7 +10,7 @@ import {
   isRetired,
   type PartitionMap,
 } from '../../../cluster/partition-map.ts';
-import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import { storedRangeVersion } from '../../../node/replica/ranges/fence.ts';
 import { skipOfChange } from '../../../node/replica/skip-gate.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
@@ -18,7 +18,7 @@ import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nameOfHash, ownerOfHash } from '../records/names.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type NodeProcess, rangesOf, tellMoment, type World } from '../world.ts';
+import { announceFaultPoint, type NodeProcess, rangesOf, type World } from '../world.ts';
 import type { Count } from './tally.ts';
 
 /** Maps are immutable, so each map is compared only once. */
@@ -80,7 +80,7 @@ function followMap(world: World, nodeProcess: NodeProcess, map: PartitionMap): v
   for (const change of map.changes) {
     if (ranges.changes.get(change.version)?.phase === change.phase) continue;
     ranges.changes.set(change.version, change);
-    tellMoment(world, 'phaseBegun', change.targetId, nodeProcess);
+    announceFaultPoint(world, 'phaseBegun', change.targetId, nodeProcess);
   }
 }
 
@@ -140,7 +140,7 @@ function checkOwner(
 }
 
 /** Called when the source of a split deletes the range that it has handed over. */
-export function checkForgetting(
+export function checkRangeDeletion(
   world: World,
   { layers, host }: NodeProcess,
   sourceId: PartitionId,
@@ -166,7 +166,7 @@ export function checkForgetting(
  */
 export function checkSourceKept(world: World, { host }: NodeProcess, target: Partition): void {
   const { version } = target.ranging.applied;
-  if (storedVersion(target) >= version) return;
+  if (storedRangeVersion(target) >= version) return;
   const change = rangesOf(world).changes.get(version);
   if (change?.kind !== 'merge' || change.targetId !== target.id) return;
   // What remains of a deleted partition is a base (the start of a stored log) without members.

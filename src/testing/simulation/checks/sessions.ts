@@ -6,7 +6,11 @@ import { crc32 } from 'node:zlib';
 import { partOf } from '../../../base/parts.ts';
 import { receiptsOf } from '../../../node/replica/sessions/table-updates.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
-import { isInUse, keyPrefix, type SessionTable } from '../../../node/replica/state/sessions.ts';
+import {
+  isSessionTableInUse,
+  keyPrefix,
+  type SessionTable,
+} from '../../../node/replica/state/sessions.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -24,7 +28,8 @@ export function checkSessionTable(world: World, { host }: NodeProcess, partition
   // A restore empties the session table before it reads the next one.
   if (applying.lastApplied < raft.log.compactedIndex) return;
   const checkedIndexes = partOf(world, newCheckedIndexes);
-  if (!isInUse(sessionTable) || checkedIndexes.get(sessionTable) === sessionTable.index) return;
+  if (!isSessionTableInUse(sessionTable) || checkedIndexes.get(sessionTable) === sessionTable.index)
+    return;
   checkedIndexes.set(sessionTable, sessionTable.index);
   const { sessionTables } = partitionRecord(world.safety, id).order;
   const checksum = checksumOf(sessionTable);
@@ -62,6 +67,7 @@ function checksumOf(sessionTable: SessionTable): number {
 export function awaitsExpiry({ settings }: World, partition: Partition | undefined): boolean {
   const { sessionMs = Infinity } = settings.nodeSettings;
   const sessionTable = partition?.sessionTable;
-  const count = sessionTable === undefined ? 0 : sessionTable.writes.size + sessionTable.decided.size;
+  const count =
+    sessionTable === undefined ? 0 : sessionTable.writes.size + sessionTable.decided.size;
   return sessionMs <= awaitedSessionMsMax && count > 0;
 }

@@ -31,7 +31,7 @@ export function checkSleep(
  * Whether a healed replica has yet to fall asleep. Only runs with lulls (pauses of all clients)
  * wait for sleep.
  */
-export function isSleepless(
+export function hasYetToSleep(
   { settings }: World,
   { layers }: NodeProcess,
   partitionId: number,

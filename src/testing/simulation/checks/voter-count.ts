@@ -3,7 +3,7 @@
 // the quorum permanently. The requests of the simulated operator are the `wishes` in
 // `records/fleet.ts`.
 
-import { isFormerOf, isJoining } from '../../../cluster/roster.ts';
+import { isFormerReplicaIdOf, isJoining } from '../../../cluster/roster.ts';
 import type { Layers } from '../../../node/layers.ts';
 import { takesCalls } from '../../../node/peers/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -83,7 +83,9 @@ export function checkVoterCount(
 
 /** The nodes that vote, and those that are learners only during their readmission. */
 function votingNodes(world: World, { voters, learners }: ConfState): Set<NodeId> {
-  const readmitted = learners.filter((id) => learners.some((other) => isFormerOf(id, other)));
+  const readmitted = learners.filter((id) =>
+    learners.some((other) => isFormerReplicaIdOf(id, other)),
+  );
   return new Set([...voters, ...readmitted].map((id) => world.safety.nodeIdOf(id) ?? `${id}`));
 }
 

@@ -17,20 +17,20 @@ import { shown } from '../../determinism/differences.ts';
 import type { HistoryOperation } from '../../linearizability/history.ts';
 import {
   oneOf,
+  randomStreamOf,
   type SimulatedOperation,
   type SimulatedWorkload,
-  streamOf,
 } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';
 import { partitionRecord } from '../records/safety.ts';
-import { callUsers, ViolationError } from '../records/violation.ts';
+import { callUserCode, ViolationError } from '../records/violation.ts';
 import {
   failRun,
   type NodeProcess,
-  notTyped,
   openProcesses,
   type Rush,
   raftOf,
+  untypedErrorViolation,
   type World,
 } from '../world.ts';
 import { drawWay, ownerOf, readBy, type Way, writeBy } from './ways.ts';
@@ -115,13 +115,13 @@ export async function runClient(
   workload: AnyWorkload,
   client: number,
 ): Promise<void> {
-  const random = streamOf(world.settings.seed, `client ${client}`);
+  const random = randomStreamOf(world.settings.seed, `client ${client}`);
   const thinkMs = oneOf(random, [20, 200, 1_000]);
   const home = oneOf(random, world.settings.nodeIds);
   for (let count = 0; count < world.settings.operationsMax && !world.isOver; count++) {
     await think(world, 1 + random.below(thinkMs));
     if (world.isOver) break;
-    const operation = callUsers('workload.next', () => workload.next(random, client));
+    const operation = callUserCode('workload.next', () => workload.next(random, client));
     checkOperation(world, operation);
     clients.busyCount += 1;
     if (operation.kind === 'read') await read(world, clients, { random, client, home, operation });
@@ -134,7 +134,7 @@ export async function runClient(
 const drawsMax = 100;
 
 /** Sends many operations to one node at the same time, each from a client of its own. */
-export function rush(
+export function sendBurst(
   world: World,
   clients: Clients,
   workload: AnyWorkload,
@@ -142,7 +142,7 @@ export function rush(
 ): void {
   for (let count = 0, draws = 0; count < countMax && draws < drawsMax; draws++) {
     const client = random.below(world.settings.clients);
-    const operation = callUsers('workload.next', () => workload.next(random, client));
+    const operation = callUserCode('workload.next', () => workload.next(random, client));
     const isRead = operation.kind === 'read';
     if (isRead !== isReading || ownerOf(world, operation) !== partitionId) continue;
     count += 1;
@@ -232,7 +232,7 @@ async function write(
   const first = outcome.value.index - contents.length + 1;
   const isAnswered = world.settings.machines !== 'none';
   for (const [place, { content: _, output, ...row }] of isAnswered ? rows.entries() : []) {
-    const seen = callUsers('the output of a write', () => output(results[place]));
+    const seen = callUserCode('the output of a write', () => output(results[place]));
     clients.history.push({ ...row, index: first + place, output: seen, returnedAt });
   }
   for (const [place, content] of contents.entries()) {
@@ -281,7 +281,7 @@ async function read(world: World, clients: Clients, turn: ClientCall<AnyRead>): 
     const visit = { way, node, nodeProcess, options: { ...options, consistency } };
     const reading = await readBy(world, visit, (machine) => {
       noteRead(world, clients, { machine, operation });
-      return callUsers('the output of a read', () => operation.output(machine));
+      return callUserCode('the output of a read', () => operation.output(machine));
     });
     const role = raftOf(nodeProcess, reading.partitionId)?.role;
     return { ...reading, isFollower: role !== Role.leader };
@@ -375,7 +375,7 @@ function callOnce<Value>(
           watch.isAnswered = true;
           if (error instanceof ViolationError) reject(error);
           else if (nodeProcess.clock.isDead) resolve(unknownOutcome);
-          else if (!isKommanderError(error)) reject(notTyped(error));
+          else if (!isKommanderError(error)) reject(untypedErrorViolation(error));
           else if (workloadErrors.has(error.code)) reject(invalidOperation(error.message));
           else if (error.mayHaveCommitted) answered(unknownOutcome);
           else answered({ kind: 'noEffect', code: error.code, retryable: error.retryable });

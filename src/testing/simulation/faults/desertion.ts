@@ -6,7 +6,7 @@ import { skipElectionTimeout } from '../../../raft/raft.ts';
 import { oneOf } from '../plan/options.ts';
 import { restartProcess } from '../processes/node-processes.ts';
 import { leaderOf, openProcesses, partitionIds, raftOf, type World } from '../world.ts';
-import { disturbLinks, pairsBetween, someMs, transfer } from './interventions.ts';
+import { disturbLinks, drawDurationMs, pairsBetween, transfer } from './interventions.ts';
 
 export function desert(world: World, random: Random): void {
   const partitionId = oneOf(random, partitionIds(world));
@@ -15,7 +15,7 @@ export function desert(world: World, random: Random): void {
   if (leader === undefined || others.length === 0) return;
   const { nodeId } = leader.host;
   const pairs = pairsBetween(world, [nodeId]);
-  const forMs = world.settings.electionMs + someMs(world, random);
+  const forMs = world.settings.electionMs + drawDurationMs(world, random);
   const way = oneOf(random, ['cut', 'pause', 'suspend', 'restart', 'transfer'] as const);
   world.log.note('deserted', { nodeId }, { partitionId, way });
   if (way === 'transfer') {

@@ -13,10 +13,10 @@ import { type CrashKind, syncMsHealthy } from '../platform/disk.ts';
 import { healthyLink, type LinkQuality } from '../platform/network.ts';
 import { endProcess, restartProcess, startLater, wipeHost } from '../processes/node-processes.ts';
 import {
-  checkTyped,
+  areFaultsSuppressed,
+  checkIsKommanderError,
   type Host,
   hostOf,
-  isSpared,
   leaderOf,
   type NodeProcess,
   partitionIds,
@@ -29,22 +29,22 @@ import { restoreWhenKnown, takeImage } from './images.ts';
 import {
   askForCheckpoint,
   disturbLinks,
+  drawDurationMs,
+  drawLinkFault,
   fillDisk,
-  linkFault,
   pairsBetween,
   poll,
   separate,
   setAllLinks,
-  someMs,
   somePartition,
-  stall,
+  stallMachine,
   transfer,
 } from './interventions.ts';
 import { changeMembers } from './membership.ts';
 import { alternate, comeback, divide, duel, lostWord, tryTransferToCatchingUp } from './moments.ts';
 import { ambush } from './range-ambush.ts';
 import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './range-changes.ts';
-import { isExpendable, tryRot, tryRotInTransfer } from './rot.ts';
+import { isExpendable, tryCorruptSnapshot, tryCorruptSnapshotInTransfer } from './rot.ts';
 import { trials } from './trials/trials.ts';
 
 /** Nodes lose power and their unsynced data, and restart while cut off from the others. */
@@ -65,7 +65,7 @@ export function powerLossBehindSplit(
  * Starts a planned fault, unless a trial suppresses it. A trial is a long fault under which
  * progress is checked, and allows only the faults in `companions`.
  */
-export function happen(world: World, fault: PlannedFault): void {
+export function injectFault(world: World, fault: PlannedFault): void {
   if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
   world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
   faultActions[fault.kind](world, fault.random);
@@ -82,11 +82,11 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   ambush,
   desert,
   stall: (world, random) =>
-    stall(world, random, someHost(world, random), somePartition(world, random)),
+    stallMachine(world, random, someHost(world, random), somePartition(world, random)),
 
   lull(world, random) {
     const nowMs = world.time.monotonicMs();
-    if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * someMs(world, random);
+    if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * drawDurationMs(world, random);
   },
 
   crash(world, random) {
@@ -134,7 +134,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   isolate(world, random) {
     const nodeId = oneOf(random, world.settings.nodeIds);
     const others = world.settings.nodeIds.filter((other) => other !== nodeId);
-    const state = linkFault(random);
+    const state = drawLinkFault(random);
     const direction = oneOf(random, ['both', 'both', 'in', 'out'] as const);
     const reached = random.below(3) === 0 ? [oneOf(random, others)] : others;
     const pairs = pairsBetween(world, [nodeId]).filter(([from, to]) =>
@@ -142,7 +142,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
         ? direction !== 'in' && reached.includes(to)
         : direction !== 'out' && reached.includes(from),
     );
-    disturbLinks(world, pairs, state, someMs(world, random));
+    disturbLinks(world, pairs, state, drawDurationMs(world, random));
   },
 
   split(world, random) {
@@ -153,7 +153,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   alternate(world, random) {
     const partitionId = somePartition(world, random);
     const rounds = 2 + random.below(4);
-    const state = linkFault(random);
+    const state = drawLinkFault(random);
     alternate(world, { random, partitionId, rounds, state, cutOff: undefined });
   },
 
@@ -184,7 +184,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const nodeProcess = someProcess(world, random);
     if (nodeProcess === undefined) return;
     nodeProcess.clock.pause();
-    world.time.setTimer(someMs(world, random), () => {
+    world.time.setTimer(drawDurationMs(world, random), () => {
       world.touched.add(nodeProcess);
       nodeProcess.clock.resume();
     });
@@ -202,7 +202,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   slowDisk(world, random) {
     const { disk } = someHost(world, random);
     disk.syncMsMax = 1 + random.below(4 * world.settings.electionMs);
-    world.time.setTimer(someMs(world, random), () => {
+    world.time.setTimer(drawDurationMs(world, random), () => {
       disk.syncMsMax = syncMsHealthy;
     });
   },
@@ -236,7 +236,9 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const image = takeImage(host);
     startLater(world, host, downMs(world, random));
     const pauseMs = downMs(world, random);
-    world.time.setTimer(someMs(world, random), () => restoreWhenKnown(world, image, pauseMs));
+    world.time.setTimer(drawDurationMs(world, random), () =>
+      restoreWhenKnown(world, image, pauseMs),
+    );
   },
 
   transfer(world, random) {
@@ -309,8 +311,8 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const lateCount = Math.floor((nodeIds.length - 1) / 2);
     const first = random.below(others.length);
     const late = Array.from({ length: lateCount }, (_, i) => others[(first + i) % others.length]);
-    const isolatedMs = someMs(world, random);
-    const lateMs = someMs(world, random);
+    const isolatedMs = drawDurationMs(world, random);
+    const lateMs = drawDurationMs(world, random);
     const partitionId = somePartition(world, random);
     setAllLinks(world, isolatedId, 'cut');
     world.time.setTimer(isolatedMs / 2, () => {
@@ -319,7 +321,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     });
     world.time.setTimer(isolatedMs, () => {
       setAllLinks(world, isolatedId, 'up');
-      if (isSpared(world)) return;
+      if (areFaultsSuppressed(world)) return;
       for (const host of world.hosts.values()) {
         const { nodeProcess, nodeId } = host;
         if (nodeProcess)
@@ -336,14 +338,14 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   rot(world, random) {
     const when = oneOf(random, ['sent', 'sent', 'down', 'any'] as const);
     if (when === 'sent') {
-      poll(world, () => tryRotInTransfer(world));
+      poll(world, () => tryCorruptSnapshotInTransfer(world));
       return;
     }
     const host = hostToLose(world, random);
     if (host === undefined) return;
     if (when === 'down' && host.nodeProcess !== undefined)
       restartProcess(world, host.nodeProcess, 'kill', downMs(world, random));
-    tryRot(world, host);
+    tryCorruptSnapshot(world, host);
   },
 
   duel: (world, random) => duel(world, random, oneOf(random, partitionIds(world))),
@@ -386,7 +388,7 @@ function retainLogForAWhile(
   nodeProcess: NodeProcess,
   partitionId: PartitionId,
 ): void {
-  const forMs = someMs(world, random);
+  const forMs = drawDurationMs(world, random);
   const fraction = random.unit();
   const readCount = random.below(50);
   const attempt = (call: () => void): void => {
@@ -395,7 +397,7 @@ function retainLogForAWhile(
       try {
         call();
       } catch (error) {
-        checkTyped(world, error);
+        checkIsKommanderError(world, error);
       }
     });
   };
@@ -475,7 +477,7 @@ function disturbQuality(world: World, random: Random, quality: LinkQuality): voi
       .map((to) => [from, to] as const),
   );
   for (const [from, to] of pairs) world.network.setQuality(from, to, quality);
-  world.time.setTimer(someMs(world, random), () => {
+  world.time.setTimer(drawDurationMs(world, random), () => {
     for (const [from, to] of pairs) world.network.setQuality(from, to, world.baseQuality);
   });
 }

@@ -8,7 +8,7 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { FleetFaultKind } from '../plan/fault-kinds.ts';
-import { anyOf, oneOf, streamOf } from '../plan/options.ts';
+import { anyOf, oneOf, randomStreamOf } from '../plan/options.ts';
 import {
   endProcess,
   loseHost,
@@ -19,7 +19,7 @@ import {
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
 import { endpointAt, fleetOf, type Host, hostOf, type World } from '../world.ts';
-import { disturbLinks, pairsBetween, someMs } from './interventions.ts';
+import { disturbLinks, drawDurationMs, pairsBetween } from './interventions.ts';
 
 const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
 /** Few addresses, so that a node often gets the former address of another node. */
@@ -97,7 +97,7 @@ export const fleetChanges: Readonly<
     if (!mayStayListed || random.below(3) === 0) entrances.set(host.nodeId, 'voter');
     world.log.note('emptied', { nodeId: host.nodeId }, { entrance: entrances.get(host.nodeId) });
     if (random.below(3) === 0) moveHost(world, random, host);
-    startLater(world, host, someMs(world, random));
+    startLater(world, host, drawDurationMs(world, random));
   },
 
   move(world, random) {
@@ -113,7 +113,7 @@ export const fleetChanges: Readonly<
       if (host.nodeProcess !== undefined)
         endProcess(world, host.nodeProcess, oneOf(random, ['kill', 'power'] as const));
       moveHost(world, random, host);
-      startLater(world, host, someMs(world, random));
+      startLater(world, host, drawDurationMs(world, random));
     }
   },
 };
@@ -125,7 +125,7 @@ export const fleetChanges: Readonly<
 export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
   const { firstNodes, entrances } = fleetOf(world);
-  const random = streamOf(seed, 'founders');
+  const random = randomStreamOf(seed, 'founders');
   const some = firstNodes.filter(
     (nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0,
   );

@@ -4,7 +4,7 @@
 // it succeeds. It also readmits members whose disks were emptied.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { isFormerOf } from '../../../cluster/roster.ts';
+import { isFormerReplicaIdOf } from '../../../cluster/roster.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
@@ -13,7 +13,7 @@ import { anyOf, oneOf } from '../plan/options.ts';
 import type { OpenCall, Order } from '../records/fleet.ts';
 import {
   callNode,
-  checkTyped,
+  checkIsKommanderError,
   fleetOf,
   type Host,
   hostOf,
@@ -34,7 +34,7 @@ const coverageOfSuccess = {
 } as const;
 
 /** Carries out the orders that are due, repeatedly until the end of the run. */
-export function operate(world: World): void {
+export function runOperator(world: World): void {
   const { wishes } = fleetOf(world);
   noteWishes(world);
   if (world.isOver) repeatContested(world);
@@ -44,7 +44,7 @@ export function operate(world: World): void {
   for (const host of world.hosts.values()) {
     if (host.expected === 'readmission') advanceReadmission(world, host);
   }
-  world.time.setTimer(world.settings.electionMs / 3, () => operate(world));
+  world.time.setTimer(world.settings.electionMs / 3, () => runOperator(world));
 }
 
 /** After the faults, reissues the wishes that a competing call may have overridden. */
@@ -102,7 +102,7 @@ function call(world: World, order: Order): void {
     (isLeave ? node.leave(limits) : node.setMembers(wanted, limits)).then(
       () => end(undefined),
       (error: unknown) => {
-        checkTyped(world, error);
+        checkIsKommanderError(world, error);
         end(isKommanderError(error) ? error.message : String(error));
       },
     );
@@ -125,7 +125,7 @@ function advanceReadmission(world: World, host: Host): void {
     return;
   }
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
-  if (replicas.some((id) => isFormerOf(host.replicaId, id))) return;
+  if (replicas.some((id) => isFormerReplicaIdOf(host.replicaId, id))) return;
   host.expected = undefined;
   world.coverage[entrances.get(host.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] += 1;
   world.log.note('readmitted', { nodeId: host.nodeId });

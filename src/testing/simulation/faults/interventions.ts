@@ -10,7 +10,12 @@ import { callNode, type Host, type NodeProcess, partitionIds, type World } from 
 
 /** Cuts these nodes off from the others for a while. */
 export function separate(world: World, random: Random, left: readonly NodeId[]): void {
-  disturbLinks(world, pairsBetween(world, left), linkFault(random), someMs(world, random));
+  disturbLinks(
+    world,
+    pairsBetween(world, left),
+    drawLinkFault(random),
+    drawDurationMs(world, random),
+  );
 }
 
 /** Both directions of all links between these nodes and the others. */
@@ -49,27 +54,27 @@ export function transfer(
 export function fillDisk(world: World, random: Random, { disk }: Host): void {
   if (disk.state === 'failing') return;
   disk.state = 'full';
-  world.time.setTimer(someMs(world, random), () => {
+  world.time.setTimer(drawDurationMs(world, random), () => {
     if (disk.state === 'full') disk.state = 'good';
   });
 }
 
 /** Stalls one state machine, so that its replica falls behind the other replicas of its node. */
-export function stall(
+export function stallMachine(
   world: World,
   random: Random,
   { nodeProcess }: Host,
   partitionId: PartitionId,
 ): void {
-  nodeProcess?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
+  nodeProcess?.stalls.set(partitionId, world.time.monotonicMs() + drawDurationMs(world, random));
 }
 
 /** A random duration for a fault, of up to eight election timeouts. */
-export function someMs(world: World, random: Random): number {
+export function drawDurationMs(world: World, random: Random): number {
   return 1 + random.below(oneOf(random, [1, 3, 8]) * world.settings.electionMs);
 }
 
-export function linkFault(random: Random): LinkState {
+export function drawLinkFault(random: Random): LinkState {
   return oneOf(random, ['silent', 'cut'] as const);
 }
 

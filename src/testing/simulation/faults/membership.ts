@@ -12,7 +12,7 @@ import { oneOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
   callNode,
-  checkTyped,
+  checkIsKommanderError,
   type Host,
   leaderOf,
   type NodeProcess,
@@ -55,7 +55,11 @@ export function changeMembers(
     ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
   );
   const removesLeader = !wanted.voters.includes(leader.host.nodeId);
-  world.log.note('change-members', { nodeId: calledProcess.host.nodeId, partitionId }, { ...wanted });
+  world.log.note(
+    'change-members',
+    { nodeId: calledProcess.host.nodeId, partitionId },
+    { ...wanted },
+  );
   const { confIndex } = raft;
   calledProcess.clock.input(() => {
     calledProcess.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
@@ -66,7 +70,8 @@ export function changeMembers(
         checkChanged(world, partitionId, { wanted, result });
         if (random.below(2) === 0) world.disturb(formerSide(nodeIds, voters, wanted.voters));
       },
-      (error: unknown) => checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
+      (error: unknown) =>
+        checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
     );
   });
 }
@@ -126,7 +131,7 @@ function checkNotChanged(
   },
 ): void {
   const { partitionId, wanted, asked: calledProcess, confIndex } = change;
-  if (!isKommanderError(error)) return checkTyped(world, error);
+  if (!isKommanderError(error)) return checkIsKommanderError(world, error);
   const raft = raftOf(calledProcess, partitionId);
   if (error.mayHaveCommitted || calledProcess.clock.isDead || raft === undefined) return;
   if (raft.confIndex <= confIndex) return;
@@ -195,7 +200,7 @@ function differences(
 }
 
 /** Whether every possible configuration of every partition keeps a quorum without this host. */
-export function mayLose(world: World, host: Host): boolean {
+export function keepsQuorumsWithout(world: World, host: Host): boolean {
   const lost = lostHosts(world);
   lost.add(host.nodeId);
   // Any nodes may become the voters of a partition.

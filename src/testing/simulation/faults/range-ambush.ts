@@ -8,9 +8,9 @@ import { oneOf } from '../plan/options.ts';
 import type { CrashKind } from '../platform/disk.ts';
 import { endProcess, startLater, wipeHost } from '../processes/node-processes.ts';
 import {
+  areFaultsSuppressed,
   type Host,
   hostOf,
-  isSpared,
   leaderOf,
   type MomentListener,
   rangeMoments,
@@ -18,11 +18,11 @@ import {
 } from '../world.ts';
 import {
   askForCheckpoint,
+  drawDurationMs,
   fillDisk,
   separate,
-  someMs,
   somePartition,
-  stall,
+  stallMachine,
   transfer,
 } from './interventions.ts';
 import { mergeRanges, moveReplicas, splitRange } from './range-changes.ts';
@@ -44,7 +44,7 @@ export function ambush(world: World, random: Random): void {
     if (moment !== awaited || skipCount-- > 0) return;
     world.momentListeners.delete(listener);
     world.time.setTimer(random.unit() * oneOf(random, [0, 3, 30]), () => {
-      if (isSpared(world)) return;
+      if (areFaultsSuppressed(world)) return;
       const [name, strike] = oneOf(random, Object.entries(ambushFaults));
       world.log.note('ambush', { nodeId }, { moment, of: partitionId, name });
       world.coverage.ambushed += 1;
@@ -71,7 +71,7 @@ const ambushFaults: Readonly<Record<string, (world: World, target: AmbushTarget)
     crash(world, target, 'power');
     wipeHost(world, target.host, target.random);
   },
-  stall: (world, { random, host, partitionId }) => stall(world, random, host, partitionId),
+  stall: (world, { random, host, partitionId }) => stallMachine(world, random, host, partitionId),
   isolate: (world, { random, host }) => separate(world, random, [host.nodeId]),
   fullDisk: (world, { random, host }) => fillDisk(world, random, host),
   move: (world, { random, partitionId }) => moveReplicas(world, random, partitionId),
@@ -94,5 +94,5 @@ const ambushFaults: Readonly<Record<string, (world: World, target: AmbushTarget)
 function crash(world: World, { random, host }: AmbushTarget, kind: CrashKind): void {
   if (host.nodeProcess === undefined) return;
   endProcess(world, host.nodeProcess, kind);
-  startLater(world, host, random.below(2) === 0 ? random.below(20) : someMs(world, random));
+  startLater(world, host, random.below(2) === 0 ? random.below(20) : drawDurationMs(world, random));
 }

@@ -8,10 +8,10 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WaitOptions } from '../../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { drawFactor, drawPlacement } from '../checks/placement.ts';
+import { drawPlacement, drawReplicationFactor } from '../checks/placement.ts';
 import { anyOf, oneOf } from '../plan/options.ts';
 import { keylessIds } from '../records/ranges.ts';
-import { checkTyped, isFixed, openProcesses, rangesOf, type World } from '../world.ts';
+import { checkIsKommanderError, isFixed, openProcesses, rangesOf, type World } from '../world.ts';
 
 /** More partitions would cost steps, and each would see fewer changes. */
 const rangesMax = 6;
@@ -67,7 +67,7 @@ export function place(world: World, random: Random, partitionId: PartitionId): v
   if (!rangesOf(world).isPlaced) return;
   const wanted =
     partitionId === 0
-      ? { replicationFactor: drawFactor(world, random), paused: random.below(4) === 0 }
+      ? { replicationFactor: drawReplicationFactor(world, random), paused: random.below(4) === 0 }
       : drawPlacement(world, random);
   callAsOperator(world, random, `place ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
     partitionId === 0
@@ -113,7 +113,7 @@ function callAsOperator(
     call(node, { timeoutMs }).then(
       () => resolve('done'),
       (error: unknown) => {
-        checkTyped(world, error);
+        checkIsKommanderError(world, error);
         resolve(String(error));
       },
     );

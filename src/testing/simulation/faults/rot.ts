@@ -3,13 +3,13 @@
 // nodes that every partition can spare are hit.
 
 import { type Host, hostOf, openProcesses, type World } from '../world.ts';
-import { mayLose } from './membership.ts';
+import { keepsQuorumsWithout } from './membership.ts';
 
 /**
  * Flips a bit of a stored snapshot whose name begins with `beginning`.
  * @returns whether the node has such a snapshot
  */
-export function tryRot(world: World, host: Host, namePrefix?: string): boolean {
+export function tryCorruptSnapshot(world: World, host: Host, namePrefix?: string): boolean {
   const snapshot = host.disk.tryRot(namePrefix);
   if (snapshot !== undefined) world.log.note('rot', { nodeId: host.nodeId }, { snapshot });
   return snapshot !== undefined;
@@ -19,14 +19,14 @@ export function tryRot(world: World, host: Host, namePrefix?: string): boolean {
  * Corrupts a snapshot that is about to be sent, on the node that sends its bytes.
  * @returns whether there is one
  */
-export function tryRotInTransfer(world: World): boolean {
+export function tryCorruptSnapshotInTransfer(world: World): boolean {
   for (const { host, layers } of openProcesses(world)) {
     for (const { source, stored } of layers?.replicas.snapshots.sends.values() ?? []) {
       const sender = source === undefined ? host : hostOf(world, source);
       if (stored === undefined || !isExpendable(world, sender)) continue;
       // Another node's snapshot of the same state shares only partition and index in its name.
       const [namePrefix] = /^p\d+-i\d+-/.exec(stored.name) ?? [];
-      if (tryRot(world, sender, namePrefix)) return true;
+      if (tryCorruptSnapshot(world, sender, namePrefix)) return true;
     }
   }
   return false;
@@ -35,7 +35,7 @@ export function tryRotInTransfer(world: World): boolean {
 /** Whether the cluster can survive the loss of this node's data. */
 export function isExpendable(world: World, host: Host): boolean {
   if (host.isLost || host.expected !== undefined || !isFormed(world)) return false;
-  return mayLose(world, host);
+  return keepsQuorumsWithout(world, host);
 }
 
 /** Until all first members have met, an emptied disk cannot be told from a new one. */

@@ -168,7 +168,7 @@ export interface SimulationSettings {
 const seedMax = 0x1f_ffff;
 
 /** The run's stream of random numbers with this name. Streams do not affect each other. */
-export function streamOf(seed: number, name: string): Random {
+export function randomStreamOf(seed: number, name: string): Random {
   checkedInteger('seed', seed, 0, seedMax);
   return seededRandom(seed * 0x1_0000_0000 + crc32(name));
 }
@@ -186,7 +186,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
       `is not a profile; the profiles are ${Object.keys(profiles).join(', ')}`,
     );
   }
-  const random = streamOf(seed, 'settings');
+  const random = randomStreamOf(seed, 'settings');
   const tickMs = oneOf(random, [10, 20, 50]);
   const electionTicks = oneOf(random, [6, 10, 20]);
   const nodeSettings: SimulatedNodeOptions = {
@@ -199,9 +199,12 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     proposalTimeoutMs: oneOf(random, [300, 1_000, 3_000]),
     queuedEntriesMax: oneOf(random, [8, 256]),
     // A separate stream leaves all other draws of a seed unchanged.
-    checkpointEntries: oneOf(streamOf(seed, 'checkpoints'), profile.checkpointEntries),
-    snapshotsFrom: oneOf(streamOf(seed, 'snapshots'), ['leader', 'followers'] as const),
-    logOnlyCompaction: oneOf(streamOf(seed, 'compaction'), ['slowest', 'checkpoint'] as const),
+    checkpointEntries: oneOf(randomStreamOf(seed, 'checkpoints'), profile.checkpointEntries),
+    snapshotsFrom: oneOf(randomStreamOf(seed, 'snapshots'), ['leader', 'followers'] as const),
+    logOnlyCompaction: oneOf(randomStreamOf(seed, 'compaction'), [
+      'slowest',
+      'checkpoint',
+    ] as const),
     ...options.settings,
   };
   return {

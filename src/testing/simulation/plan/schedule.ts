@@ -10,7 +10,7 @@ import {
   rangeFaultKinds,
   trialKinds,
 } from './fault-kinds.ts';
-import { oneOf, type SimulationSettings, streamOf } from './options.ts';
+import { oneOf, randomStreamOf, type SimulationSettings } from './options.ts';
 
 export interface PlannedFault {
   /** The fault's position in the plan. */
@@ -23,23 +23,23 @@ export interface PlannedFault {
 /** The latest start of the first fault. Some seeds disturb the cluster while it forms. */
 const quietMsMax = 1_000;
 /** The share of a run in which faults begin. The quiet rest lets the last faults take effect. */
-export const lastPart = 0.95;
+export const faultPhaseShare = 0.95;
 
 export function planFaults(
   settings: SimulationSettings,
   only: readonly number[] | undefined,
 ): PlannedFault[] {
   const { seed, profile, durationMs } = settings;
-  const random = streamOf(seed, 'faults');
+  const random = randomStreamOf(seed, 'faults');
   const weights = drawWeights(random, profile.weights, profile.offPercent);
   const total = weights.reduce((sum, [, weight]) => sum + weight, 0);
   const faults: PlannedFault[] = [];
   if (total === 0) return faults;
   const gapMs = oneOf(random, profile.gapMs);
-  for (let atMs = random.below(quietMsMax); atMs < durationMs * lastPart; ) {
+  for (let atMs = random.below(quietMsMax); atMs < durationMs * faultPhaseShare; ) {
     const number = faults.length;
     const kind = pick(weights, random.below(total));
-    faults.push({ number, atMs, kind, random: streamOf(seed, `fault ${number}`) });
+    faults.push({ number, atMs, kind, random: randomStreamOf(seed, `fault ${number}`) });
     atMs += 1 + random.below(2 * gapMs);
   }
   return only === undefined ? faults : faults.filter(({ number }) => only.includes(number));

@@ -436,7 +436,7 @@ function tryDamage(disk: Disk): boolean {
     starts.push(at);
     at += encodeBatch(batch).byteLength;
   }
-  const candidates = starts.length - provenBehind;
+  const candidates = starts.length - recordsAfterDamageMin;
   if (candidates <= 0) return false;
   const chosen = disk.random.below(candidates);
   const from = starts[chosen] ?? 0;
@@ -449,4 +449,4 @@ function tryDamage(disk: Disk): boolean {
 }
 
 /** Records that must follow a damaged one; unsynced commit indexes among them prove nothing. */
-export const provenBehind = 4;
+export const recordsAfterDamageMin = 4;

@@ -10,7 +10,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { oneOf } from '../plan/options.ts';
 import {
-  letGo,
+  deletedState,
   type MachineStore,
   presentState,
   type StoredState,
@@ -109,7 +109,7 @@ export function machineOnDisk(options: {
     async restore(read) {
       await open();
       if (behaviour.letsGo && !options.isDead()) {
-        writeState(store, letGo);
+        writeState(store, deletedState);
         if (random.below(2) === 0) syncStates(store);
       }
       await pass('restore');

@@ -27,7 +27,7 @@ const unsyncedMax = 32;
 
 const noState: StoredState = { index: 0, bytes: undefined };
 /** The state of a machine that has deleted its data for a restore. It is compared by identity. */
-export const letGo: StoredState = { index: 0, bytes: undefined };
+export const deletedState: StoredState = { index: 0, bytes: undefined };
 
 export function newMachineStore(): MachineStore {
   return { synced: noState, unsynced: [], isEmptied: false };
@@ -54,11 +54,11 @@ export function syncStates(store: MachineStore): void {
 }
 
 /** Called when the process has died or the host has lost power. */
-export function crashStates(store: MachineStore, random: Random, kind: CrashKind): void {
+export function crashMachineStore(store: MachineStore, random: Random, kind: CrashKind): void {
   const states = [store.synced, ...store.unsynced];
   if (kind === 'power') {
     store.synced = must(states[random.below(states.length)], 'there is what was synced');
     store.unsynced = [];
   }
-  store.isEmptied = presentState(store) === letGo;
+  store.isEmptied = presentState(store) === deletedState;
 }

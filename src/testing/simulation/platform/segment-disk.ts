@@ -9,7 +9,7 @@ import {
   type CrashKind,
   type DiskBase,
   diskBase,
-  provenBehind,
+  recordsAfterDamageMin,
   type SimulatedDisk,
   type WritePhase,
 } from './disk.ts';
@@ -120,7 +120,9 @@ function tryDamage(random: Random, files: SimulatedFiles): boolean {
     const records = recordsOf(bytes, Number.parseInt(name, 10));
     const lastBatch = records.at(-1)?.batchNumber;
     if (lastBatch === undefined) continue;
-    const candidates = records.filter(({ batchNumber }) => batchNumber + provenBehind <= lastBatch);
+    const candidates = records.filter(
+      ({ batchNumber }) => batchNumber + recordsAfterDamageMin <= lastBatch,
+    );
     if (candidates.length === 0) return false;
     const chosen = must(candidates[random.below(candidates.length)], 'there is one');
     const offset = chosen.bodyOffset + random.below(Math.min(chosen.bodyBytes, 32));

@@ -10,12 +10,12 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
 import { instanceOf } from '../../../services/machine.ts';
-import { checkCounted, checkForgetting } from '../checks/ranges.ts';
+import { checkCounted, checkRangeDeletion } from '../checks/ranges.ts';
 import { newTally } from '../checks/tally.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf } from '../plan/options.ts';
 import type { MachineWork } from '../platform/machine-on-disk.ts';
 import { type MachineStore, newMachineStore } from '../platform/machine-store.ts';
-import { lastPlace } from '../records/applied-order.ts';
+import { lastAppliedPosition } from '../records/applied-order.ts';
 import type { MachineName } from '../records/names.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -45,7 +45,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
   const { settings, coverage, invariant } = world;
   const { nodeId } = nodeProcess.host;
   const streamName = `${nodeId} ${nodeProcess.number} ${partitionId}`;
-  const random = streamOf(settings.seed, `machine ${streamName}`);
+  const random = randomStreamOf(settings.seed, `machine ${streamName}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
   // A node asks a temporary database for no `appliedIndex`, and so would not ask its wrapper.
@@ -59,7 +59,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
         ? undefined
         : newTally(world, inner, {
             counted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
-            forgets: () => checkForgetting(world, nodeProcess, partitionId),
+            forgets: () => checkRangeDeletion(world, nodeProcess, partitionId),
           }),
     order,
     clock: nodeProcess.clock,
@@ -69,7 +69,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     stallEnd: () => world.trial?.cured,
-    giving: oneOf(streamOf(settings.seed, `giving ${streamName}`), [
+    giving: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
       'whole',
       'inPieces',
       'concurrently',
@@ -77,12 +77,12 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
     ]),
     // Nodes that copy ranges in memory work beside nodes that do not.
     tallyOf:
-      streamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
+      randomStreamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
         ? undefined
         : (source) =>
             [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally,
     store,
-    random: streamOf(settings.seed, `store ${streamName}`),
+    random: randomStreamOf(settings.seed, `store ${streamName}`),
     fate: (work) =>
       fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
     opened: (index) => noteOpened(world, nodeProcess, partitionId, index),
@@ -115,7 +115,7 @@ function storeOf(
 ): MachineStore | undefined {
   const { machines, seed } = settings;
   const isMixedOnDisk =
-    machines === 'mixed' && streamOf(seed, `machine of ${partitionId}`).below(2) === 0;
+    machines === 'mixed' && randomStreamOf(seed, `machine of ${partitionId}`).below(2) === 0;
   if (machines !== 'onDisk' && !isMixedOnDisk) return undefined;
   const { machineStores } = nodeProcess.host;
   const store = machineStores.get(partitionId) ?? newMachineStore();
@@ -167,7 +167,7 @@ function noteOpened(
   if (stored === undefined) return;
   const knownIndex = Math.max(stored.hardState.commitIndex, stored.base.index);
   if (index > knownIndex) coverage.machineAhead += 1;
-  if (index < lastPlace(partitionRecord(safety, partitionId).order, knownIndex).index) {
+  if (index < lastAppliedPosition(partitionRecord(safety, partitionId).order, knownIndex).index) {
     coverage.machineBehind += 1;
   }
   if (store.isEmptied) coverage.restoreInterrupted += 1;
@@ -214,7 +214,7 @@ export function noteMembers(world: World, partitionId: PartitionId, confState: C
 }
 
 /** Called when a log without a state machine skips to a checkpoint, past its listeners. */
-export function noteJump(
+export function noteSkipToCheckpoint(
   world: World,
   nodeProcess: NodeProcess,
   partitionId: PartitionId,

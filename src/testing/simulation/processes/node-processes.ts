@@ -16,24 +16,24 @@ import { checkRemoved } from '../checks/fleet.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
 import type { CoverageState } from '../plan/coverage.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf } from '../plan/options.ts';
 import type { CrashKind } from '../platform/disk.ts';
-import { crashStates } from '../platform/machine-store.ts';
+import { crashMachineStore } from '../platform/machine-store.ts';
 import { processClock } from '../platform/process-clock.ts';
 import { newDurableView, watchedWal } from '../records/durable-view.ts';
 import { checkDurableQuorum } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
+  announceFaultPoint,
   type Host,
   type NodeProcess,
   openProcesses,
   raftOf,
-  tellMoment,
   type World,
 } from '../world.ts';
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
-import { logListeners, machineOptions, noteJump, noteMembers } from './machines.ts';
+import { logListeners, machineOptions, noteMembers, noteSkipToCheckpoint } from './machines.ts';
 import { skipIfOrdered, tryOrderSkip } from './skip-operator.ts';
 
 /** Begins a process on a host that has none. */
@@ -77,7 +77,7 @@ export function startProcess(world: World, host: Host): void {
 /** The clock rate and tick of a host's newest process, if the profile has uneven clocks. */
 function unevenClock({ settings }: World, { nodeId, processCount }: Host) {
   if (settings.profile.hasUnevenClocks !== true) return undefined;
-  const random = streamOf(settings.seed, `clock ${nodeId} ${processCount}`);
+  const random = randomStreamOf(settings.seed, `clock ${nodeId} ${processCount}`);
   const { tickMs = 50 } = settings.nodeSettings;
   return {
     rate: oneOf(random, [0.95, 1.05]),
@@ -103,7 +103,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
         ? { listeners: logListeners(world, nodeProcess) }
         : machineOptions(world, nodeProcess)),
       clock,
-      seed: streamOf(world.settings.seed, `node ${nodeId} ${nodeProcess.number}`).below(
+      seed: randomStreamOf(world.settings.seed, `node ${nodeId} ${nodeProcess.number}`).below(
         0x7fff_ffff,
       ),
       logger: (event) => onLogEvent(world, nodeProcess, event),
@@ -143,8 +143,8 @@ function noteOpenFailed(world: World, nodeProcess: NodeProcess, error: unknown):
     startLater(world, host, world.random.below(500));
     return;
   }
-  if (isRot(host, error)) {
-    noteRotten(world, host);
+  if (isInjectedCorruption(host, error)) {
+    loseCorruptedHost(world, host);
     return;
   }
   if (isKommanderError(error, 'WAL_FAILED') && hasDiskFailed(nodeProcess)) {
@@ -192,8 +192,8 @@ export function endProcess(world: World, nodeProcess: NodeProcess, kind: CrashKi
   host.endedAtMs = world.time.monotonicMs();
   world.network.died(nodeId, kind);
   const fate = host.disk.crash(kind);
-  const random = streamOf(world.settings.seed, `stores ${nodeId} ${nodeProcess.number}`);
-  for (const store of host.machineStores.values()) crashStates(store, random, kind);
+  const random = randomStreamOf(world.settings.seed, `stores ${nodeId} ${nodeProcess.number}`);
+  for (const store of host.machineStores.values()) crashMachineStore(store, random, kind);
   // Unsynced batches count only if the next start finds them.
   host.durable.unsynced = [];
   if (fate === 'lost' || fate === 'torn') world.coverage.unsyncedLost += 1;
@@ -255,13 +255,13 @@ export function wipeHost(world: World, host: Host, random: Random): void {
 }
 
 /** Whether the error reports a snapshot that the run has corrupted on this host. */
-export function isRot({ disk }: Host, error: unknown): boolean {
+export function isInjectedCorruption({ disk }: Host, error: unknown): boolean {
   if (!isKommanderError(error, 'WAL_CORRUPT')) return false;
   return disk.rotten().some((name) => name === error.details.snapshot);
 }
 
 /** Gives up a node that cannot continue without its corrupted snapshot. */
-export function noteRotten(world: World, host: Host): void {
+export function loseCorruptedHost(world: World, host: Host): void {
   world.coverage.rotRestored += 1;
   loseHost(world, host);
 }
@@ -287,7 +287,10 @@ export function replaceFailed(world: World, nodeProcess: NodeProcess): void {
   }
   if (failure?.code === 'NODE_OUTDATED' && host.expected === 'outdated') {
     world.coverage.outdatedFailed += 1;
-    const random = streamOf(world.settings.seed, `outdated ${host.nodeId} ${nodeProcess.number}`);
+    const random = randomStreamOf(
+      world.settings.seed,
+      `outdated ${host.nodeId} ${nodeProcess.number}`,
+    );
     wipeHost(world, host, random);
     startLater(world, host, random.below(2_000));
     return;
@@ -401,11 +404,11 @@ function onTraceEvent(
       coverage.snapshotInstalled += 1;
       nodeProcess.restoredIndexes.set(partitionId, event.index);
       if (isTransferring(world, partitionId)) coverage.snapshotDuringTransfer += 1;
-      noteJump(world, nodeProcess, partitionId, event.index);
-      tellMoment(world, 'restored', partitionId, nodeProcess);
+      noteSkipToCheckpoint(world, nodeProcess, partitionId, event.index);
+      announceFaultPoint(world, 'restored', partitionId, nodeProcess);
       break;
     case 'transferStarted':
-      tellMoment(world, 'handingOver', partitionId, nodeProcess);
+      announceFaultPoint(world, 'handingOver', partitionId, nodeProcess);
       break;
     case 'transferAborted': {
       const raft = raftOf(nodeProcess, partitionId);
@@ -421,14 +424,14 @@ function onTraceEvent(
       checkDurableQuorum(world.safety, partitionId, where.nodeId, raft);
       const { pendingConfChangeIndex: changeIndex, log: raftLog } = raft;
       if (changeIndex > raftLog.appliedIndex && changeIndex <= event.commitIndex) {
-        tellMoment(world, 'changeCommitted', partitionId, nodeProcess);
+        announceFaultPoint(world, 'changeCommitted', partitionId, nodeProcess);
       }
       break;
     }
     case 'confChanged':
       if (isJoint(event.confState)) {
         coverage.jointConfiguration += 1;
-        tellMoment(world, 'joint', partitionId, nodeProcess);
+        announceFaultPoint(world, 'joint', partitionId, nodeProcess);
       }
       noteMembers(world, partitionId, event.confState);
       break;

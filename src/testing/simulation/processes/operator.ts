@@ -3,10 +3,10 @@
 // pause or be cut off, so the operator asks until the readmission is done.
 
 import { must } from '../../../base/assert.ts';
-import { isFormerOf } from '../../../cluster/roster.ts';
+import { isFormerReplicaIdOf } from '../../../cluster/roster.ts';
 import { isJoint, membersOf } from '../../../raft/membership.ts';
 import { membersOfPartition } from '../checks/outcome.ts';
-import { anyOf, oneOf, streamOf } from '../plan/options.ts';
+import { anyOf, oneOf, randomStreamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
   callNode,
@@ -34,7 +34,7 @@ export function noteRefused(world: World, { host, number }: NodeProcess): void {
     );
   }
   world.coverage.wipedRefused += 1;
-  const random = streamOf(world.settings.seed, `operator ${host.nodeId} ${number}`);
+  const random = randomStreamOf(world.settings.seed, `operator ${host.nodeId} ${number}`);
   // Where partitions change no node is given up, because a merge may wait for any member.
   if (random.below(givenUpOneIn) === 0 && world.ranges === undefined) {
     loseHost(world, host);
@@ -65,7 +65,9 @@ function isReadmitted(world: World, host: Host): boolean {
     const members = membersOfPartition(world, partitionId);
     const isSettled = (nodeProcess: NodeProcess): boolean => {
       const { confState } = must(raftOf(nodeProcess, partitionId), 'a member has a replica');
-      return !isJoint(confState) && !membersOf(confState).some((id) => isFormerOf(present, id));
+      return (
+        !isJoint(confState) && !membersOf(confState).some((id) => isFormerReplicaIdOf(present, id))
+      );
     };
     return members.length > 0 && members.every(isSettled);
   });

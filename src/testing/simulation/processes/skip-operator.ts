@@ -4,7 +4,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { skipEntry } from '../../../offline/skip-entry.ts';
-import { streamOf } from '../plan/options.ts';
+import { randomStreamOf } from '../plan/options.ts';
 import { watchedWal } from '../records/durable-view.ts';
 import type { NodeProcess, World } from '../world.ts';
 
@@ -16,7 +16,7 @@ export function tryOrderSkip(world: World, { host, number }: NodeProcess, error:
   const isExpected = (world.activeModel?.stopsAll ?? world.activeModel?.failsAt) !== undefined;
   if (!isExpected || !isKommanderError(error, 'APPLY_FAILED')) return false;
   const { entry } = error.details;
-  const random = streamOf(world.settings.seed, `skip ${host.nodeId} ${number}`);
+  const random = randomStreamOf(world.settings.seed, `skip ${host.nodeId} ${number}`);
   if (random.below(restartOneIn) > 0) host.entryToSkip = entry;
   return entry !== undefined;
 }

@@ -12,12 +12,12 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { ViolationError } from './violation.ts';
 
 /** A position in the sequence: the last applied entry, and the hash of all entries up to it. */
-export interface AppliedPlace {
+export interface AppliedPosition {
   readonly index: LogIndex;
   readonly chain: number;
 }
 
-export const appliedNothing: AppliedPlace = { index: 0, chain: 0 };
+export const appliedNothing: AppliedPosition = { index: 0, chain: 0 };
 
 export const resultRule =
   'A state machine answers an entry by nothing but the entries and its state: the same on every replica';
@@ -63,15 +63,16 @@ export function contentOf(type: string, data: Uint8Array): string {
 /** A replica at `place` is given `entry` at `moment`. @returns its new place */
 export function noteApplied(
   order: AppliedOrder,
-  position: AppliedPlace,
+  position: AppliedPosition,
   entry: CommittedEntry,
   moment: number,
-): AppliedPlace {
+): AppliedPosition {
   const { index, term, type, data, timestamp } = entry;
   const rule = 'State machine safety: every replica is given the same entries in the same order';
   const broken = (what: string): ViolationError =>
     new ViolationError(rule, what, order.partitionId);
-  if (index <= position.index) throw broken(`entry ${index} was given after entry ${position.index}`);
+  if (index <= position.index)
+    throw broken(`entry ${index} was given after entry ${position.index}`);
   const head = crc32(utf8Bytes(`${index} ${term} ${timestamp} ${type}`), position.chain);
   const chain = checksumAfter(head, data);
   const known = order.entries.get(index);
@@ -109,10 +110,10 @@ export function entriesOf({ partitionId, entries }: AppliedOrder): CommittedEntr
 }
 
 /** The last position of the sequence at or below `throughIndex`. */
-export function lastPlace(
+export function lastAppliedPosition(
   order: AppliedOrder,
   throughIndex: LogIndex = Number.POSITIVE_INFINITY,
-): AppliedPlace {
+): AppliedPosition {
   let position = appliedNothing;
   for (const [index, { chain }] of order.entries) {
     if (index > position.index && index <= throughIndex) position = { index, chain };
@@ -166,7 +167,7 @@ function checkSameResult(
 }
 
 /** Checks the position of a snapshot that a replica restores. */
-export function noteRestored(order: AppliedOrder, position: AppliedPlace): void {
+export function noteRestored(order: AppliedOrder, position: AppliedPosition): void {
   if (position.index === 0) return;
   const known = order.entries.get(position.index);
   if (known?.chain === position.chain) return;

@@ -9,7 +9,7 @@ import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
-import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf, type SimulationSettings } from '../plan/options.ts';
 import type { DurableView } from './durable-view.ts';
 
 /** How a node is started: with `members`, with `bootstrapExpect`, or with `join` and this role. */
@@ -90,7 +90,7 @@ export interface Fleet {
 }
 
 export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Fleet {
-  const random = streamOf(seed, 'fleet');
+  const random = randomStreamOf(seed, 'fleet');
   const entrance = oneOf(random, ['listed', 'founder'] as const);
   const expectedCount = oneOf(random, hasTrials ? [3] : [1, 2, 3, 3]);
   // Twice as many founders may form two clusters (`foundingQuorum`).

@@ -5,7 +5,7 @@ import { evenRanges } from '../../../cluster/hash-ranges.ts';
 import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
 import type { KeyRange, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
+import { oneOf, randomStreamOf, type SimulationSettings } from '../plan/options.ts';
 import type { Names } from './names.ts';
 
 /** How many writes each key hash has had. */
@@ -58,12 +58,12 @@ export function newRanges(settings: SimulationSettings): Ranges {
   return {
     map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
     names: profile.hasNames
-      ? { hasStateMachine: streamOf(seed, 'names').below(2) === 0 }
+      ? { hasStateMachine: randomStreamOf(seed, 'names').below(2) === 0 }
       : undefined,
     maps: new Map(),
     changes: new Map(),
-    votersMin: oneOf(streamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
-    isPlaced: mayBePlaced && streamOf(seed, 'placed').below(3) > 0,
+    votersMin: oneOf(randomStreamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
+    isPlaced: mayBePlaced && randomStreamOf(seed, 'placed').below(3) > 0,
     balancedAtMs: 0,
     hashes: new Map(),
     counts: new Map(),

@@ -20,7 +20,7 @@ export class ViolationError extends Error {
 }
 
 /** Calls code of the simulation's user, and reports what that code throws as the user's mistake. */
-export function callUsers<Value>(what: string, call: () => Value): Value {
+export function callUserCode<Value>(what: string, call: () => Value): Value {
   try {
     return call();
   } catch (error) {

@@ -6,9 +6,9 @@ import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import {
   type AppliedOrder,
-  type AppliedPlace,
+  type AppliedPosition,
   appliedNothing,
-  lastPlace,
+  lastAppliedPosition,
   noteApplied,
 } from './applied-order.ts';
 
@@ -22,7 +22,7 @@ export interface WatchedLog {
    * those after it.
    */
   jump(index: LogIndex): void;
-  readonly place: AppliedPlace;
+  readonly place: AppliedPosition;
   /** The start of the log at the last check, and whether a slow member held its compaction back. */
   compactedIndex: LogIndex | undefined;
   isHeld: boolean;
@@ -32,15 +32,15 @@ export function watchedLog(order: AppliedOrder): WatchedLog {
   let position = appliedNothing;
   let jumpIndex: LogIndex = 0;
 
-  function positionAfterSnapshot(): AppliedPlace {
-    return jumpIndex > position.index ? lastPlace(order, jumpIndex) : position;
+  function positionAfterSnapshot(): AppliedPosition {
+    return jumpIndex > position.index ? lastAppliedPosition(order, jumpIndex) : position;
   }
 
   return {
     compactedIndex: undefined,
     isHeld: false,
     begin(baseIndex) {
-      position = lastPlace(order, baseIndex);
+      position = lastAppliedPosition(order, baseIndex);
     },
     told(entry, moment) {
       const from = entry.index > jumpIndex ? positionAfterSnapshot() : position;

@@ -26,16 +26,16 @@ import type { MachineStore } from '../platform/machine-store.ts';
 import type { ProcessClock } from '../platform/process-clock.ts';
 import {
   type AppliedOrder,
-  type AppliedPlace,
+  type AppliedPosition,
   appliedNothing,
-  lastPlace,
+  lastAppliedPosition,
   noteApplied,
   noteRestored,
   noteResults,
   noteState,
 } from './applied-order.ts';
 import type { Tally } from './ranges.ts';
-import { callUsers, ViolationError } from './violation.ts';
+import { callUserCode, ViolationError } from './violation.ts';
 
 export interface WatchedMachine {
   /** The wrapper that the node gets. */
@@ -45,7 +45,7 @@ export interface WatchedMachine {
   /** Wraps the user's machine in a run whose partitions change. */
   readonly tally: Tally | undefined;
   /** The last entry that the machine was given. */
-  readonly place: AppliedPlace;
+  readonly place: AppliedPosition;
 }
 
 /**
@@ -105,7 +105,7 @@ const checksumBytes = 4;
 export function watchedMachine(options: WatchOptions): WatchedMachine {
   const { tally, order, clock } = options;
   const inner = tally ?? options.inner;
-  let position: AppliedPlace = appliedNothing;
+  let position: AppliedPosition = appliedNothing;
   let isSnapshotting = false;
   let hasCapture = false;
   let isOpened = false;
@@ -148,7 +148,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   function checkInvariant(): void {
     checkService(options.inner, order.partitionId);
-    const broken = callUsers('the invariant', () => options.invariant?.(options.inner));
+    const broken = callUserCode('the invariant', () => options.invariant?.(options.inner));
     if (broken === undefined) return;
     throw new ViolationError(
       "The state machine's own invariant holds after every batch",
@@ -191,7 +191,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     // A partition that is added to a running node may get entries before it is first asked.
     if (!isOpened && position === appliedNothing) {
       isOpened = true;
-      position = lastPlace(order, index);
+      position = lastAppliedPosition(order, index);
       options.opened(index);
     }
     return index;
@@ -230,7 +230,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return encodeSnapshot(appliedNothing, await bytesOfSnapshot(source));
   }
 
-  async function encodeSnapshot({ index, chain }: AppliedPlace, state: Uint8Array): Promise<SnapshotBytes> {
+  async function encodeSnapshot(
+    { index, chain }: AppliedPosition,
+    state: Uint8Array,
+  ): Promise<SnapshotBytes> {
     await passFaultPoint('snapshot');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
@@ -391,7 +394,7 @@ function checksummed(content: Uint8Array): Uint8Array {
 function stateIn(
   snapshot: Uint8Array,
   partitionId: PartitionId,
-): { readonly place: AppliedPlace; readonly bytes: Uint8Array } {
+): { readonly place: AppliedPosition; readonly bytes: Uint8Array } {
   const end = snapshot.byteLength - checksumBytes;
   const isWhole =
     end >= 0 &&

@@ -9,7 +9,7 @@ import {
   checkEqualStates,
   checkStoredLog,
   membersOfPartition,
-  recover,
+  waitUntilSettled,
 } from '../checks/outcome.ts';
 import type { Clients } from '../clients/clients.ts';
 import { oneOf } from '../plan/options.ts';
@@ -38,11 +38,11 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   }
   // Clients give up after a while.
   await waitFor(world, clients, 'a client');
-  await recover(world);
+  await waitUntilSettled(world);
   if (world.ranges?.isPlaced) await checkBalancer(world);
   await world.activeModel?.finish();
   await checkServesCalls(world);
-  await recover(world);
+  await waitUntilSettled(world);
   await checkEqualStates(world);
   await checkCompared(world);
   await checkLogs(world);
@@ -83,7 +83,7 @@ async function checkBalancer(world: World): Promise<void> {
     const problem = await retryUntilSuccess(world, oneOf(world.random, openProcesses(world)), call);
     if (problem !== undefined)
       throw new ViolationError('Liveness: the balancer of a healed cluster comes to rest', problem);
-    await recover(world);
+    await waitUntilSettled(world);
   }
 }
 

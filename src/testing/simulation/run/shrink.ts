@@ -4,7 +4,7 @@
 
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import { type AnySimulationOptions, type SimulationOptions, settingsOf } from '../plan/options.ts';
-import { lastPart, planFaults } from '../plan/schedule.ts';
+import { faultPhaseShare, planFaults } from '../plan/schedule.ts';
 import { type SimulationResult, simulate } from './simulate.ts';
 
 /** The smallest run found that still breaks the rule. */
@@ -47,7 +47,9 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
   let best: Smaller = {
     onlyFaults: planFaults(settings, originalOptions.onlyFaults).map(({ number }) => number),
     durationMs: settings.durationMs,
-    ...(originalOptions.operationsMax === undefined ? {} : { operationsMax: originalOptions.operationsMax }),
+    ...(originalOptions.operationsMax === undefined
+      ? {}
+      : { operationsMax: originalOptions.operationsMax }),
   };
   let { report } = first;
   const fails = async (smaller: Smaller): Promise<boolean> => {
@@ -75,7 +77,7 @@ async function shrinkTime(first: SimulationResult, best: () => Smaller, fails: T
   const foundMs = Math.ceil(first.virtualMs);
   // The plan of faults ends before the run does, and must still include all faults before the
   // violation.
-  const durationMs = Math.ceil((foundMs + 1) / lastPart);
+  const durationMs = Math.ceil((foundMs + 1) / faultPhaseShare);
   if (durationMs < best().durationMs) await fails({ ...best(), durationMs });
   for (let halfMs = Math.ceil(best().durationMs / 2); halfMs > 500; ) {
     if (!(await fails({ ...best(), durationMs: halfMs }))) break;

@@ -22,24 +22,24 @@ import {
   virtualClockWithTurns,
 } from '../../virtual-clock.ts';
 import { keepVerifying } from '../checks/comparison.ts';
-import { withCause } from '../checks/determinism.ts';
+import { explainViolation } from '../checks/determinism.ts';
 import { checkMaySend } from '../checks/fleet.ts';
 import { checkHistory } from '../checks/history.ts';
 import { checkOutcomes, checkRecording } from '../checks/outcome.ts';
-import { type Clients, newClients, runClient, rush } from '../clients/clients.ts';
+import { type Clients, newClients, runClient, sendBurst } from '../clients/clients.ts';
 import { keyValueMachine } from '../clients/key-value-workload.ts';
-import { happen, powerLossBehindSplit } from '../faults/faults.ts';
+import { injectFault, powerLossBehindSplit } from '../faults/faults.ts';
 import { splitFounders } from '../faults/fleet-changes.ts';
-import { operate } from '../faults/fleet-operator.ts';
+import { runOperator } from '../faults/fleet-operator.ts';
 import { type Coverage, newCoverage } from '../plan/coverage.ts';
 import {
   type AnySimulationOptions,
   oneOf,
+  randomStreamOf,
   type SimulatedWorkload,
   type SimulationOptions,
   type SimulationSettings,
   settingsOf,
-  streamOf,
 } from '../plan/options.ts';
 import { type PlannedFault, planFaults } from '../plan/schedule.ts';
 import { type SimulatedDisk, simulatedDisk } from '../platform/disk.ts';
@@ -64,7 +64,7 @@ import {
 } from '../world.ts';
 import { heal, run } from './end-of-faults.ts';
 import { violationReport } from './report.ts';
-import { checkTouched } from './step-checks.ts';
+import { checkAfterStep } from './step-checks.ts';
 
 /** What has happened in one simulated run. It has passed if `violation` is undefined. */
 export interface SimulationResult {
@@ -141,7 +141,7 @@ async function simulateAny(
   }
   const violation = world.isMachineTrusted
     ? world.violation
-    : await withCause(world, clients.reads);
+    : await explainViolation(world, clients.reads);
   const evidence = violation === undefined ? [] : evidenceFor(world, violation);
   for (const { nodeProcess } of world.hosts.values()) nodeProcess?.clock.kill();
   return {
@@ -214,11 +214,11 @@ async function runFaultPhase(
   for (const host of world.hosts.values()) startProcess(world, host);
   if (world.fleet !== undefined) {
     splitFounders(world);
-    operate(world);
+    runOperator(world);
   }
   for (const fault of parts.faults) {
     time.setTimer(fault.atMs, () => {
-      if (!world.isOver) happen(world, fault);
+      if (!world.isOver) injectFault(world, fault);
     });
   }
   world.activeModel?.start();
@@ -233,8 +233,8 @@ async function runFaultPhase(
 
 /** A cluster may have nodes of several engines. */
 function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDisk {
-  const random = streamOf(seed, `disk ${nodeId}`);
-  const isSegment = streamOf(seed, `engine ${nodeId}`).below(2) === 0;
+  const random = randomStreamOf(seed, `disk ${nodeId}`);
+  const isSegment = randomStreamOf(seed, `engine ${nodeId}`).below(2) === 0;
   if (isSegment) return segmentDisk({ random, name: nodeId });
   return simulatedDisk({ random, nowMs: () => time.monotonicMs(), name: nodeId });
 }
@@ -248,12 +248,12 @@ function newWorld(
   const { seed, nodeIds, profile } = settings;
   const coverage = newCoverage();
   const time = virtualClockWithTurns(
-    { afterStep: () => checkTouched(world) },
+    { afterStep: () => checkAfterStep(world) },
     options.needsRealTurns ? 1 : usualStepsPerTurn,
   );
   const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
   const fleet = settings.isFleet ? newFleet(settings) : undefined;
-  const clockRandom = streamOf(seed, 'clocks');
+  const clockRandom = randomStreamOf(seed, 'clocks');
   const hosts = new Map<NodeId, Host>(
     nodeIds.map((nodeId, place) => [
       nodeId,
@@ -294,7 +294,7 @@ function newWorld(
   const baseQuality = drawQuality(settings, profile.noiseMax);
   const network = simulatedNetwork({
     time,
-    random: streamOf(seed, 'network'),
+    random: randomStreamOf(seed, 'network'),
     coverage,
     sending: (from, _to, frame) => {
       try {
@@ -316,7 +316,7 @@ function newWorld(
       : undefined,
   });
   network.heal(baseQuality);
-  const disturbance = streamOf(seed, 'disturbance');
+  const disturbance = randomStreamOf(seed, 'disturbance');
   const world: World = {
     settings,
     time,
@@ -330,7 +330,7 @@ function newWorld(
     ranges: settings.hasRanges ? newRanges(settings) : undefined,
     parts: new Map(),
     activeModel: undefined,
-    random: streamOf(seed, 'world'),
+    random: randomStreamOf(seed, 'world'),
     makeMachine: options.stateMachine,
     isMachineTrusted: options.stateMachine === keyValueMachine || settings.machines === 'none',
     invariant: options.invariant,
@@ -344,7 +344,7 @@ function newWorld(
     },
     rush(burst) {
       world.activeModel?.rush(burst);
-      if (!world.activeModel?.hasMachine) rush(world, clients, options.workload, burst);
+      if (!world.activeModel?.hasMachine) sendBurst(world, clients, options.workload, burst);
     },
     momentListeners: new Set(),
     touched: new Set(),
@@ -360,7 +360,7 @@ function newWorld(
 }
 
 function drawQuality(settings: SimulationSettings, noiseMax: number): LinkQuality {
-  const random = streamOf(settings.seed, 'links');
+  const random = randomStreamOf(settings.seed, 'links');
   const chance = (): number => (random.below(2) === 0 ? 0 : random.below(noiseMax + 1));
   return {
     ...healthyLink,

@@ -11,17 +11,17 @@ import { quorumIndex } from '../../../raft/quorum.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import { Role } from '../../../raft/types.ts';
 import { checkFleetNode } from '../checks/fleet.ts';
-import { checkSessionTable } from '../checks/sessions.ts';
 import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
+import { checkSessionTable } from '../checks/sessions.ts';
 import { checkSleep } from '../checks/sleep.ts';
 import { noteLogOnly } from '../processes/machines.ts';
 import {
   afterMachineFailure,
-  isRot,
+  isInjectedCorruption,
+  loseCorruptedHost,
   loseHost,
   noteRemoved,
-  noteRotten,
   replaceFailed,
 } from '../processes/node-processes.ts';
 import { noteRefused } from '../processes/operator.ts';
@@ -34,10 +34,16 @@ import {
 } from '../records/safety.ts';
 import { checkStandstill } from '../records/standstill.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type NodeProcess, openProcesses, raftOf, tellMoment, type World } from '../world.ts';
+import {
+  announceFaultPoint,
+  type NodeProcess,
+  openProcesses,
+  raftOf,
+  type World,
+} from '../world.ts';
 
 /** @throws ViolationError */
-export function checkTouched(world: World): void {
+export function checkAfterStep(world: World): void {
   world.stepCount += 1;
   if (world.violation !== undefined) throw world.violation;
   if (world.touched.size === 0) return;
@@ -154,8 +160,8 @@ function noteStopped(
     loseHost(world, nodeProcess.host);
     return;
   }
-  if (isRot(nodeProcess.host, cause)) {
-    noteRotten(world, nodeProcess.host);
+  if (isInjectedCorruption(nodeProcess.host, cause)) {
+    loseCorruptedHost(world, nodeProcess.host);
     return;
   }
   const isExpected =
@@ -189,16 +195,17 @@ function noteLeaderStates(
   if (isInherited && onQuorum > watch.inheritedIndex) {
     watch.inheritedIndex = onQuorum;
     coverage.oldTermOnQuorum += 1;
-    tellMoment(world, 'fragile', partitionId, nodeProcess);
+    announceFaultPoint(world, 'fragile', partitionId, nodeProcess);
   }
   if (wasLeader) return;
-  tellMoment(world, 'elected', partitionId, nodeProcess);
+  announceFaultPoint(world, 'elected', partitionId, nodeProcess);
   const record = partitionRecord(world.safety, partitionId);
   for (const other of openProcesses(world)) {
     if (other === nodeProcess) continue;
     const otherRaft = raftOf(other, partitionId);
     if (otherRaft === undefined) continue;
-    if (otherRaft.role === Role.leader && otherRaft.currentTerm < currentTerm) coverage.staleLeader += 1;
+    if (otherRaft.role === Role.leader && otherRaft.currentTerm < currentTerm)
+      coverage.staleLeader += 1;
     const hasOlderLastTerm = lastTerm(otherRaft.log) < lastTerm(log);
     const isLonger = otherRaft.log.lastIndex >= log.lastIndex;
     if (isLonger && hasOlderLastTerm && otherRaft.log.lastIndex > record.highestCommit) {

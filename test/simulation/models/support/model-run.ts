@@ -8,7 +8,7 @@ import type { OldStore } from '../../../../src/offline/recovery/survivors.ts';
 import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
-import { oneOf, streamOf } from '../../../../src/testing/simulation/plan/options.ts';
+import { oneOf, randomStreamOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
 import { restartProcess } from '../../../../src/testing/simulation/processes/node-processes.ts';
 import {
@@ -61,7 +61,7 @@ export function modelProof(
   over: Partial<KeyValueSimulation> = {},
 ): ModelSimulation {
   const drawn = keyValueProof(seed, profile);
-  const cluster = model.cluster?.(streamOf(seed, 'model cluster'), profile);
+  const cluster = model.cluster?.(randomStreamOf(seed, 'model cluster'), profile);
   const counts = Object.fromEntries(Object.keys(model.counters).map((name) => [name, 0]));
   return {
     ...keyValueProof(seed, profile, {
@@ -107,7 +107,7 @@ function delayItems(world: World, delayOf: NonNullable<ModelParts<StateMachine>[
 function runOf(world: World, counts: Record<string, number>): ModelRun {
   return {
     settings: world.settings,
-    random: streamOf(world.settings.seed, 'model'),
+    random: randomStreamOf(world.settings.seed, 'model'),
     get isOver() {
       return world.isOver;
     },
@@ -205,7 +205,7 @@ function processOf(world: World, nodeProcess: NodeProcess): ModelProcess {
   return {
     node: must(nodeProcess.node, 'the node is open'),
     clock,
-    random: streamOf(world.settings.seed, `actor ${host.nodeId} ${nodeProcess.number}`),
+    random: randomStreamOf(world.settings.seed, `actor ${host.nodeId} ${nodeProcess.number}`),
     end,
     over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
     sleep: (ms) => sleep(clock, ms),
@@ -232,7 +232,7 @@ async function keepCalling(stage: Stage): Promise<void> {
 function newClient(stage: Stage, rush: Rush | undefined): ModelClient {
   const { world, clients, processes } = stage;
   const id = stage.clientCount++;
-  const random = streamOf(world.settings.seed, `model client ${id}`);
+  const random = randomStreamOf(world.settings.seed, `model client ${id}`);
   const home: NodeId = rush?.nodeId ?? oneOf(random, world.settings.nodeIds);
   return {
     id,

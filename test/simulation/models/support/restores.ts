@@ -6,7 +6,7 @@ import type { Objects } from '../../../../src/backup/objects.ts';
 import { must } from '../../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
 import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
-import { stepIn } from '../../../../src/node/replica/range-versions.ts';
+import { rangeStepIn } from '../../../../src/node/replica/range-versions.ts';
 import {
   sessionEntryIn,
   visitCommands,
@@ -127,7 +127,7 @@ async function idsIn(run: Run, source: RestoreSource): Promise<number[]> {
       const { partitionId } = content.copy;
       const { rangeVersion = 0 } = source.map.entries.get(partitionId) ?? {};
       for (const entry of content.entries) {
-        const step = stepIn(entry);
+        const step = rangeStepIn(entry);
         run.check(
           step === undefined || step.kind === 'seal' || step.version <= rangeVersion,
           'No log of a backup has a split or merge that its map lacks',

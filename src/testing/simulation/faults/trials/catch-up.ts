@@ -69,7 +69,12 @@ async function fallBehindAndReturn(
   const leaderRaft = raftOf(leader, partitionId);
   if (followerRaft === undefined || leaderRaft === undefined) return;
   const circumstances = (): string =>
-    [leaderRaft.currentTerm, leaderRaft.role, leaderRaft.confIndex, world.ranges?.map.version].join();
+    [
+      leaderRaft.currentTerm,
+      leaderRaft.role,
+      leaderRaft.confIndex,
+      world.ranges?.map.version,
+    ].join();
   const first = circumstances();
   const isDisturbed = (): boolean => {
     world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
@@ -79,7 +84,8 @@ async function fallBehindAndReturn(
     );
   };
   setAllLinks(world, nodeId, 'cut');
-  const isBehind = () => isDisturbed() || leaderRaft.log.compactedIndex > followerRaft.log.lastIndex;
+  const isBehind = () =>
+    isDisturbed() || leaderRaft.log.compactedIndex > followerRaft.log.lastIndex;
   const hasFallenBehind = await waitUntil(world, { trial, elections: 20 }, isBehind);
   setAllLinks(world, nodeId, 'up');
   if (!hasFallenBehind) return;

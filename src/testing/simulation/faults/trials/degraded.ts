@@ -159,7 +159,10 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
     const processes = openProcesses(world);
     for (const [at, nodeProcess] of processes.entries()) {
       const runMs = (processes.length - 1) * slowMs;
-      keepPausing(world, context, nodeProcess, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
+      keepPausing(world, context, nodeProcess, {
+        firstMs: at * slowMs,
+        next: () => [slowMs, runMs],
+      });
     }
     return { delayMs: 6 * slowMs, swallowsWrites: true };
   },

@@ -56,7 +56,11 @@ export async function sickNode(world: World, context: TrialContext): Promise<voi
   await pause(world, sickElections * world.settings.electionMs);
 }
 
-function applySickness(world: World, { trial, nodeProcess }: TrialContext, sickness: Sickness): void {
+function applySickness(
+  world: World,
+  { trial, nodeProcess }: TrialContext,
+  sickness: Sickness,
+): void {
   const { host, stalls } = nodeProcess;
   const { electionMs } = world.settings;
   if (sickness === 'diskStayedFull') host.disk.state = 'full';
@@ -69,7 +73,8 @@ function applySickness(world: World, { trial, nodeProcess }: TrialContext, sickn
 function noteHealthy(world: World, sickId: NodeId, healthySinceMs: Map<NodeId, number>): void {
   const processes = hasQuorumsWithout(world, sickId) ? steadyProcesses(world) : [];
   for (const { nodeId, nodeProcess } of world.hosts.values()) {
-    if (nodeProcess === undefined || !processes.includes(nodeProcess)) healthySinceMs.delete(nodeId);
+    if (nodeProcess === undefined || !processes.includes(nodeProcess))
+      healthySinceMs.delete(nodeId);
     else if (!healthySinceMs.has(nodeId)) healthySinceMs.set(nodeId, world.time.monotonicMs());
   }
 }

@@ -4,7 +4,7 @@
 // the run checks that all changes finish.
 
 import type { Random } from '../../../../base/random.ts';
-import { isFormerOf } from '../../../../cluster/roster.ts';
+import { isFormerReplicaIdOf } from '../../../../cluster/roster.ts';
 import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
 import type { World } from '../../world.ts';
@@ -29,7 +29,7 @@ export async function slowReadmission(
   const isLearner = (): boolean =>
     [...fleet.configurations].some(
       ([partitionId, { plain }]) =>
-        partitionId > 0 && plain.learners.some((id) => isFormerOf(host.replicaId, id)),
+        partitionId > 0 && plain.learners.some((id) => isFormerReplicaIdOf(host.replicaId, id)),
     );
   if (!(await waitUntil(world, { trial, elections: 30 }, isLearner))) return;
   for (let count = 0; count < 6 && world.trial === trial && isLearner(); count++) {

@@ -23,7 +23,13 @@ const partitionFaults = [...rangeFaults, 'transfer', 'checkpoint'] as const;
  * Changes of the nodes often take the healthy quorum away for a while, and then nothing can be
  * judged. So half of the trials have none.
  */
-const partitionAndNodeFaults = [...partitionFaults, 'join', 'setRole', 'remove', 'replace'] as const;
+const partitionAndNodeFaults = [
+  ...partitionFaults,
+  'join',
+  'setRole',
+  'remove',
+  'replace',
+] as const;
 
 /** Election timeouts in which the cluster must settle. */
 const settlingElections = 30;
