@@ -43,7 +43,8 @@ export function checkOwnStores(layers: Layers): void {
 }
 
 /**
- * The nonce of a data directory identifies its log. A recovery may give a member another's store.
+ * Tells the services' stores which logs they may belong to. A log is identified by the nonce of its
+ * data directory. There may be several, because a recovery may give a member another's store.
  */
 export function noteLogIds(layers: Layers): void {
   const { genesis } = layers.cluster;

@@ -208,7 +208,7 @@ function refusedIn(note: StopNote | undefined): number {
   return note?.outcomes.refused.length ?? 0;
 }
 
-/** What the stand-in for a typed machine in another thread has in place of its instance. */
+/** The proxy for the instance of a typed machine that runs in another thread. */
 export interface DistantInstance {
   exchangeOutcomes(given: Outcomes | undefined): Promise<Outcomes | undefined>;
 }
@@ -229,8 +229,8 @@ async function outcomesOf(
 }
 
 /**
- * Gives a machine the outcomes that its feeds knew before the last stop, or reads them for the next
- * stop.
+ * Sets or gets a machine's outcomes (which recent commands were refused), which its feeds need.
+ * They are set at the start from the note of the last shutdown, and read at the next shutdown.
  *
  * @returns undefined if the application listens to replays, so that the commands must be replayed
  */

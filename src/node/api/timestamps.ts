@@ -21,7 +21,10 @@ import {
 
 /** How far a merged timestamp may be ahead, and so how long the call waits at most. */
 const aheadMsMax = 3_000;
-/** Reading the clocks this often takes several times as long as one step of the counter may. */
+/**
+ * Bounds the busy wait for the next millisecond. This many clock readings take several times a
+ * counter value's share of a millisecond.
+ */
 const readingsMax = 64;
 
 export function timeMethods(peers: Peers): TimeMethods {

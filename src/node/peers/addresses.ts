@@ -45,8 +45,9 @@ export function noteEndpoint(peers: Addressing, peer: NodeId, endpoint: Endpoint
 }
 
 /**
- * Records an announcement, first-hand or passed on. What a peer says of itself counts whatever its
- * time: the clock of a readmitted node may be behind that of its lost directory.
+ * Records an announcement, first-hand or passed on. A move that a peer announces itself is accepted
+ * whatever its timestamp, because a readmitted node's clock may be behind the time that it
+ * announced before it lost its directory.
  *
  * @param from the sender; undefined for an announcement in the roster
  * @returns whether a member has moved, which other peers may not know yet

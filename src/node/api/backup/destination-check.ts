@@ -13,7 +13,11 @@ import type { Continuous, Watch } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { noteSummary } from './memory.ts';
 
-/** The pauses after a check, by its outcome. A difference must be reported within 30 s. */
+/**
+ * The pauses after a check, by its outcome: the record was found (`agreed`), the check `failed`, or
+ * it failed in a way that only an operator can fix (`refused`). A difference must be reported
+ * within 30 s.
+ */
 const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
 /** A successful check counts for this long, in case the next one hangs. */
 const trustMs = 2 * pausesMs.agreed;
@@ -52,7 +56,7 @@ async function checkDestination(
   try {
     if (typeof expected !== 'number') await code.checkMark(objects, expected, watch.seen);
     const mark =
-      typeof expected === 'number' ? await adopt(api, continuous, objects, expected) : expected;
+      typeof expected === 'number' ? await adoptLegacyRecord(api, continuous, objects, expected) : expected;
     noteAgreed(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
@@ -73,7 +77,7 @@ async function checkDestination(
 /**
  * Remembers a record that a shipper of an earlier release wrote, so that this node can continue.
  */
-async function adopt(
+async function adoptLegacyRecord(
   api: Api,
   continuous: Continuous,
   objects: Objects,

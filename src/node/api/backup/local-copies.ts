@@ -126,6 +126,7 @@ export function holdLogAfter(
   owner = 'backup',
 ): LogHold {
   const afterIndex = Math.max(index, partition.raft.log.compactedIndex);
+  // Holds use the indexes that callers see, without the index gaps that a restore has left.
   const fromIndex = originalIndex(partition.gaps, afterIndex) + 1;
   return holdLog(api.replicas, partition, { fromIndex, owner });
 }
@@ -146,7 +147,7 @@ async function holdState(
 ): Promise<HeldCopy> {
   // There is no deadline, because the time for a snapshot depends on the size of the state.
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
-  // The backup of another node goes first.
+  // Only one backup can wait for a partition's snapshot, so let another node's backup finish first.
   for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
     await backOff(api.peers, limits, attempt);
   checkCanCopy(api, partition, wanted);

@@ -42,7 +42,7 @@ export function reviewHolds(api: Api, continuous: Continuous): void {
   const shippedIndexes = new Map(
     logs?.needless.map(({ partitionId, index }) => [partitionId, index]),
   );
-  const weights: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
+  const heldSizes: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
   holdAll(api, continuous);
   for (const [partition, hold] of holds) {
     const { id } = partition;
@@ -55,12 +55,12 @@ export function reviewHolds(api: Api, continuous: Continuous): void {
       continue;
     }
     moveHold(api, partition, hold, index ?? 0);
-    weights.push({ partition, hold, bytes: heldBytesOf(partition, hold) });
+    heldSizes.push({ partition, hold, bytes: heldBytesOf(partition, hold) });
   }
-  continuous.heldBytes = weights.reduce((sum, { bytes }) => sum + bytes, 0);
+  continuous.heldBytes = heldSizes.reduce((sum, { bytes }) => sum + bytes, 0);
   const bytesMax = isDiskFull(api.replicas) ? 0 : settings.heldBytesMax;
   if (continuous.heldBytes <= bytesMax) return;
-  for (const { partition, hold, bytes } of weights.sort((a, b) => b.bytes - a.bytes)) {
+  for (const { partition, hold, bytes } of heldSizes.sort((a, b) => b.bytes - a.bytes)) {
     if (continuous.heldBytes <= bytesMax) break;
     continuous.heldBytes -= bytes;
     moveHold(api, partition, hold, partition.applying.lastApplied);

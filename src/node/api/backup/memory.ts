@@ -92,7 +92,10 @@ export function unstoredCuts({ summary, cuts }: Omit<Remembered, 'maps'>): reado
   return cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) > 0);
 }
 
-/** Without any cut, the last map stays, because the next cut will probably have it too. */
+/**
+ * Adds the partition maps that the cuts use. Without any cut, the last map stays, because the next
+ * cut will probably have it too.
+ */
 function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembered {
   return { ...next, maps: next.cuts.length === 0 ? former.maps.slice(-1) : mapsOf(next.cuts) };
 }
@@ -105,7 +108,7 @@ function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembere
 function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readonly KeptCut[] {
   if (cuts.length <= cutsPerPage) return cuts;
   const stored = written.cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) <= 0);
-  return loadOf(stored) > 1 ? cuts : [...stored, ...cuts];
+  return shareOfLimits(stored) > 1 ? cuts : [...stored, ...cuts];
 }
 
 /** The maps of the cuts, one for each map version. */
@@ -117,15 +120,15 @@ export function mapsOf(cuts: readonly KeptCut[]): PartitionMap[] {
 
 /** Thins the cuts evenly, and to well below the limits, because each thinning rewrites them all. */
 function thinToLimits(cuts: readonly KeptCut[]): readonly KeptCut[] {
-  if (loadOf(cuts) <= 1) return cuts;
+  if (shareOfLimits(cuts) <= 1) return cuts;
   let thinned = cuts;
-  for (let spacingMs = 2_000; loadOf(thinned) > 0.75 && thinned.length > 2; spacingMs *= 2)
+  for (let spacingMs = 2_000; shareOfLimits(thinned) > 0.75 && thinned.length > 2; spacingMs *= 2)
     thinned = thinToSpacing(thinned, spacingMs);
   return thinned;
 }
 
 /** The share of the limits that the cuts take. */
-function loadOf(cuts: readonly KeptCut[]): number {
+function shareOfLimits(cuts: readonly KeptCut[]): number {
   let weight = 0;
   for (const { indexes } of cuts) weight += indexes.size;
   for (const { entries } of mapsOf(cuts)) weight += weightOfMapEntry * entries.size;

@@ -32,7 +32,7 @@ export interface Lead extends VoterSets {
 
 export type Leads = ReadonlyMap<PartitionId, Lead>;
 
-/** A replica that leads, or follows a leader. */
+/** The report of a replica that knows a leader. Only the leader's own report has `lead`. */
 interface Position {
   readonly partitionId: PartitionId;
   readonly replicaId: ReplicaId;
@@ -141,6 +141,7 @@ function committedVersion({ cluster, replicas }: Api, partition: Partition): num
   const { id, raft, applying, ranging } = partition;
   if (id === 0)
     return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
+  // A fenced leader does not know its range yet, for example until it has applied more of its log.
   const { version } = ranging.applied;
   return isAtVersion(partition, version) && !isFenced(replicas, partition) ? version : undefined;
 }

@@ -37,7 +37,7 @@ import {
 } from './local-copies.ts';
 
 /**
- * Election timeouts for which a hold lasts, and after which the node that makes the backup renews
+ * In election timeouts: how long a hold lasts, and how often the node that makes the backup renews
  * it.
  */
 const holdElections = 120;

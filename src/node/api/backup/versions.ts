@@ -43,7 +43,8 @@ export function withBackupNeeds({ backups }: Api, versions: MachineVersions): Ma
   const { marks, needs } = backups.continuous.remembered.summary;
   const { machine, nodes, neededVersion } = versions;
   const { ofNewestCut = 0, ofAnyCut = 0 } = needs?.find((each) => each.machine === machine) ?? {};
-  // There is no recovery point yet, and the first one will have the versions of that time.
+  // Without `marks` (fingerprints of the backup's records) there is no recovery point yet, and the
+  // first one will have the versions of that time.
   if (marks.length === 0 || neededVersion === undefined)
     return { ...versions, backupNeededVersion: ofAnyCut };
   const oldestVersion = Math.min(...nodes.map((each) => each.oldestVersion));

@@ -17,14 +17,14 @@ export function explainPartition(facts: Facts, partitionId: PartitionId): Partit
     const unknown = 'not known: no node that answers has a replica';
     return { partitionId, answers: { leader: unknown, writes: unknown, log: unknown }, replicas };
   }
-  const longest = replicas.reduce(
+  const longestLogReplica = replicas.reduce(
     (one, other) => (other.log.entries > one.log.entries ? other : one),
     best,
   );
   const answers = {
     leader: leaderAnswer(replicas, best),
     writes: writesAnswer(facts, replicas, best),
-    log: logAnswer(longest),
+    log: logAnswer(longestLogReplica),
   };
   return { partitionId, answers, replicas };
 }
@@ -98,10 +98,10 @@ export function missingVoters(leader: ReplicaReport): NodeId[] {
 }
 
 export function logAnswer({ nodeId, log }: ReplicaReport): string {
-  return `${entriesText(log.entries)} on ${nodeId}; ${keeperText(log)}`;
+  return `${entriesText(log.entries)} on ${nodeId}; ${retentionReasonText(log)}`;
 }
 
-function keeperText({ keptBy, keeper, isLong }: ReplicaReport['log']): string {
+function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): string {
   switch (keptBy) {
     case 'hold':
       return `the hold "${keeper}" keeps them`;

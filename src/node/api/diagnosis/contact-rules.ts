@@ -59,8 +59,8 @@ export function contactFindings(facts: Facts): Finding[] {
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
-  const odd = oddOneFinding(facts.own, complaints);
-  if (odd !== undefined) return [odd];
+  const askedNodeAtFault = askedNodeAtFaultFinding(facts.own, complaints);
+  if (askedNodeAtFault !== undefined) return [askedNodeAtFault];
   const findings = busy.map(busyFinding);
   const brokenLinks: Complaint[] = [];
   for (const [peer, peerComplaints] of Map.groupBy(complaints, ({ peer }) => peer)) {
@@ -68,7 +68,7 @@ export function contactFindings(facts: Facts): Finding[] {
       rank(other) < rank(one) ? other : one,
     );
     const isSilence = cause === 'node-down' || cause === 'node-unreachable';
-    if (isSilence && isHeard(facts, peer))
+    if (isSilence && isReachedByAnyNode(facts, peer))
       brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
     else if (!isSilence && isMutual(cause))
       findings.push(refusalFinding(facts.own, { peer, cause }, peerComplaints));
@@ -77,7 +77,10 @@ export function contactFindings(facts: Facts): Finding[] {
   return brokenLinks.length === 0 ? findings : [...findings, brokenLinkFinding(brokenLinks)];
 }
 
-/** The leader is named, and not its followers: they have answered it, and their disks are quick. */
+/**
+ * Finds leaders whose heartbeats arrive but whose entries do not. The leader is blamed, not its
+ * followers, because they have answered it and their disks are fast.
+ */
 export function unreachedFindings({ unreached = new Map() }: Facts): Finding[] {
   return [...unreached].flatMap(([nodeId, failure]): Finding | [] => {
     if (failure === undefined) return [];
@@ -117,17 +120,18 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
     const cause = causeOf(connection);
     const isLasting = silentMs >= thresholds.silentElections * electionMs;
     // These two causes may pass by themselves. Any other is a definite answer, and counts at once.
-    const mayPass = cause === 'node-unreachable' || cause === 'connection-dropped';
-    if (mayPass ? !isLasting : silentMs === 0) return [];
+    const mayBeTransient = cause === 'node-unreachable' || cause === 'connection-dropped';
+    if (mayBeTransient ? !isLasting : silentMs === 0) return [];
     return { from, peer, cause, isLasting, silentMs, reason: reasonOf(connection, cause) };
   });
 }
 
 function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
-  // A node with another directory closes its port once it knows that it is refused.
+  // A node that runs with the wrong data directory closes its port once it knows that it is
+  // refused. So test this first, or the node would seem to be down.
   if (directory === 'other') return 'directory-refused';
-  const sign = failurePatterns.find(([pattern]) => pattern.test(failure))?.[1];
-  return sign ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
+  const matchedCause = failurePatterns.find(([pattern]) => pattern.test(failure))?.[1];
+  return matchedCause ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
 }
 
 function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
@@ -158,7 +162,7 @@ function evidenceOf(complaints: readonly Complaint[]): string[] {
   return few(lines);
 }
 
-function isHeard({ reports }: Facts, nodeId: NodeId): boolean {
+function isReachedByAnyNode({ reports }: Facts, nodeId: NodeId): boolean {
   return reports.some((report) => hasContactWith(report, nodeId));
 }
 
@@ -196,7 +200,7 @@ function isMutual(cause: ContactCause): cause is keyof typeof mutualCauses {
 }
 
 /** Blames the asked node if it has the same complaint about all its peers, and has two or more. */
-function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Finding | undefined {
+function askedNodeAtFaultFinding(own: NodeReport, complaints: readonly Complaint[]): Finding | undefined {
   const { nodeId, connections } = own;
   const cause = complaints[0]?.cause;
   const alike = complaints.filter((each) => each.from === nodeId && each.cause === cause);

@@ -52,6 +52,7 @@ export interface IncidentReport extends SlowStatement {
   readonly partitionId: PartitionId;
   readonly agoMs: number;
   readonly elapsedMs: number;
+  /** For how long it blocked the node's event loop. */
   readonly heldMs: number;
   readonly isRunning: boolean;
   /** The bug, or why a slow query cannot move to a reader (a child process). */
@@ -116,9 +117,9 @@ export function bestReplica(replicas: readonly ReplicaReport[]): ReplicaReport |
 export function leaderAmong(replicas: readonly ReplicaReport[]): NodeId | undefined {
   const best = bestReplica(replicas);
   if (best?.leader === best?.nodeId) return best?.leader;
-  const isUndenied = ({ leader }: ReplicaReport): boolean =>
+  const namesUnreportedLeader = ({ leader }: ReplicaReport): boolean =>
     leader !== undefined && !replicas.some(({ nodeId }) => nodeId === leader);
-  return replicas.find(isUndenied)?.leader;
+  return replicas.find(namesUnreportedLeader)?.leader;
 }
 
 /**

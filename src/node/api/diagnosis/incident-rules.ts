@@ -10,7 +10,11 @@ import { about } from './partition-rules.ts';
 
 type Verdict = Pick<Finding, 'cause' | 'severity' | 'summary' | 'nextStep'>;
 
-/** A peer's report has only the text of `error`, by which its advice is found. */
+/**
+ * Why a slow query cannot move to a reader (a child process that runs it without blocking the
+ * node), and what to do about it. A peer's report has only the text of `error`, so the advice is
+ * looked up by that text.
+ */
 export const unmovableTexts: Readonly<Record<Unmovable, Record<'error' | 'advice', string>>> = {
   values: {
     error: 'it cannot move to a reader: a statement differs each time that the query runs',

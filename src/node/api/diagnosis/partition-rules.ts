@@ -157,7 +157,7 @@ function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boole
   );
 }
 
-/** From one node, a firewall can look like lost machines, and the reverse. */
+/** From one node, a firewall can look like lost hosts, and the reverse. */
 const lastResort =
   'Only if you have made sure that they do not run, and their data is gone permanently: `kommander recover plan`.';
 
@@ -177,7 +177,9 @@ function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId'
   };
 }
 
-/** The symptom of a partition that nobody has reported, so that only absent nodes can have it. */
+/**
+ * If no node has reported a partition, all its replicas must be on the nodes that did not answer.
+ */
 function unreportedSymptoms(context: FactsAndFaults, partitionId: PartitionId): Symptom[] {
   const absent = [...context.absences.keys()];
   const isUnavailable = (id: NodeId): boolean =>
@@ -203,11 +205,11 @@ function stoppedSymptom(
     partitionId,
     summary: `${isOfMachine ? 'the state machine' : 'an error'} has stopped node ${nodeId} in`,
     evidence: () => `${error.code}: ${error.message}`,
-    nextStep: stoppedStep(error.code, partitionId),
+    nextStep: stoppedAdvice(error.code, partitionId),
   };
 }
 
-function stoppedStep(code: string, partitionId: PartitionId): string {
+function stoppedAdvice(code: string, partitionId: PartitionId): string {
   if (code === 'APPLY_FAILED')
     return `Remove the cause that the error names, in the state machine or its database, and restart the node, which applies the entry again. If the error names an entry to skip, you can skip it instead. \`kommander explain ${partitionId}\` shows the other replicas.`;
   if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
@@ -216,7 +218,8 @@ function stoppedStep(code: string, partitionId: PartitionId): string {
 
 function slowApplySymptom(context: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
   const { partitionId, nodeId, applyDelayMs, commitIndex, lastApplied } = replica;
-  // Entries are applied once they are stored.
+  // Entries are applied only once they are stored, so a full or slow disk already explains the
+  // delay.
   if (!isLasting(context, applyDelayMs) || hasFault(context, nodeId, ['disk-full', 'disk-slow']))
     return [];
   const isMigrating = context.versions?.some(({ progress }) =>

@@ -81,7 +81,7 @@ export function confirmedIndex(
   { nodeId, replicaId }: { readonly nodeId: NodeId; readonly replicaId: ReplicaId },
 ): LogIndex {
   if (otherDirectoryOf(api.peers, nodeId) !== undefined) return 0;
-  // A replica that is down tells a new leader nothing.
+  // A new leader has no match index for a replica that is down, so use the last one known.
   return raft.progress.get(replicaId)?.matchIndex || (lag.peerIndexes?.get(replicaId) ?? 0);
 }
 

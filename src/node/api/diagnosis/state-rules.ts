@@ -102,7 +102,8 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
       ?.some((each) => each.partitionId === partitionId && each.kind === 'doubted'),
   );
   // A majority is no proof. But a replica that stands alone against a majority is the first
-  // suspect, unless the majority is in doubt because it differs from what callers were given.
+  // suspect, unless the majority is itself suspect (`doubted`) because its results differ from
+  // those that callers were given.
   const isAlone = groups.length === 2 && largest.length > 1 && secondLargest.length === 1;
   const suspect = isAlone && !isDoubted ? secondLargest[0] : undefined;
   const sides = groups.map((group) => listed(group)).join(' | ');

@@ -47,30 +47,30 @@ function heldBackFinding(status: MachineVersions): Finding {
     ...about(behind.flatMap(({ partitionIds }) => partitionIds)),
     summary: `the machine "${machine}" cannot switch to ${target} yet, so the calls that need it are refused`,
     evidence: heldBackBy.map(({ message }) => message),
-    nextStep: build === undefined ? stepByHand(heldBackBy) : stepOfBuilds(status),
+    nextStep: build === undefined ? adviceForManualVersions(heldBackBy) : adviceForBuilds(status),
   };
 }
 
 const automaticSwitchText = 'The partitions switch by themselves once none of this is left.';
 
-function stepByHand(obstacles: readonly VersionObstacle[]): string {
+function adviceForManualVersions(obstacles: readonly VersionObstacle[]): string {
   return obstacles.some(({ reason }) => reason === 'migration')
     ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The dry run is repeated automatically.'
     : automaticSwitchText;
 }
 
-function stepOfBuilds({ machine, nodes, heldBackBy }: MachineVersions): string {
+function adviceForBuilds({ machine, nodes, heldBackBy }: MachineVersions): string {
   const steps = heldBackBy.flatMap((obstacle) => {
     const { problem } = nodes.find(({ nodeId }) => nodeId === obstacle.nodeId) ?? {};
     return problem === undefined
-      ? (stepFor(machine, obstacle) ?? [])
+      ? (adviceFor(machine, obstacle) ?? [])
       : 'See the finding build-refused.';
   });
   return [...new Set(steps), automaticSwitchText].join(' ');
 }
 
 /** Undefined where the obstacle's own message says all. */
-function stepFor(machine: string, { nodeId, reason }: VersionObstacle): string | undefined {
+function adviceFor(machine: string, { nodeId, reason }: VersionObstacle): string | undefined {
   if (reason === 'olderCode' || reason === 'otherCode')
     return 'Deploy one build on all nodes: the new one, or the running one again.';
   if (reason === 'noPrevious')

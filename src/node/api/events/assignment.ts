@@ -54,7 +54,7 @@ interface Round {
 }
 
 const positionBeyondAll = Number.MAX_SAFE_INTEGER;
-const lostText = 'its process has died, or lost the claim, whenever it was delivered';
+const lostClaimText = 'its process has died, or lost the claim, whenever it was delivered';
 
 /** Ends when the partition has nothing more to do for now, and all handlers have ended. */
 export async function runAssignment(assignment: Assignment): Promise<void> {
@@ -74,7 +74,7 @@ export async function runAssignment(assignment: Assignment): Promise<void> {
 /**
  * Reads a page, and starts handlers for its records for at most `turnMsOf`.
  *
- * @returns whether the assignment goes on
+ * @returns whether the assignment continues
  */
 async function tryRound(assignment: Assignment): Promise<boolean> {
   const { subscription } = assignment.pool;
@@ -130,7 +130,8 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
-  // Keys that have failed before may always proceed, and all others only while `hasRoom`.
+  // Keys that have failed before may always proceed, and all others only while the number of
+  // lagging keys is below its limit.
   const open = restrictedTo(uniformSpans(Number(hasRoom(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
@@ -200,6 +201,7 @@ function advanceDone(
   overlay(done, range, open, (position, isOpen) =>
     isOpen ? Math.max(position, through) : position,
   );
+  // `leaps` are gaps in the journal's positions: skipping them loses no record.
   passGaps(done, page.leaps);
   assignment.isAhead ||= JSON.stringify(done) !== JSON.stringify(read.positions);
 }
@@ -207,7 +209,7 @@ function advanceDone(
 /**
  * Waits for running handlers after a page that had no record to start.
  *
- * @returns whether the assignment goes on
+ * @returns whether the assignment continues
  */
 async function tryIdle(assignment: Assignment, { page }: Round): Promise<boolean> {
   if (page.isLast && assignment.running.size === 0) return false;
@@ -262,7 +264,7 @@ async function claimBatch(
 
 /**
  * Starts handlers in the order of the records, at most one for each key, until all are started or
- * the time of `turnMsOf` is over.
+ * `turnMsOf` has elapsed.
  */
 async function dispatch(
   assignment: Assignment,
@@ -296,6 +298,7 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   const { pool, done, running, failures } = assignment;
   const { record, hash, id, attempt } = task;
   const slot = must(assignment.place, 'the assignment has reserved a place');
+  // A poison record (`isFatal`) that has used up its attempts is failed without running it again.
   const isRun = !task.isFatal || attempt <= pool.attempts;
   assignment.place = undefined;
   running.set(hash, stretchOf(task));
@@ -303,7 +306,7 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   let item: object | undefined;
   try {
     item = { ...contentOf(record, id), attempt };
-    if (!isRun) throw new Error(lostText);
+    if (!isRun) throw new Error(lostClaimText);
     await pool.handler(item);
     advance(done, hashRange(hash), record.position);
   } catch (error) {

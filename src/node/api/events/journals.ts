@@ -110,7 +110,9 @@ export class Journals {
     }
   }
 
-  /** As `report`, but with one attempt, for a runner that ends. If it fails, items come again. */
+  /**
+   * As `report`, but with one attempt, for a runner that ends. If it fails, items are redelivered.
+   */
   async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
     const { node, timing } = this.access.owner;
     const last = new Journals(this.access, { timeoutMs: timing.attemptMs });

@@ -33,7 +33,7 @@ export async function* itemsOf(
   runner: string,
 ): AsyncGenerator<object, void> {
   const { key, limits } = settings;
-  const scopedAccess = key === undefined ? access : narrowed(access, key);
+  const scopedAccess = key === undefined ? access : narrowedToKey(access, key);
   const subscription = subscriptionOf(scopedAccess, settings, runner);
   const { alarms } = subscription;
   const steps: Steps = (place, signal, onWait) => {
@@ -60,7 +60,7 @@ export async function* itemsOf(
 }
 
 /** The service as if its only partition had only the hash of this key. */
-function narrowed(access: ServiceAccess, key: string): ServiceAccess {
+function narrowedToKey(access: ServiceAccess, key: string): ServiceAccess {
   const { keys } = access;
   const keyRange = hashRange(keys.hashOf(key));
   const ranges = (): MachineRange[] =>
@@ -88,8 +88,11 @@ function positionOf(subscription: Subscription): SubscriptionPosition {
   return { name, cursor, unbound: [...unbound] };
 }
 
-/** Moves the subscription to the end of the page. */
-function stepAcross(subscription: Subscription, page: ReadPage): Step {
+/**
+ * Moves the subscription to the end of the page. Returns a `Step`: the page's records and the
+ * position after them.
+ */
+function consumePage(subscription: Subscription, page: ReadPage): Step {
   adopt(subscription, page);
   update(subscription.unbound, page.range, () => 0);
   return { records: [...pageRecords(subscription, page)], place: positionOf(subscription) };
@@ -103,7 +106,7 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
       const page = await readPage(subscription, range, 'records');
       if (page?.isLast) alarms.ringAfter(range, page.index);
       else alarms.ring(range);
-      if (page !== undefined) yield stepAcross(subscription, page);
+      if (page !== undefined) yield consumePage(subscription, page);
     }
   } finally {
     alarms.close();
@@ -163,7 +166,7 @@ async function* keySteps(
           before.range.rangeVersion === range.rangeVersion;
         const ahead = isSameRange ? uniformSpans(before?.localPosition ?? 0) : undefined;
         page = await readPage(subscription, range, 'records', ahead);
-        if (page !== undefined) yield stepAcross(subscription, page);
+        if (page !== undefined) yield consumePage(subscription, page);
       }
       onWait(() => formatCursor(skipOtherKeys()));
       await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {

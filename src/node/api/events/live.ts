@@ -180,10 +180,10 @@ class LiveQueries {
   open<Given>(
     questionsOf: (asking: CallerOptions) => Promise<QueryVariants>,
     options: LiveOptions | undefined,
-    give: (answer: SharedAnswer) => Given,
+    toResult: (answer: SharedAnswer) => Given,
   ): AsyncGenerator<Given, void> {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
-    const answers = this.#answers(reader, { questionsOf, give }, options);
+    const answers = this.#answers(reader, { questionsOf, give: toResult }, options);
     const finish = answers.return.bind(answers);
     // By itself, the generator would end only after the next change, which may never come.
     answers.return = (value) => {
@@ -216,7 +216,7 @@ class LiveQueries {
         reader.wait = wait;
         reader.neededCount = shared.changeCount;
         shared.waiting.add(reader);
-        offer(shared, reader);
+        offerAnswer(shared, reader);
         this.#refresh(shared);
       });
     const nextPersonal = (error: unknown): ReturnType<typeof next> | undefined => {
@@ -299,7 +299,7 @@ class LiveQueries {
           }),
         );
         if (refusal) throw refusal;
-        for (const reader of shared.waiting) offer(shared, reader);
+        for (const reader of shared.waiting) offerAnswer(shared, reader);
       } catch (error) {
         for (const { wait } of shared.waiting) wait?.fail(error as Error);
         shared.waiting.clear();
@@ -341,7 +341,7 @@ function needsRead({ waiting, readCount, changeCount }: SharedQuery): boolean {
   return waiting.size > 0 && readCount < changeCount;
 }
 
-function offer({ answer, readCount, waiting }: SharedQuery, reader: Reader): void {
+function offerAnswer({ answer, readCount, waiting }: SharedQuery, reader: Reader): void {
   if (answer === undefined || readCount < reader.neededCount || isSame(answer, reader.last)) return;
   waiting.delete(reader);
   reader.wait?.succeed(answer);

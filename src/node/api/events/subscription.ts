@@ -37,7 +37,10 @@ import { Journals, retryPauseMs } from './journals.ts';
 import type { PlacedRecord } from './shared-reads.ts';
 import type { StateCall, SubscriptionSettings } from './subscribe-options.ts';
 
-/** A named consumer acknowledges at least this often, between two items. */
+/**
+ * A turn is the time for which a consumer takes items of one partition before it acknowledges them.
+ * It lasts at most this long, plus the item in progress.
+ */
 const turnMsMax = 1_000;
 
 export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
@@ -168,6 +171,8 @@ export async function readPage(
     query,
     needsLinearizable ? 'linearizable' : 'local',
   );
+  // A string instead of a page says why the cursor is no longer valid. No `claims` means that the
+  // consumer does not exist.
   const seemsLost = (page: Page | Loss): boolean =>
     typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
   // This replica may merely lag behind the one from which the position came.
@@ -180,7 +185,7 @@ export async function readPage(
   return { ...page, range, index };
 }
 
-/** Takes the positions and origins at which the page begins into the cursor. */
+/** Sets the cursor to the positions and origins at which the page begins. */
 export function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
   overlay(cursor.positions, page.range, page.positions);
   overlay(cursor.origins, page.range, page.origins);
@@ -214,6 +219,7 @@ export async function* stateItems(
       await journals.patiently((limits) => access.owner.awaitSwitch(versionMismatch, limits));
       continue;
     }
+    // No answer: the partition's version cannot run this call. Prepare it for that version instead.
     if (answers.length === 0) {
       const versionMismatch = { command: call.name, partitionId, version };
       const isTried = call.lastVersion === version;
@@ -344,8 +350,9 @@ export function* pageRecords(
 ): Generator<PlacedRecord, void> {
   const { positions } = cursor;
   const { range, records } = page;
-  const pass = (hashes: SpanRange, position: number): void => {
+  const advanceCursor = (hashes: SpanRange, position: number): void => {
     advance(positions, hashes, position);
+    // `leaps` are gaps in the journal's positions: skipping them loses no record.
     passGaps(positions, page.leaps);
   };
   for (const [at, record] of records.entries()) {
@@ -354,9 +361,9 @@ export function* pageRecords(
     const isNew = position > spanAt(positions, hash).value;
     // After a merge, two records may have the same position, but then they have different hashes.
     const isShared = records[at + 1]?.position === position;
-    pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
+    advanceCursor(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
     if (!isNew || (key !== undefined && record.key !== key)) continue;
     yield { record, id, cursor: formatCursor(cursor) };
   }
-  pass(range, page.through);
+  advanceCursor(range, page.through);
 }

@@ -87,20 +87,20 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
     .filter(({ fromHash, endHash }) => hash === undefined || (fromHash <= hash && hash < endHash))
     .map((range) => {
       const name = `${range.partitionId} ${range.rangeVersion}`;
-      const onRejection =
+      const watch =
         openWatches.get(name) ?? new Watch(access, range, () => openWatches.delete(name));
-      openWatches.set(name, onRejection);
-      return onRejection;
+      openWatches.set(name, watch);
+      return watch;
     });
   const interest: Interest = {
     key,
     isExact,
     onChange() {
-      for (const onRejection of watches) onRejection.delete(interest);
+      for (const watch of watches) watch.delete(interest);
       onChange();
     },
   };
-  for (const onRejection of watches) onRejection.add(interest);
+  for (const watch of watches) watch.add(interest);
   return {
     begun(limits) {
       if (watches.every(({ hasBegun }) => hasBegun)) return undefined;
@@ -109,8 +109,8 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
     },
     watches,
     cancel() {
-      for (const onRejection of watches)
-        if (onRejection.delete(interest)) onRejection.endIfUnused();
+      for (const watch of watches)
+        if (watch.delete(interest)) watch.endIfUnused();
     },
   };
 }

@@ -59,19 +59,19 @@ const sentTermsMax = 4;
 
 const outcomes = outcomeCodec(dataCodec);
 
-/** Whether the relay is still valid for its partition. */
+/** Whether the relay is still valid: this node still leads in its term, and has the same map. */
 export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
   const { partition, term, map } = relay;
   if (relays.get(partition.id) !== relay || cluster.map !== map) return false;
   return partition.raft.currentTerm === term && mayAppendSteps(replicas, partition);
 }
 
-/** The bytes that an entry of messages should have at most. */
+/** The target size limit of a log entry that carries or deletes messages. */
 export function stepBytesOf({ settings }: Api): number {
   return Math.min(batchBytesMax, settings.entryBytesMax / 2);
 }
 
-/** Sends batches until all that is left must wait. Never rejects. */
+/** Sends batches until the queue is empty or all its messages must wait. Never rejects. */
 export async function drain(
   api: Api,
   relay: Relay,
@@ -87,11 +87,12 @@ export async function drain(
       const [obstacle] = obstaclesOf(api.peers, 'messages');
       if (obstacle !== undefined)
         throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
+      // `early` is a message that needs a later version than the receiver is known to run.
       if (recipient.early !== undefined) await askVersion(api, relay, recipient);
       const batch = nextBatch(api, relay, recipient);
       const commit = batch && (await write(api, relay, { recipient, batch }));
       if (batch === undefined || commit === undefined) return;
-      settle(api, relay, { recipient, batch, commit });
+      applyBatchReport(api, relay, { recipient, batch, commit });
       onProgress();
     }
   } catch (error) {
@@ -225,8 +226,13 @@ async function write(
   });
 }
 
-/** @throws the failure of a batch that the receiver has not understood */
-function settle(
+/**
+ * Applies the receiver's report on a batch: `held` messages stay queued, `answered` ones wait for
+ * their answers to run, and all others are delivered.
+ *
+ * @throws the failure of a batch that the receiver has not understood
+ */
+function applyBatchReport(
   api: Api,
   relay: Relay,
   sent: AddressedBatch & { readonly commit: CommitResult },

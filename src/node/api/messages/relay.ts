@@ -2,6 +2,12 @@
 // leader of a partition relays them from its journal as soon as it has applied the commands that
 // send them. It reads only applied state, so it needs no lease: even a deposed leader sends only
 // committed messages. A relay exists only while there are messages (docs/internals/messages.md).
+//
+// The life cycle of a message: it is read from the journal into `unsettled` and the queue of its
+// `Recipient`, and sent in a batch (`batches.ts`). Normally it is then settled, and waits in
+// `delivered` until a `forget` entry deletes it from the journal. If it fails, and the receiver
+// sends an answer (a message that tells the sender), it is also put into `answered`, and stays
+// unsettled until that answer has run.
 
 import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -58,6 +64,8 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
   if (existing !== undefined && isCurrent(api, existing)) return existing;
   existing?.waits.fail(partitionMoved(partition.id));
   relays.delete(partition.id);
+  // The map's ranges include the machine's hash space (its block of 2³² hashes). The relay keeps
+  // the `space` apart, and its `range` within that space.
   const range = cluster.map.entries.get(partition.id)?.range;
   // The target of a split may lead before the partition map lists it.
   const isKeyless = range === undefined && partition.ranging.applied.version === 0;
@@ -72,6 +80,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
     unsentBytes: 0,
     position: 0,
     readIndex: 0,
+    // Starts as after a failed read, so that the next tick reads the journal if nothing else does.
     reading: 'failed',
     unsettled: new Map(),
     answered: new Set(),
@@ -91,7 +100,7 @@ export function tickRelays(api: Api): void {
   const { relays, node, settings } = api;
   if (relays.size === 0) return;
   for (const existing of [...relays.values()]) {
-    const relay = isCurrent(api, existing) ? existing : renewed(api, existing);
+    const relay = isCurrent(api, existing) ? existing : replaceRelay(api, existing);
     if (relay === undefined) continue;
     const { partition, waits, recipients, answered, unsettled, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
@@ -106,11 +115,11 @@ export function tickRelays(api: Api): void {
   }
 }
 
-function renewed(api: Api, { partition }: Relay): Relay | undefined {
+function replaceRelay(api: Api, { partition }: Relay): Relay | undefined {
   return relayOf(api, api.replicas.partitions.get(partition.id) ?? partition);
 }
 
-/** Whether messages are under way, and do not just wait. */
+/** Whether any relay is making progress. Messages whose delivery keeps failing do not count. */
 export function isRelaying({ relays }: Api): boolean {
   return [...relays.values()].some(
     ({ reading, recipients, delivered }) =>
@@ -127,6 +136,7 @@ export function isRelaying({ relays }: Api): boolean {
  * @param isSweep also looks for the answered messages that no caller waits for
  */
 export async function read(api: Api, relay: Relay, isSweep = false): Promise<void> {
+  // One read runs at a time. `again` makes the running loop read once more.
   const isBusy = relay.reading === 'busy' || relay.reading === 'again';
   relay.reading = 'again';
   if (isBusy) return;
@@ -180,15 +190,22 @@ function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][numb
   if (recipient === undefined) return;
   recipient.queue.add(message);
   if (outboxItem.isPending) relay.unparsed.set(message, recipient);
-  else noteVersion(recipient, message);
+  else flagIfVersionTooNew(recipient, message);
 }
 
-function noteVersion(recipient: Recipient, message: Relayed): void {
+/**
+ * Flags a message that needs a later service version than the recipient is known to run (`early`),
+ * so that the recipient is asked for its version before the next batch.
+ */
+function flagIfVersionTooNew(recipient: Recipient, message: Relayed): void {
   if (message.firstVersion > recipient.version && recipient.retryTick === undefined)
     recipient.early = message;
 }
 
-/** Begins the asynchronous schemas of the oldest messages, as many at a time as a page has. */
+/**
+ * Starts to validate the oldest messages whose input schemas are asynchronous, at most `countMax`
+ * at a time. A message cannot be sent until it is validated.
+ */
 function parsePending(api: Api, relay: Relay): void {
   const { unparsed, parsing } = relay;
   for (const [message, recipient] of unparsed) {
@@ -212,7 +229,7 @@ async function awaitSchemas(
       recipient.queue.delete(message);
       noteSettled(relay, message);
       settleWaits(relay);
-    } else noteVersion(recipient, Object.assign(message, parsed));
+    } else flagIfVersionTooNew(recipient, Object.assign(message, parsed));
   } catch (error) {
     relay.unparsed.set(message, recipient);
     return noteFailure(api, relay, error);
@@ -228,7 +245,10 @@ async function awaitSchemas(
   send(api, relay, recipient);
 }
 
-/** Undefined until a later map has the receiver's partitions. */
+/**
+ * The send queue (`Recipient`) for the partition that owns `hash` in the addressed service
+ * (`Receiver`). Undefined while the partition map has no partitions of that service.
+ */
 function recipientOf(
   api: Api,
   relay: Relay,
@@ -277,6 +297,7 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
   });
 }
 
+/** Wakes the callers of `awaitMessages` whose messages are all settled. */
 function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
   waits.settle((wanted: WantedMessages) => {
     if (readIndex < wanted.index) return undefined;

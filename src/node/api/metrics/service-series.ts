@@ -6,13 +6,13 @@ import type { Api } from '../state/context.ts';
 
 /** One series for each service, from the values of its replicas on this node. */
 export function serviceSeries(
-  services: Api,
+  api: Api,
   join: 'sum' | 'min' | 'max',
   measure: (report: ServiceReport) => number,
 ): [value: number, machine: string][] {
   const joined = (a: number, b: number): number => (join === 'sum' ? a + b : Math[join](a, b));
   return Array.from(
-    Map.groupBy(serviceReports(services), ({ machine }) => machine),
+    Map.groupBy(serviceReports(api), ({ machine }) => machine),
     ([machine, reports]) => [reports.map(measure).reduce(joined), machine],
   );
 }

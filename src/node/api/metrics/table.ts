@@ -215,7 +215,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     labels: ['peer'],
     measure: ({ report, totals }) =>
       report.connections.map(({ peer, silentMs }) => {
-        // The 0 of a node that leads nothing would pass for the lag of a peer that is down.
+        // Report no value for a silent peer whose lag is unknown: 0 would suggest that it is up to
+        // date.
         const lag = totals.lagEntries.get(peer) ?? (silentMs > 0 ? undefined : 0);
         return [lag, peer];
       }),

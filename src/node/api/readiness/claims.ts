@@ -32,7 +32,7 @@ export function isFilling({ replicas }: Api, id: PartitionId): boolean {
 }
 
 /**
- * Whether this node has another replica id than its first. The present id is taken from `peers`,
+ * Whether this node's replica id differs from its first one. The present id is taken from `peers`,
  * because the membership (`roster`) has it only once partition 0 has caught up.
  */
 export function wasReadmitted({ cluster, peers, settings }: Api): boolean {

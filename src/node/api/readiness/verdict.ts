@@ -49,6 +49,7 @@ export function unreadyReasons(api: Api): string[] {
         : `partition ${id} has not told yet whether it needs this node`,
     ),
   ];
+  // `isOutdone`: the node as a whole lags behind its peers.
   if (replicas.lag.isOutdone)
     reasons.unshift(
       isDiskFull(replicas) ? 'the disk is full' : 'the node does not keep up with its peers',
@@ -84,7 +85,10 @@ export function isServing(api: Api): boolean {
   });
 }
 
-/** A node that joins, or has lost its disk, learns only after its start what the cluster runs. */
+/**
+ * Problems with the builds (code bundles) of services. A node that joins, or has lost its disk,
+ * learns only after its start which builds the cluster runs.
+ */
 function buildReasons({ replicas, cluster }: Api): string[] {
   const reasons = new Set<string>();
   for (const partition of replicas.partitions.values()) {

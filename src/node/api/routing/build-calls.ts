@@ -37,7 +37,9 @@ export async function buildCallAt(
   }
 }
 
-/** Whether the outcome of a command says that it ran into a different version than its own. */
+/**
+ * Whether the command was refused because the partition runs another version than it was made for.
+ */
 export function isOvertaken({ name }: Method, outcome: unknown): boolean {
   if (typeof outcome !== 'object' || !(outcome instanceof Failure)) return false;
   const { code, details, cause } = outcome.error;

@@ -1,7 +1,7 @@
 // Tracks the remaining timeout of a service call that waits before it reaches the node: for its
 // schema, for its partitions, or for their version. Each wait passes the options on with what is
-// left of the timeout. A call with an idempotency key also says when it began, because its key may
-// be forgotten while it waits.
+// left of the timeout. A call with an idempotency key also passes on its start time, because the
+// key may expire from the session table during the wait.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';

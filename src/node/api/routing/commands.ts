@@ -58,7 +58,7 @@ export function commandCaller(
 /**
  * Writes a command whose input the schema has accepted.
  *
- * @returns what `resultHandler` makes of the commit; without a handler, the commit itself, whose
+ * @returns the commit as converted by `resultHandler`; without a handler, the commit itself, whose
  *   result may be a `Failure`
  * @throws as `replicate`
  */
@@ -92,6 +92,8 @@ export function writeParsed(
   const time =
     options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
   const writing = direct.write(to, data, writeOptions, undefined).then((commit) => {
+    // If the partition has switched to another build meanwhile, the command has changed nothing.
+    // Forget the cached version (`reached`), and retry on the slow path.
     if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
     access.reached.delete(to.partitionId);
     return writeWhenReady(

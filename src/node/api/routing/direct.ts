@@ -36,11 +36,11 @@ export interface Direct {
   read(to: Destination, query: DirectRead): void;
 }
 
-/** Takes the outcome of a query. One of its methods is called, once. */
+/** Receives the outcome of a query. One of its methods is called, once. */
 export interface Reply {
   resolve(answer: unknown): void;
   reject(error: unknown): void;
-  /** Takes the outcome of a promise. */
+  /** Settles as the promise does. */
   follow(reading: Promise<unknown>): void;
 }
 
@@ -97,7 +97,8 @@ class DirectCaller implements QueryCaller {
     const { options, reply, send } = this.query;
     const isMisrouted = isKommanderError(error) && whenMisrouted.mayRetry(error, false);
     const isInTime = nowMs(api) < read.deadlineMs;
-    // A slow query without a time limit has not used up the time for waiting.
+    // Without an error, the query is to be sent the ordinary way. If it has no time limit of its
+    // own, the time that it ran here does not count, so it gets its full timeout again.
     if (!isInTime && read.work?.timeoutMs === Infinity && (error === undefined || isMisrouted))
       reply.follow(send(options));
     else if (error === undefined || (isMisrouted && isInTime))

@@ -42,6 +42,8 @@ export async function ask(
   const request = valid(encodeRequest, call, owner.timeMs(), true);
   // Where the query's work has a limit of its own, `timeoutMs` is only for the wait before it.
   const reply = await send(access, route, request, '_work' in options ? options : time.rest());
+  // An answer is `[version, result]`. If the result is missing although the version fits the call,
+  // the replica has not understood a request with a caller.
   const [version] = reply.answer;
   if (reply.answer.length > 1 || version < call.firstVersion || version > call.lastVersion)
     return reply;

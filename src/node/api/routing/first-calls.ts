@@ -77,7 +77,7 @@ export class FirstCalls {
     const time = new CallTime(this.#owner.timing, options);
     const early = { partitionId, version: this.#versions.newest.number - 1, command };
     await time.until(this.#waitFor(early), () => versionRefusal(early, []));
-    this.#pass(partitionId);
+    this.#markWaitedFor(partitionId);
     return call(time.rest());
   }
 
@@ -87,17 +87,19 @@ export class FirstCalls {
     if (pendingWait !== undefined) return pendingWait;
     const waiting = this.#owner.awaitSwitch({ ...early, isOptional: true }, {});
     this.#waits.set(partitionId, waiting);
-    // A failure need not last: a node that waits for its readmission serves again afterwards.
+    // Do not cache a failure, because it may be temporary: a node that waits for its readmission
+    // serves again afterwards.
     waiting.catch(() => this.#waits.delete(partitionId));
     return waiting;
   }
 
-  #pass(partitionId: PartitionId): void {
+  #markWaitedFor(partitionId: PartitionId): void {
     const passed = this.#passed;
     if (passed === undefined || passed.has(partitionId)) return;
     passed.add(partitionId);
     this.#waits.delete(partitionId);
-    // A partition that a later split or merge makes has its version from one of these.
+    // Once all present partitions have been waited for, no call needs to wait again: a partition
+    // that a later split or merge creates inherits its version from one of them.
     if (this.#keys.ranges().every((range) => passed.has(range.partitionId)))
       this.#passed = undefined;
   }

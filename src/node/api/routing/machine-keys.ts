@@ -52,7 +52,7 @@ export interface MachineKeys {
   isPlaced(): boolean;
 }
 
-/** What is needed of a node, whose host may be in another thread. */
+/** What this file needs of a node, which may run in another thread. */
 export interface KeySource {
   readonly settings: NodeSettings;
   readonly map: () => PartitionMap;
@@ -138,7 +138,7 @@ function rangesIn({ ranges, entries }: PartitionMap, space: number | undefined):
     }));
 }
 
-/** The option may also be a function that calls the typed machine. */
+/** Whether `machine` is the option `stateMachine`, or is wrapped by a function given there. */
 function isStateMachine({ settings, map, machineOf }: KeySource, machine: object): boolean {
   if (settings.stateMachine === undefined) return false;
   if (machine === settings.stateMachine) return true;
@@ -152,7 +152,7 @@ function notGiven(): KommanderError {
   );
 }
 
-/** A route that was made before its partition. */
+/** A route for a machine whose partitions do not exist yet. Its calls wait for them. */
 function earlyRoute(keys: MachineKeys, route: () => Route): Route {
   // A caller may reuse its bytes as soon as the call has returned.
   const copyIfWaiting = <Data>(data: Data): Data =>

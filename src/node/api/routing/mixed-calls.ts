@@ -51,11 +51,12 @@ export async function mixedCall<Options extends CallOptions>(
     const early = { ...partitionVersion, command };
     const { version } = early;
     const { builds } = versions;
-    if (builds !== undefined && version > builds.lastNumber) await awaitNumber(access, early, time);
+    if (builds !== undefined && version > builds.lastNumber) await awaitBuildOfVersion(access, early, time);
     if (builds !== undefined && (await access.firstCalls.hasWaited(early, time))) continue;
     const call = await (builds === undefined
       ? callAt(method, pending, { version, time })
       : buildCallAt(method, pending, { builds, version, time }));
+    // Without `inputs`, the partition's present version does not accept the call.
     if ('inputs' in call) return [call, time.rest()];
     reading = undefined;
     try {
@@ -148,7 +149,7 @@ export async function queryInBuild(
 ): Promise<Call | undefined> {
   const { builds } = access.versions;
   if (builds === undefined) return undefined;
-  await awaitNumber(access, early, new CallTime(access.owner.timing, options));
+  await awaitBuildOfVersion(access, early, new CallTime(access.owner.timing, options));
   const version = builds.at(early.version);
   return version && (await callIn(version, 'queries', unparsedCall).catch(() => undefined));
 }
@@ -157,7 +158,7 @@ export async function queryInBuild(
  * Waits for the map that says which build the partition's version is.
  * @throws MACHINE_VERSION, ABORTED
  */
-async function awaitNumber(
+async function awaitBuildOfVersion(
   { owner: { timing }, versions }: ServiceAccess,
   early: EarlyCall,
   time: CallTime<WaitOptions>,

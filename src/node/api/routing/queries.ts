@@ -42,12 +42,12 @@ export function countedQuery(
 ): Promise<unknown> {
   const reply = new QueryReply(method.counter);
   try {
-    if (options?.caller === undefined) begin(reply, method, rawInput, options);
+    if (options?.caller === undefined) startQuery(reply, method, rawInput, options);
     else {
       // A spread alone would miss the getters of a class.
       const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
       const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
-      begin(reply, asCaller(method, caller), rawInput, rest);
+      startQuery(reply, asCaller(method, caller), rawInput, rest);
     }
   } catch (error) {
     reply.reject(asError(error));
@@ -64,7 +64,7 @@ export function read(
 ): Promise<unknown> {
   const reply = new QueryReply(undefined);
   try {
-    begin(reply, method, rawInput, options, checked);
+    startQuery(reply, method, rawInput, options, checked);
   } catch (error) {
     reply.reject(asError(error));
   }
@@ -104,7 +104,7 @@ class QueryReply implements Reply {
 }
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED; `reply` is then left to the caller */
-function begin(
+function startQuery(
   reply: Reply,
   method: Method,
   rawInput: unknown,
@@ -174,6 +174,8 @@ async function readRouted(
     const { partitionId, answer } = await (access.firstCalls.isHeld(route)
       ? access.firstCalls.afterWait(route, name, rest, (left) => ask(access, route, call, left))
       : ask(access, route, call, rest));
+    // An answer is `[version, result]`, or only `[version]` if that version cannot run the query.
+    // Version 0 means that the partition has no version yet.
     if (answer.length > 1) return answer[1];
     if (answer[0] === 0 && !hasBegun) {
       const { timeoutMs, signal } = time.rest();
@@ -195,11 +197,11 @@ async function readRouted(
     // Each part was read under the range that this node's map had for it then. So the parts fit
     // together only if the ranges have not changed meanwhile.
     if (JSON.stringify(keys.ranges()) === JSON.stringify(ranges)) return combine(parts, input);
-    if (round === roundsMax) throw keepsMoving(ranges[0]?.partitionId ?? 0);
+    if (round === roundsMax) throw rangesKeepChangingError(ranges[0]?.partitionId ?? 0);
   }
 }
 
-function keepsMoving(partitionId: PartitionId): KommanderError {
+function rangesKeepChangingError(partitionId: PartitionId): KommanderError {
   const reason = `its ranges changed during each of ${roundsMax} attempts to ask all partitions`;
   return new KommanderError(`the service was not read, because ${reason}; try again`, {
     code: 'PARTITION_BUSY',

@@ -48,7 +48,7 @@ export function routeAt(api: Api, hash: number): Route {
 }
 
 /**
- * A class, because making an object with a getter of its own costs more than a read. The functions
+ * A class, because creating an object literal with a getter costs more than a read. The functions
  * also work when they are detached.
  */
 class KeyRoute implements Route {

@@ -140,6 +140,7 @@ export function isSettled(
   return (reached.get(partitionId) ?? 0) >= sameSchemaSince;
 }
 
+/** A call with a single input, for all versions that share the newest version's input schema. */
 export function sameCall(method: Method, key: string, input: unknown): Call {
   const { access, name, sameSince: sameSchemaSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
@@ -164,8 +165,9 @@ export function directDestination(
 }
 
 /**
- * Encodes the entry of a command. Earlier releases would ignore the binary form, so it is used only
- * once the log has the service step `journal`, at which those releases stop.
+ * Encodes the entry of a command. Earlier releases would silently ignore the binary form. So it is
+ * used only after the partition's log has the entry that upgrades its journal, which those releases
+ * cannot get past.
  *
  * @throws INVALID_ARGUMENT
  */
@@ -204,7 +206,7 @@ export function validKey(operation: Operation, input: unknown): string {
   }
 }
 
-/** @throws INVALID_ARGUMENT */
+/** Calls `make`, and reports any error as invalid input. @throws INVALID_ARGUMENT */
 export function valid<Given extends readonly unknown[], Value>(
   make: (...given: Given) => Value,
   ...given: Given

@@ -262,8 +262,8 @@ function instanceFor(owner: Owner, partitionId: PartitionId, machine: unknown): 
 }
 
 /**
- * Copies an answer. A part of the state would change in the caller's hands, and a change by the
- * caller would reach only this replica.
+ * Copies an answer, which may refer to the live state. Without the copy, later commands would
+ * change the caller's value, and a change by the caller would make this replica diverge.
  */
 function detached({ checkHeap }: Instance<unknown>, answer: unknown): unknown {
   try {
@@ -276,7 +276,7 @@ function detached({ checkHeap }: Instance<unknown>, answer: unknown): unknown {
 
 /** A longer answer is read in chunks, with a check of the heap after each. */
 const answerPieceBytes = 262_144;
-/** A longer one is read in turns of the event loop. */
+/** A longer answer is decoded over several turns of the event loop. */
 const answerBytesAtOnce = 16_384;
 
 export async function answerIn(

@@ -41,7 +41,10 @@ class Group implements SentGroup {
   #nextDeadlineMs = Infinity;
   readonly #lastDeadlineMs: number = 0;
   readonly #signals = new Set<AbortSignal>();
-  /** Ends the attempts when nobody waits. Without a signal, somebody does until the deadline. */
+  /**
+   * Aborts the attempts once no caller waits. Undefined if no call has a signal, because then some
+   * caller waits until the last deadline.
+   */
   readonly #ending: AbortController | undefined;
 
   constructor(api: Api, first: SessionWrite, calls: readonly SessionWrite[]) {
@@ -99,7 +102,7 @@ class Group implements SentGroup {
   }
 
   expire(nowMs: number): void {
-    // At the last deadline, the attempts end with an error that says more.
+    // The last deadline is left to the submission, which then fails with a more specific error.
     if (nowMs < this.#nextDeadlineMs || nowMs >= this.#lastDeadlineMs) return;
     const submission = this.#submission;
     const isUnsent = submission.isUnsent();
@@ -139,7 +142,7 @@ class Group implements SentGroup {
     return { kind: 'write', id: this.#id, isBatch: false, commands };
   }
 
-  /** For an outcome without a receipt. @throws SESSION_EXPIRED if there may have been one */
+  /** Checks an outcome without a receipt. @throws SESSION_EXPIRED if one may have been evicted */
   #checkNoEffect({ forgottenStamp }: SessionOutcome): void {
     const { wasUncertain, hasMoved, partition } = this.#submission;
     if (wasUncertain && !(hasMoved && forgottenStamp < this.#id.stamp))

@@ -33,7 +33,7 @@ export interface Relay {
    * senders) have yet to run.
    */
   readonly answered: Set<Relayed>;
-  /** The messages whose asynchronous schemas have yet to begin, and those for which they run. */
+  /** The messages that wait for asynchronous validation, and those that are being validated. */
   readonly unparsed: Map<Relayed, Recipient>;
   readonly parsing: Map<Relayed, Recipient>;
   readonly recipients: Map<PartitionId, Recipient>;
@@ -59,7 +59,7 @@ export interface Recipient {
   readonly lastVersion: number;
   /** The receiver is known to have reached this version. */
   version: number;
-  /** A message that needs a later version, until the receiver is asked. */
+  /** A message that needs a later service version. Cleared once the receiver's version is asked. */
   early: Relayed | undefined;
   /** Ascending by position. */
   readonly queue: Set<Relayed>;

@@ -77,14 +77,17 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
  * through the node that is about to stop.
  */
 function canElect(sets: VoterSets, among: readonly Member[]): boolean {
-  const isCut = (one: Member, other: Member): boolean =>
+  const cannotReach = (one: Member, other: Member): boolean =>
     one.unreached?.includes(other.nodeId) === true;
   return among.some((candidate) => {
-    const reached = among.filter((each) => !isCut(candidate, each) && !isCut(each, candidate));
+    const reached = among.filter((each) => !cannotReach(candidate, each) && !cannotReach(each, candidate));
     return voteResult(sets, new Map(reached.map(({ replicaId }) => [replicaId, true]))) === 'won';
   });
 }
 
+/**
+ * `assumed`: the member is connected, but neither it nor a leader reports whether it is current.
+ */
 function standingOf(
   { reports }: Group,
   { replicaId, contact }: Member,

@@ -26,11 +26,11 @@ import type { Api } from '../state/context.ts';
 const obstaclesMax = 32;
 
 /**
- * Covers the machines that this node has, except those in a first version with `apply` that has no
- * successor, or only one on demand.
+ * Reports the machines that this node has. A machine defined with only `apply` is left out if it
+ * has no later version, or only one that is switched to on demand.
  *
  * @param partitionId undefined: all partitions
- * @param limits of the caller, of whose time the members get half
+ * @param limits the caller's; the members get half of the remaining time
  */
 export async function machineVersions(
   api: Api,
