@@ -96,8 +96,8 @@ export interface KeyLeaseOptions extends CallOptions {
 }
 
 /**
- * A lifetime that several keys share. The client renews a lease until it is revoked or lost, and so
- * long keeps the process alive.
+ * A lifetime that several keys share. The client renews a lease until it is revoked or lost, and
+ * keeps the process alive until then.
  */
 export interface KeyLease extends AsyncDisposable {
   /** A secret: whoever has it can attach keys to the lease, and end it. */
@@ -157,8 +157,8 @@ export interface Imported {
 }
 
 /**
- * Conditions, and the steps that run atomically if all of them hold, or else. Each list has up to
- * 128 items, and all keys must be in one partition.
+ * An atomic if-then-else: conditions, the steps to run if all of them hold, and the steps to run
+ * otherwise. Each list has up to 128 items, and all keys must be in one partition.
  */
 export interface Transaction {
   readonly conditions?: readonly Condition[] | undefined;
@@ -168,7 +168,7 @@ export interface Transaction {
   readonly failure?: readonly Step[] | undefined;
 }
 
-/** How what the key has compares to what the condition names. Default: `equal`. */
+/** How the key's index or value must compare to the one in the condition. Default: `equal`. */
 export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater';
 
 /**

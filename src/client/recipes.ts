@@ -30,7 +30,7 @@ import { batchLimits, type RecipeOperation } from './protocol/batch.ts';
 const longPollShare = 2 / 3;
 /** Milliseconds for which a node holds a query, at most. */
 const longPollMsMax = 4_000;
-/** A second one of these commands changes nothing that matters, so they need no session. */
+/** These commands are idempotent, so they need no session for deduplication. */
 const idempotentKinds: ReadonlySet<string> = new Set(['lease.renew', 'lease.release']);
 
 const upgradeCodes: ReadonlySet<string> = new Set(['UPGRADE_NEEDED', 'MACHINE_VERSION']);
@@ -72,8 +72,9 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       const json = jsonTextOf(call);
       const write = (callOptions: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
         send({ ...requestOf(json, callOptions), isWrite: true }, limits);
-      // A renewal must not wait behind a burst of other calls. Its time is that of its lease, for
-      // which a program that is about to end must not wait.
+      // A renewal or release bypasses admission control, so that a burst of calls cannot delay it.
+      // Its time-out is the lease's length, capped here so that an exiting program does not wait
+      // that long.
       const timeoutMs = Math.min(options.timeoutMs ?? Infinity, writer.timeoutMs);
       if (idempotentKinds.has(call.kind)) return await write({}, { ...options, timeoutMs });
       const { idempotencyKey } = options;
@@ -99,7 +100,8 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
         return send({ ...requestOf(jsonTextOf(call), { unlike, waitMs }), waitMs }, { signal });
       });
     },
-    // A worker must outlast a restart of all nodes, but only an operator can upgrade them.
+    // Which errors a waiting call retries: an outage, so that a worker survives a restart of all
+    // nodes, but not a needed upgrade, which takes an operator.
     mayPass: ({ code, retryable }) => (retryable ? !upgradeCodes.has(code) : outageCodes.has(code)),
     warn: (message) => console.warn(message),
   };
@@ -138,7 +140,7 @@ function inQuery(text: string): string {
 }
 
 function rethrowForRecipes(cause: unknown): never {
-  // A renewal has no caller, so any other error would end the process.
+  // Wrap a foreign error, which would be unhandled in a background renewal and end the process.
   if (!isKommanderError(cause)) throw tokenThrew(cause);
   // To the recipes, NODE_CLOSED would mean that they themselves were closed.
   if (cause.code !== 'NODE_CLOSED') throw cause;

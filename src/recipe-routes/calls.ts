@@ -46,7 +46,7 @@ export function recipeOperations(service: RecipeService): BatchOperations {
       checkNumbers(body);
       return {
         async run(fields, part) {
-          // A query that is held costs no work, and has limits of its own.
+          // A long poll is idle and has its own limits, so it does not count as a request.
           if ('waitMs' in fields) countAs(context, part, 0);
           return { at: part.at, ...(await runCall(service, context, fields)) };
         },
@@ -104,6 +104,7 @@ async function runCall(
     result = await whileWaiting(service, context, () =>
       awaitChange(recipes, { call, unlike }, { timeoutMs: waitMs, signal }),
     );
+    // The token may have expired or been revoked during the wait.
     (await context.authorize()).check('read', { key: call.name });
   }
   const partitionId = partitionIdOf(recipes);

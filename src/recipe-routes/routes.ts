@@ -26,7 +26,7 @@ import { removeSchedule, showSchedule } from './schedules.ts';
 
 const leaseNames = ['lease-ms', 'wait-ms'];
 
-// A repeated renewal must renew, so it takes no notice of an idempotency key.
+// A retried renewal must really renew, so the idempotency key (`once`) is dropped.
 const renewing = writing(['token'], (request) => onLease({ ...request, once: {} }, renew, {}));
 const releasing = writing(['token'], async (request) => {
   await write(request, release, leaseIn(request), request.once);
@@ -136,8 +136,8 @@ function pausing(isPaused: boolean): RecipeRoute {
 }
 
 /**
- * With an idempotency key, a retry gets the first step's result, and so leaves later jobs in the
- * queue.
+ * Only the first write carries the idempotency key. A retry gets its cached result, with the same
+ * `throughId`, and so does not drain the jobs that were pushed since.
  */
 async function drain(request: RecipeRequest): Promise<object> {
   const { name, once } = request;
@@ -163,9 +163,9 @@ async function observedLeader(request: RecipeRequest): Promise<ElectedLeader | u
   const present = (): Promise<ElectedLeader | undefined> => electionOf(recipes, name).leader(read);
   const first = await present();
   if ((first?.token ?? 0) !== token) return first;
-  const patience = { timeoutMs: timeoutMs ?? 30_000, signal: context.signal };
+  const waitOptions = { timeoutMs: timeoutMs ?? 30_000, signal: context.signal };
   const leader = await whileWaiting(service, context, () =>
-    nextLeader(recipes, { name, token }, patience),
+    nextLeader(recipes, { name, token }, waitOptions),
   ).catch((error: unknown) => {
     if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
     return present();

@@ -5,7 +5,11 @@ import * as v from 'valibot';
 import { isJson, KommanderError } from './library.ts';
 import type { State } from './state.ts';
 
-/** The versions of `recipeMachine`. */
+/**
+ * The versions of `recipeMachine`. Version 2 adds timers, schedules and queue workers; version 3
+ * adds cancelling, promoting, pausing and draining jobs. A partition migrates at the first command
+ * that needs it.
+ */
 export type Version = 1 | 2 | 3;
 
 export interface Operation<Fields = never, Result = unknown> {
@@ -37,7 +41,7 @@ export interface Log {
 export interface Operations {
   readonly commands: readonly Operation[];
   /**
-   * The commands that are written while memory is full: they free memory, or only keep or hand out
+   * The commands that are allowed while memory is full: they free memory, or only keep or hand out
    * what is stored.
    */
   readonly freeing: readonly Operation[];
@@ -141,7 +145,7 @@ export function dispatcherOf(
 /**
  * An unknown operation whose name looks like a recipe's stops the replica: replicas of a later
  * release apply it, and this replica would diverge from them.
- * Version 1 must do as 0.2.0 does, which has no schedules.
+ * Version 1 must behave like release 0.2.0, which does not treat `schedule` as a recipe's name.
  */
 function unknownOperation(kind: unknown, version: Version): Error {
   const pattern = /^(lease|lock|map|queue|schedule|sequence)\.\w+$/;

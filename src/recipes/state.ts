@@ -42,8 +42,8 @@ export interface State {
   /** Counts the changes of all maps. */
   revision: number;
   /**
-   * The latest changes by consecutive positions, which are their revisions since the last of
-   * `skips`.
+   * The latest map changes, for watchers. The keys are consecutive. They equal the revisions for
+   * the changes after the last of `skips`.
    */
   readonly history: Map<number, StoredChange>;
   historySize: number;
@@ -104,7 +104,10 @@ export interface ItemList {
 export interface StoredBatch extends Pick<Retries, 'attempts'> {
   /** By id, at least one. */
   readonly items: Map<number, StoredItem>;
-  /** The number of the last exchange, the jobs that it has taken, and their fencing token. */
+  /**
+   * The sequence number of the worker's last write (`queues/exchange.ts`), the jobs that this write
+   * has taken, and their fencing token.
+   */
   turn: number;
   lastIds: number[];
   jobToken: number;

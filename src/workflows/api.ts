@@ -6,9 +6,9 @@ import type { RunCounts, RunDetails, RunSummary } from './service/views.ts';
 
 /** How long a call waits for the end of a run. */
 export interface WaitOptions {
-  /** Ends the wait with WAIT_TIMEOUT; the run goes on. Default: none. */
+  /** Ends the wait with WAIT_TIMEOUT; the run continues. Default: none. */
   readonly timeoutMs?: number | undefined;
-  /** Ends the wait with ABORTED; the run goes on. */
+  /** Ends the wait with ABORTED; the run continues. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -43,9 +43,9 @@ export interface WorkerOptions {
    */
   readonly leaseMs?: number;
   /**
-   * Gets the error of each failed attempt, and the reason why a run has failed, is stuck or was
-   * lost. If the service cannot be reached, it gets that error without a `run`. The worker goes on.
-   * By default, bugs and the troubles of the worker are warnings of the process.
+   * Gets the error of each failed attempt, and the reason why a run has failed, is stuck or has
+   * lost its lease. If the service cannot be reached, it gets that error without a `run`. The
+   * worker continues. By default, bugs and the worker's own problems become process warnings.
    */
   readonly onError?: (
     error: unknown,

@@ -64,6 +64,7 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
 }
 
 function problemIn(replay: Replay): string | undefined {
+  // `mistake` is a misuse of `flow`; `unclear()` is a signal whose receiver is ambiguous.
   const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
   return (
     replay.mismatch() ?? replay.waits.unclear() ?? mistake?.error.message ?? changedInputOf(replay)

@@ -48,10 +48,10 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
    * the service need not remember that id after the run.
    */
   function startInputOf(workflow: Workflow | string, id: string | undefined): Start {
-    const name = runNameOf(workflow, id ?? randomUUID());
-    if (id === undefined) return { ...name, idLifetimeMs: 0 };
+    const runName = runNameOf(workflow, id ?? randomUUID());
+    if (id === undefined) return { ...runName, idLifetimeMs: 0 };
     const lifetime = typeof workflow === 'string' ? undefined : workflow.idLifetime;
-    return lifetime === undefined ? name : { ...name, idLifetimeMs: msOf(lifetime) };
+    return lifetime === undefined ? runName : { ...runName, idLifetimeMs: msOf(lifetime) };
   }
 
   async function start(name: Start, given: unknown): Promise<Started> {

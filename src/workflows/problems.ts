@@ -87,7 +87,9 @@ export function errorOf(problem: Problem, cause: unknown = chainOf(problem.cause
   return Object.assign(plainErrorOf({ name, message, code }, cause), fields);
 }
 
-/** Whether an error indicates a mistake in the program, and not of a decision or an outage. */
+/**
+ * Whether an error indicates a mistake in the program, and not a deliberate failure or an outage.
+ */
 export function isBug(problem: Problem): boolean {
   // `fetch` throws a TypeError for a failure of the network too. Its cause then is an error of the
   // system or the socket, with a code. For a wrong URL, the cause is another TypeError.

@@ -82,6 +82,7 @@ export class Results {
   }
 
   #onEvent({ name, data }: LinkEvent): void {
+    // `begun`: the subscription has restarted, so an `ended` event may have been missed.
     if (name === 'begun') for (const waiter of this.#all()) this.#queryProgress(waiter);
     else if (name === 'error' && !isTemporary(data)) this.fail(data);
     else if (name === 'ended')

@@ -37,8 +37,8 @@ export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
 export interface Request<Result> {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /**
-   * Absent for a group, which can only be a part of a batch, and ends with its first failure unless
-   * an attempt may have taken effect.
+   * The URL path. Absent for a group of writes (write-groups.ts), which can only be sent in a
+   * batch. A group is not retried unless an attempt may have taken effect.
    *
    * @param ageMs since the first attempt that may have taken effect; otherwise 0
    */
@@ -46,8 +46,9 @@ export interface Request<Result> {
   readonly headers?: () => Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
   /**
-   * What to ask, without `headers`, where an earlier release refuses `path`, or a partition has no
-   * session left. Such a write is not safe to repeat.
+   * The fallback path, sent without `headers` and so without an idempotency key. It is used if an
+   * earlier release refuses `path`, or a partition has no session left. Such a write is not safe to
+   * repeat.
    */
   readonly plainPath?: (() => string) | undefined;
   /** It asks for server-sent events. */
@@ -102,15 +103,15 @@ export class ServerAttempt {
    * fails without effect.
    */
   isUnsafe = false;
-  /** The node has run the operation, whose outcome was too large for the answer to a batch. */
+  /** The node has run the operation in a batch, but its outcome was too large for the response. */
   hasRun = false;
-  /** Its server is to end the query after a moment (`slow-query-failover.ts`). */
+  /** The query has a short time limit on the server (`slow-query-failover.ts`). */
   isBrief = false;
   /** Its server has said that it works on the query, and keeps saying so. */
   isWorking = false;
   /** The attempt's request is large, or the body of its answer is being read. */
   isTransferring: boolean;
-  /** The age from which the next server is asked too; undefined while a server may hold it. */
+  /** The attempt's age at which the next server is tried too (hedging). Set by `hedgeDelayMs`. */
   shareMs: number | undefined;
   /** The server's `heardCount` when the call last looked at the attempt. */
   heardCount = 0;
@@ -123,7 +124,7 @@ export class ServerAttempt {
   }
 }
 
-/** Calls `onOutcome` once, after it has returned. */
+/** Starts an attempt. Calls `onOutcome` once, and never synchronously. */
 export function makeAttempt<Result>(
   call: Attempts<Result>,
   attempt: ServerAttempt,
@@ -152,15 +153,19 @@ export function makeAttempt<Result>(
 }
 
 /**
- * Whether an attempt is not worth holding until the end of the turn, in case others join it. A
- * wrong guess costs one message on the socket, and the batch of the others corrects it.
+ * Whether to send an attempt at once, instead of waiting until the end of the event loop's turn for
+ * others to batch it with. A wrong guess costs one extra message on the socket, and the next batch
+ * corrects it by setting `wasBatched`.
  */
 function shouldSkipBatch<Result>({ caller, request }: Attempts<Result>, server: Server): boolean {
   if (server.wasBatched || caller.admission.callCount > 1) return false;
   return request.path !== undefined && server.sockets.shared?.isIdle === true;
 }
 
-/** Makes a request of its own where that can help. Never rejects. @param failure in a batch */
+/**
+ * Sends the attempt outside a batch, unless `failure` already decides its outcome. Never rejects.
+ * @param failure the error that the attempt has had in a batch
+ */
 async function attemptUnbatched<Result>(
   call: Attempts<Result>,
   attempt: ServerAttempt,
@@ -177,20 +182,21 @@ async function attemptUnbatched<Result>(
   if (isUnknownOperation(outcome)) outcome = undefined;
   const path = request.path(retryAgeMs(call, attempt));
   outcome ??= await exchange(call, attempt, path, request.headers?.());
-  // An earlier release makes no brief attempts.
+  // An earlier release rejects the short time limit (`isBrief`), so resend the query without it.
   if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
     attempt.isBrief = false;
     outcome = await exchange(call, attempt, path, request.headers?.());
   }
-  const isAlone = call.open.length === 1;
-  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isAlone)) return outcome;
+  const isOnlyAttempt = call.open.length === 1;
+  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt)) return outcome;
   attempt.isUnsafe = call.isWrite;
   return await exchange(call, attempt, request.plainPath());
 }
 
 /**
- * Milliseconds since the first other attempt that may have written; 0 if there is none. With a key
- * of the application, an earlier call may have written, so the whole time of this call counts.
+ * Milliseconds since the first other attempt that may have written; 0 if there is none. If the
+ * application has supplied the idempotency key, an earlier call may have written, so the whole time
+ * of this call counts.
  */
 function retryAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: ServerAttempt): number {
   const callAgeMs = keyAgeMs?.() ?? 0;
@@ -238,7 +244,7 @@ async function exchange<Result>(
     hasCallTimedOut = limitMs < caller.attemptMs && signal?.aborted !== true;
     hangUp();
   };
-  // The time of the attempt begins again with each sign of life.
+  // Each "still working" message from the server restarts the attempt's time-out.
   const onWorking = (): void => {
     attempt.isWorking = true;
     cancel();
@@ -282,8 +288,8 @@ function queryTimeoutError({ name }: SlowQueryState): KommanderError {
 
 function upgradeNeededError(url: string, cause?: KommanderError): KommanderError {
   // A node of release 0.4.0 that only lacks a machine says so in its message alone.
-  const said = cause?.code === 'ROUTE_NOT_FOUND' ? `. It says: ${cause.message}` : '';
-  const message = `${url} runs an earlier release, which cannot do this: upgrade it${said}`;
+  const nodeMessage = cause?.code === 'ROUTE_NOT_FOUND' ? `. It says: ${cause.message}` : '';
+  const message = `${url} runs an earlier release, which cannot do this: upgrade it${nodeMessage}`;
   return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url }, cause });
 }
 
@@ -291,14 +297,17 @@ function isUnknownOperation(outcome: unknown): boolean {
   return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'op';
 }
 
-/** Every release refuses the parameters that it does not know. Their values were checked here. */
+/**
+ * Whether an error shows that the server runs an earlier release. The client has validated the
+ * values, so a server that rejects one of these parameters does not know it.
+ */
 function isOfEarlierRelease({
   code,
   details: { argument, path, reason },
 }: KommanderError): boolean {
   if (code === 'ROUTE_NOT_FOUND')
     return reason === undefined && /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
-  const newer: readonly unknown[] = [
+  const newerParameters: readonly unknown[] = [
     'idempotency-age-ms',
     'consistency',
     'max-staleness-ms',
@@ -306,5 +315,5 @@ function isOfEarlierRelease({
     'ttlMs',
     'lease',
   ];
-  return code === 'INVALID_ARGUMENT' && newer.includes(argument);
+  return code === 'INVALID_ARGUMENT' && newerParameters.includes(argument);
 }

@@ -30,8 +30,8 @@ export const gateMs = 10;
 /** Characters of a line of an answer: more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
 /**
- * With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may
- * redirect its path to `/v1/kv/`.
+ * These statuses mean that an earlier release or a proxy does not accept batches at all. Redirects
+ * are included because a proxy may redirect `/v1/kv` to `/v1/kv/`.
  */
 const batchRefusalStatuses: ReadonlySet<number> = new Set([
   301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
@@ -70,7 +70,7 @@ class Member {
 interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   readonly server: Server;
   members: Member[];
-  /** Its operations, of which a group counts as its writes. */
+  /** The number of operations. Each write of a group counts as one. */
   count: number;
   /** An upper bound of the bytes of the request's body. */
   bytes: number;
@@ -177,7 +177,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   const { server, credentials, members } = batch;
   const { attemptMs } = batcher;
   const { promise, resolve: openGate } = Promise.withResolvers<void>();
-  // Queries that the node holds have no early answer to wait for.
+  // Long polls are not answered soon, so a batch with nothing else must not delay the next one.
   if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
   const cancelGate = alarm(gateMs, undefined, openGate);
   // Earlier releases take batches only at the path of the keys.
@@ -220,7 +220,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
       signal: probing.signal,
     });
     if (error.code !== 'BODY_TOO_LARGE') return error;
-    // Each of its calls may be short enough alone.
+    // The batch was too large, but its calls may fit one by one, so stop batching for a while.
     server.batchRefusalAgeMs = stopwatch();
     return noAnswer(server.url, thrown);
   } finally {

@@ -36,7 +36,7 @@ class ClientCall<Result> implements Attempts<Result> {
   readonly isWrite: boolean;
   token: string | undefined;
   credentials: Readonly<Record<string, string>>;
-  /** Present while it asks for a token in place of a refused one: whether it has got one. */
+  /** Set while a refused token is being replaced. Resolves to whether there is a new token. */
   renewal: Promise<boolean> | undefined;
   renewalCount = 0;
   readonly signal: AbortSignal | undefined;
@@ -45,7 +45,7 @@ class ClientCall<Result> implements Attempts<Result> {
   open: readonly ServerAttempt[] = none;
   /** The result, or an error that no running attempt can change. */
   final: Result | KommanderError | undefined;
-  /** The most telling error so far. */
+  /** The most informative error so far. */
   reason: KommanderError | undefined;
   /** `reason` forbids further attempts. */
   isRefused = false;
@@ -55,7 +55,7 @@ class ClientCall<Result> implements Attempts<Result> {
   /** The servers of this round, and how many have had their turn. Empty during a pause. */
   servers: readonly Server[] = none;
   askedCount = 0;
-  /** The attempt for which the next one waits. */
+  /** The latest attempt. The next server is tried when it ends or its hedge delay has passed. */
   awaited: ServerAttempt | undefined;
   /** No further attempt begins. */
   isExhausted = false;
@@ -87,7 +87,7 @@ export function credentialsOf(token: string | undefined): Readonly<Record<string
 /** Milliseconds without any answer from a server after which the next one is asked too. */
 export const patienceMs = 1_000;
 /**
- * A larger body may need all of a slow line, so a second attempt is not started beside it so soon.
+ * A larger body may saturate a slow network, so a second attempt is not started beside it so soon.
  */
 const smallBodyLengthMax = 65_536;
 /**
@@ -102,7 +102,10 @@ const hangMsMin = 50;
  * name.
  */
 const missingRouteRoundsMax = 3;
-/** Further tokens that a call tries, unless only an attempt can tell whether it has written. */
+/**
+ * How often a call replaces a refused token. A write that may have taken effect has no such limit,
+ * because only another attempt can find out its outcome.
+ */
 export const renewalsMax = 2;
 
 const pathProblem = 'has a path, which works only in a web page. On a server, give whole URLs';
@@ -195,6 +198,7 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
   const { holding } = request;
   if (holding !== undefined) holding.silent ??= open.find(mayBeBlockedByQuery)?.server;
+  // The query has already exceeded a short time limit, so another such attempt is pointless.
   if (holding?.isSlow && holding.needsBrief(server)) return 0;
   call.awaited = begin(call, server);
   if (call.servers.length === 1) return Infinity;
@@ -273,7 +277,7 @@ function endAttempt<Result>(
 ): void {
   const isLate = call.resolve === undefined;
   attempt.isRunning = false;
-  // The stream of a watch that comes second must not stay open.
+  // The call has already ended. If this attempt has opened a stream, close it.
   if (isLate) return attempt.hangUp?.();
   takeOutcome(call, attempt, outcome);
   step(call, true);
@@ -292,9 +296,9 @@ async function tryRenewToken<Result>(
   const mayHaveWritten = (): boolean =>
     call.isWrite && (call.open.length > 1 || call.open.some(({ hasRun }) => hasRun));
   // An attempt that the time-out cuts off would make the outcome of a write unknown.
-  const mayGoOn = (): boolean =>
+  const mayContinue = (): boolean =>
     call.resolve !== undefined && !signal?.aborted && restMs() > hangMsMin;
-  while (mayGoOn() && (call.renewalCount < renewalsMax || mayHaveWritten())) {
+  while (mayContinue() && (call.renewalCount < renewalsMax || mayHaveWritten())) {
     if (call.renewalCount > 0)
       await pause(Math.min(pauseMsOf(call.renewalCount), restMs()), signal);
     call.renewalCount += 1;
@@ -303,14 +307,14 @@ async function tryRenewToken<Result>(
     if (token === refused || !isSameCaller([refused, token], mayHaveWritten())) return false;
     call.token = token;
     call.credentials = credentialsOf(token);
-    return mayGoOn();
+    return mayContinue();
   }
   return false;
 }
 
 /**
- * The milliseconds for which the next attempt still waits. 0 when this one has ended, its server is
- * silent, or it has had its share of the call's time.
+ * The milliseconds to wait before the next server is tried too. 0 when `attempt` has ended, its
+ * server is silent, or it has had its share of the call's time.
  */
 function hedgeDelayMs<Result>(
   call: ClientCall<Result>,
@@ -347,18 +351,20 @@ function takeOutcome<Result>(
     return;
   }
   const isServiceCall = call.request.leader !== undefined;
-  // Whatever has answered so has no such route, and has passed nothing on.
+  // A server or proxy that answers 404 or 405 has not forwarded the call, so nothing was written.
   const isMisrouted =
     isServiceCall && (outcome.details.status === 404 || outcome.details.status === 405);
   const mayHaveWritten =
     call.isWrite && ((outcome.mayHaveCommitted && !isMisrouted) || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
-    // A caller with a short time-out of its own must get past a server that hangs.
+    // Count this as a failure of the server. Otherwise a caller that always aborts early would
+    // never fail over from a server that hangs.
     const isLate = attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0);
     if (isLate && !attempt.isWorking) noteFailure(server);
     return;
   }
+  // A blocked switch (a service's upgrade to its next version that cannot proceed) is not retried.
   const isRetryable = isTransient(outcome) && !(isServiceCall && isBlockedSwitch(outcome));
   const isServerFault = isRetryable || isSilence(outcome);
   if (isServerFault) noteFailure(server, isSilence(outcome));
@@ -382,7 +388,7 @@ function takeOutcome<Result>(
 }
 
 /**
- * Notes what the outcome of a query says about the servers that it may hold.
+ * Records what the outcome of a query says about the servers whose event loop it may be blocking.
  * @returns true if the query was too slow, which is no failure of its server
  */
 function tryHandleSlowQuery<Result>(
@@ -393,7 +399,8 @@ function tryHandleSlowQuery<Result>(
 ): boolean {
   const error = isKommanderError(outcome) ? outcome : undefined;
   if (error?.code !== 'OUTCOME_UNKNOWN') holding.noteFree(attempt.server);
-  // The signs of life also end when the node finds that the query must run on its event loop.
+  // The "still working" messages also stop when the node finds that the query must run on its event
+  // loop.
   else if (mayBeBlockedByQuery(attempt) || (attempt.isWorking && !attempt.isBrief))
     holding.silent ??= attempt.server;
   if (error === undefined && attempt.isBrief) holding.noteQuick();
@@ -408,12 +415,12 @@ function tryHandleSlowQuery<Result>(
   return true;
 }
 
-/** Whether no node was heard. */
+/** Whether the error means that no node has responded. */
 function isSilence({ code, details }: KommanderError): boolean {
   return (code === 'TRANSPORT_FAILED' || code === 'OUTCOME_UNKNOWN') && !('partitionId' in details);
 }
 
-/** Whether time or another node can help. */
+/** Whether a retry, later or at another node, may succeed. */
 function isTransient({ code, details: { status }, retryable }: KommanderError): boolean {
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
   // Every node refuses while one is short of memory, and that lasts until somebody acts.

@@ -10,7 +10,7 @@ import type { Limits } from './admission.ts';
 import { isToken } from './arguments.ts';
 import { alarm, stopwatch } from './runtime.ts';
 
-/** What is known here of a caller. */
+/** The client settings that this file needs. */
 interface Bearer extends Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
 }

@@ -72,7 +72,7 @@ export function reopeningMsOf(failedCount: number, error: unknown): number {
 
 export interface StreamReadOptions {
   readonly silenceMs?: number;
-  /** Present if the stream may have to make room for others. Asked between two events. */
+  /** Whether to end the stream to free its connection for other tabs. Called between two events. */
   readonly mayEnd?: (() => boolean) | undefined;
   /** Called if it ends for that reason. */
   readonly onEnded?: () => void;
@@ -96,13 +96,13 @@ export async function* sentEvents(
   const hangUp = (): void => void reader.cancel().catch(() => {});
   signal?.addEventListener('abort', hangUp);
   const decoder = new TextDecoder();
-  let unfinished = '';
+  let partialLine = '';
   let event: SentEvent = {};
   const ageMs = stopwatch();
   let cancelAlarm = (): void => {};
   function checkSilence(silentMs: () => number): void {
     const isDue = silentMs() >= quietMs || ageMs() >= busyMsMax;
-    const isOver = isDue && unfinished === '' && mayEnd?.() === true;
+    const isOver = isDue && partialLine === '' && mayEnd?.() === true;
     if (isOver) onEnded?.();
     if (isOver || silentMs() >= silenceMs) return hangUp();
     const restMs = Math.min(mayEnd ? quietMs : checkIntervalMs, silenceMs - silentMs());
@@ -117,9 +117,9 @@ export async function* sentEvents(
       );
       if (value === undefined) return;
       const lines = decoder.decode(value, { stream: true }).split('\n');
-      lines[0] = unfinished + lines[0];
-      unfinished = lines.pop() ?? '';
-      if (unfinished.length > heldCharsMax) throw malformedStream('a line without an end');
+      lines[0] = partialLine + lines[0];
+      partialLine = lines.pop() ?? '';
+      if (partialLine.length > heldCharsMax) throw malformedStream('a line without an end');
       for (const line of lines) {
         const field = /^(event|id|data): ?/.exec(line);
         if (field) event[field[1] as keyof SentEvent] = line.slice(field[0].length);

@@ -34,7 +34,7 @@ export async function explainedFailure(
       () => undefined,
     );
   /** Whether a body of this length gets an answer. It is no JSON, so a node refuses it. */
-  async function passes(length: number): Promise<boolean> {
+  async function isAnswered(length: number): Promise<boolean> {
     const headers = { ...message.headers, 'content-type': 'application/json' };
     const body = ' '.repeat(length);
     return (await textOf('/v1/services', { method: 'POST', headers, body })) !== undefined;
@@ -42,8 +42,8 @@ export async function explainedFailure(
 
   if (server.heardCount === 0 && (tab.location()?.origin ?? origin) !== origin) {
     const refusal = errorOf(fieldsIn((await textOf(originPath)) ?? ''));
-    // A gateway may let the page in although the node does not know it.
-    if (refusal?.details.reason === 'foreign-page' && !(await passes(1)) && !signal.aborted)
+    // The node refuses the page's origin, but a gateway may add the CORS headers, so probe too.
+    if (refusal?.details.reason === 'foreign-page' && !(await isAnswered(1)) && !signal.aborted)
       return refusal;
   }
   const length = new Blob([message.body ?? '']).size;
@@ -51,7 +51,7 @@ export async function explainedFailure(
   // Every short probe must be answered, and no long one. Their order is irregular, because behind a
   // load balancer every second or third request may go to a node that is down.
   for (const isLong of [false, true, true, false, true, false])
-    if ((await passes(isLong ? length : 1)) === isLong || signal.aborted) return error;
+    if ((await isAnswered(isLong ? length : 1)) === isLong || signal.aborted) return error;
   const text = `${url} answers short requests, but none of ${length} bytes: send less, or raise the limit of the proxy in front of the node`;
   // Only the probes were seen to fail in this way, so the request itself may have taken effect.
   return new UntypedKommanderError(text, { code: 'BODY_TOO_LARGE', mayHaveCommitted: true });

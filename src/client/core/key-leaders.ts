@@ -40,7 +40,7 @@ export class KeyLeaders {
     return key && this.#leaders[slotOf(hashOfKey(key, this.#keyRouting))];
   }
 
-  /** Learns from the answer to a request for a key. */
+  /** Caches the leader and hash range that the headers of a response name. */
   noteHeaders(headers: Pick<Headers, 'get'>): void {
     const leader = headers.get('kommander-leader');
     if (leader !== null) this.noteLeader({ leader, range: headers.get('kommander-range') ?? '' });

@@ -44,7 +44,9 @@ export class LongRequest {
     return tab.isHidden() ? pollingMs.hidden : pollingMs.visible;
   }
 
-  /** Notes where its latest request has gone. */
+  /**
+   * Records the server of the latest request, and tells the other tabs if it takes a connection.
+   */
   noteServer(origin: string, isOnSocket: boolean | undefined): void {
     if (!tab.hasOthers() || isOnSocket || speaksHttp2(origin)) return this.end();
     if (origin === this.#ownClaim.origin) return;

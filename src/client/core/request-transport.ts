@@ -54,7 +54,8 @@ function sendByHttp(server: Server, message: Message): SentRequest {
     await socket.settled;
     const headers = { ...message.headers, [passHeader]: reply.headers.get(passHeader) ?? '' };
     if (!isAborted) moved = socket.trySend({ ...message, headers }, () => sending);
-    // A socket that is still opening is left to end by itself, which shows whether it was refused.
+    // A socket for this stream alone is retired, so that it closes with the stream. One that is
+    // still opening is left alone, so that a refused upgrade is still detected.
     if (moved && socket !== server.sockets.shared) socket.retire();
     // A failure on the socket is ignored, because the stream over HTTP is still open.
     const other = await moved?.reply.catch(() => undefined);

@@ -40,7 +40,7 @@ export interface Server {
 
 /** What a client knows of the sockets of a server. @see takeOffer */
 interface ServerSockets {
-  /** The one that carries all requests. */
+  /** The WebSocket that carries all requests to this server. */
   shared?: ClientSocket;
   openedAgeMs?: () => number;
   /** Answers over HTTP that have offered a socket. */
@@ -54,7 +54,9 @@ export interface Servers {
   readonly all: readonly Server[];
   /** Absent in a client that has no keys. */
   readonly keyLeaders: KeyLeaders | undefined;
-  /** One has only a path, and there is no web page to complete it. No call can be made then. */
+  /**
+   * A URL is only a path, and there is no web page to resolve it against. No call can be made then.
+   */
   readonly lacksPage?: boolean;
 }
 

@@ -91,7 +91,8 @@ export function requestOf(
     method: body === undefined ? 'DELETE' : 'PUT',
     key,
     body,
-    // An earlier release would ignore the headers, but it refuses this parameter.
+    // An earlier release would silently ignore the idempotency headers. So always send
+    // `idempotency-age-ms`, which such a release rejects.
     path: (ageMs) => keyPath(key, { ...terms(), 'idempotency-age-ms': ageMs }),
     headers: () => idempotencyHeaders(idempotencyKey, sequence),
     plainPath: sequence === undefined ? undefined : () => keyPath(key, terms()),
@@ -111,7 +112,7 @@ export function idempotencyHeaders(
   };
 }
 
-/** A spread of the bytes would take several times as long. A call takes only so many arguments. */
+/** Converts in chunks, because a call's arguments are limited. `apply` is faster than a spread. */
 export function base64Of(bytes: Uint8Array): string {
   let binary = '';
   for (let at = 0; at < bytes.length; at += batchLimits.valueBytesMax) {

@@ -1,7 +1,7 @@
-// Decides when a client opens a socket to a server. It begins with HTTP, and opens a socket only
-// after an answer has offered one. So no call waits for the upgrade to a WebSocket, and a node of
-// an earlier release is never asked for one. An upgrade that fails counts as refused and not as an
-// outage, because the node has just answered.
+// Decides when a client opens a WebSocket to a server. The client starts with HTTP, and upgrades
+// only after a response header has offered a socket. So no call waits for the upgrade, and a node
+// of an earlier release is never asked for one. A failed upgrade counts as a refusal and not as an
+// outage, because the node has just answered over HTTP.
 
 import { doubled } from '../../base/backoff.ts';
 import { type SocketMode, socketPath } from '../protocol/socket.ts';
@@ -10,17 +10,21 @@ import type { Server } from './servers.ts';
 import { ClientSocket } from './socket.ts';
 import { canUseSockets } from './web-socket.ts';
 
-/** Milliseconds without an upgrade after a refusal: doubled with each one in a row. */
+/** Backoff in milliseconds after a refused upgrade. It doubles with each consecutive refusal. */
 export const refusedMsMin = 60_000;
 const refusedMsMax = 3_600_000;
-/** Milliseconds between two sockets for calls, so that a node in trouble gets no flood of them. */
+/**
+ * Minimum milliseconds between opening two shared sockets, so as not to flood a struggling node.
+ */
 export const reopeningMs = 1_000;
 
 /**
- * Learns from a request over HTTP.
+ * Called after each HTTP request; opens a socket if the response offers one and it is worthwhile.
+ * The offer `calls` means that one shared socket may carry all requests. The offer `streams` means
+ * that each event stream needs a socket of its own, and that calls stay on HTTP.
  *
- * @param offer the header of its answer; null without one, or without an answer
- * @param streamTarget the path and query of the stream that it has opened
+ * @param offer the response header `kommander-socket`; null if it is absent or no response came
+ * @param streamTarget the path and query of the request, if it has opened an event stream
  * @returns the socket to which a stream can move
  */
 export function takeOffer(
@@ -29,23 +33,25 @@ export function takeOffer(
   streamTarget?: string,
 ): ClientSocket | undefined {
   const { sockets } = server;
-  // What looked like a refusal may have been the end of the node.
+  // No offer, or no response: an earlier failed upgrade may have been a crash of the node and not a
+  // refusal, so clear the backoff.
   if (offer === null) sockets.refusal = undefined;
   if (offer !== 'calls' && offer !== 'streams') return undefined;
   const { refusal, shared, openedAgeMs } = sockets;
   if (shared?.isRetired === false) return shared;
   if ((refusal && refusal.ageMs() < refusal.forMs) || !canUseSockets()) return undefined;
+  // `isForStreams`: an earlier socket's greeting said `streams`, which overrides the offer.
   const isShared = offer === 'calls' && !sockets.isForStreams;
-  // A client that is made for a single call has no use for a socket.
+  // Wait for the second offer, because a client that makes a single call has no use for a socket.
   sockets.offerCount += 1;
-  const isDue = isShared && sockets.offerCount > 1 && !(openedAgeMs && openedAgeMs() < reopeningMs);
-  if (!streamTarget && !isDue) return undefined;
+  const shouldOpenShared = isShared && sockets.offerCount > 1 && !(openedAgeMs && openedAgeMs() < reopeningMs);
+  if (!streamTarget && !shouldOpenShared) return undefined;
   const onRefused = (): void => {
     const forMs = refusal ? doubled(refusal.forMs, 1, refusedMsMax) : refusedMsMin;
     sockets.refusal = { ageMs: stopwatch(), forMs };
   };
-  const onHello = (carried: SocketMode): void => {
-    if (!isShared || carried === 'calls') return;
+  const onHello = (mode: SocketMode): void => {
+    if (!isShared || mode === 'calls') return;
     sockets.isForStreams = true;
     sockets.shared?.retire();
   };
@@ -61,7 +67,7 @@ export function takeOffer(
     if (isShared) Object.assign(sockets, { shared: socket, openedAgeMs: stopwatch() });
     return socket;
   } catch {
-    // The policy of the page forbids it.
+    // The constructor throws if the browser forbids the address, as by a Content Security Policy.
     onRefused();
     return undefined;
   }

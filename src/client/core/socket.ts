@@ -37,7 +37,7 @@ interface SocketRequest extends SentRequest, Omit<PromiseWithResolvers<Reply>, '
   readonly sendByHttp: () => SentRequest;
   answer?: WholeReply;
   stream?: ReadableStreamDefaultController<Uint8Array>;
-  /** Bytes that have come, and for which the node has no new credit yet. */
+  /** Flow control: the bytes received since the client last sent the node a `credit` message. */
   owedBytes: number;
 }
 
@@ -68,7 +68,7 @@ export class ClientSocket {
       try {
         this.#receive(typeof data === 'string' ? data : new Uint8Array(data));
       } catch {
-        // No node sends this, so whatever else has answered gets no further request.
+        // A malformed message: the peer is not a node, so treat the socket as refused.
         this.#hasAnswered = false;
         this.#fail();
       }

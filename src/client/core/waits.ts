@@ -7,7 +7,10 @@ import { LongRequest } from './long-requests.ts';
 import { alarm, pause } from './runtime.ts';
 import { rankedFor, type Server } from './servers.ts';
 
-/** Milliseconds between two waits for which a client keeps its rank (long-requests.ts). */
+/**
+ * Milliseconds after its last long poll for which a client keeps its rank among the tabs that
+ * compete for connections (long-requests.ts).
+ */
 const lingerMs = 1_000;
 
 export class Waits {

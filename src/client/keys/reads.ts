@@ -59,7 +59,7 @@ class Get implements Request<Found> {
     return keyPath(this.#name, consistencyQuery(this.operation()));
   }
 
-  /** A linearizable read keeps the promises of all others. */
+  /** The fallback for earlier releases is a linearizable read, which satisfies every level. */
   plainPath(): string {
     return keyPath(this.#name, {});
   }
@@ -116,19 +116,19 @@ async function* pagesOf(
   const { prefix, from, before, consistency } = options;
   checkConsistency(options);
   const freshness = { ...consistencyQuery(options), consistency: consistency ?? 'linearizable' };
-  const newer = { from, before, values: hasValues ? 'true' : undefined };
+  const newerParameters = { from, before, values: hasValues ? 'true' : undefined };
   // Earlier releases list only locally, and only by prefix.
-  const isPlain = Object.values(newer).every((each) => each === undefined);
+  const isPlain = Object.values(newerParameters).every((each) => each === undefined);
   const mayBeLocal = isPlain && (consistency === undefined || consistency === 'local');
   let { after } = options;
   do {
     const selection = { prefix, after, limit: pageKeys };
     const request: Request<Page> = {
       method: 'GET',
-      path: () => `/v1/kv${queryOf({ ...selection, ...newer, ...freshness })}`,
+      path: () => `/v1/kv${queryOf({ ...selection, ...newerParameters, ...freshness })}`,
       plainPath: mayBeLocal ? () => `/v1/kv${queryOf(selection)}` : undefined,
       isUnknown: ({ code, details }) =>
-        code === 'INVALID_ARGUMENT' && `${details.argument}` in newer,
+        code === 'INVALID_ARGUMENT' && `${details.argument}` in newerParameters,
       take: jsonWith('keys'),
     };
     const page = await callServers(caller, request, options);

@@ -24,8 +24,8 @@ import { queryOf } from '../protocol/paths.ts';
 import { watchRules } from './options.ts';
 
 /**
- * Connections in a row that end before they bring a new revision or last `healthyMs`; then the
- * watch fails.
+ * The watch fails after this many futile connections in a row. A connection is futile if it brings
+ * no new revision and lasts less than `healthyMs`.
  */
 export const futileConnectionsMax = 32;
 /** A node that cannot reach a partition ends its streams much sooner. */
@@ -141,7 +141,8 @@ async function* eventsOf(
     if (event !== undefined) heldEvents.push(event);
     heldChars += data.length;
     if (heldChars > heldCharsMax) throw malformedStream('too many changes without a revision');
-    // A list does not wait: if it is cut off, the next one begins with `reset`.
+    // Hold events back until one carries a revision. The initial listing is passed on at once,
+    // because if it is cut off, the next connection starts again with `reset`.
     if (revision === undefined && watch.revision !== undefined) continue;
     if (revision !== watch.revision || ageMs() >= healthyMs) watch.futileCount = 0;
     watch.revision = revision;

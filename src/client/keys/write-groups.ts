@@ -75,6 +75,7 @@ async function writeTogether(
       writes: operations,
     }),
     takeOutcome(fields) {
+      // `moved`: the range has changed, so nothing was written. No outcomes means "send alone".
       if (fields.moved !== true) return outcomesIn(fields, calls.length);
       keyLeaders?.forgetRange(range);
       return [];

@@ -52,7 +52,7 @@ const unsentCodes =
 /** The error for what `fetch` or the body of its answer has thrown. */
 export function noAnswer(url: string, cause: unknown): KommanderError {
   // Next.js throws from its `fetch` to stop rendering a page in advance, and then renders it for
-  // each request. It knows its error by `digest`.
+  // each request. It recognizes that error by its `digest`, so the field must be passed on.
   const { digest } = Object(cause) as { readonly digest?: unknown };
   if (typeof digest === 'string') {
     const options = { code: 'INVALID_OPTION', details: { option: 'fetch' }, cause } as const;
@@ -69,7 +69,7 @@ export function noAnswer(url: string, cause: unknown): KommanderError {
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }
 
-/** Whether the error comes from the state machine, which settles all attempts. */
+/** Whether the error comes from the state machine, and so is the final outcome of the call. */
 export function isVerdict({ code }: KommanderError): boolean {
   return code === 'CONDITION_FAILED' || code === 'KEY_NOT_FOUND' || code === 'STATE_FULL';
 }

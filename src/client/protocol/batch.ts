@@ -53,7 +53,9 @@ export interface RecipeOperation
   > {
   readonly op: 'recipe';
   readonly call: { readonly kind: string };
-  /** The node holds a query while the JSON of its answer is this text, but for at most `waitMs`. */
+  /**
+   * Long poll: the node answers once the JSON of the answer differs from this, or after `waitMs`.
+   */
   readonly unlike?: string;
   readonly waitMs?: number;
 }

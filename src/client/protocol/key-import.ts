@@ -1,7 +1,8 @@
 // Writes the keys of an import, for the client and for the server. One batch is written after the
 // other, so the last line of a key wins, and an error can say up to which line all is written. A
 // line that has already expired deletes its key, as it would have if it had been written a moment
-// earlier. To cancel only earlier lines, an import would have to remember all its keys.
+// earlier. This also deletes a key that existed before the import; avoiding that would mean
+// remembering every imported key.
 
 import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { Imported } from '../api.ts';

@@ -28,10 +28,12 @@ export interface KeyLine extends Expiry, InputPosition {
   readonly value: string | Uint8Array;
 }
 
-/** The fields of a line. The last four are those of a listing, and mean nothing to an import. */
+/** The fields of a line. `knownNames` adds four fields of a listing, which an import ignores. */
 const fieldNames = ['key', 'value', 'valueBase64', 'expiresAt', 'leased'];
 const knownNames = new Set([...fieldNames, 'partition', 'index', 'term', 'bytes']);
-/** In milliseconds this is in 1973, and in seconds far in the future. */
+/**
+ * Rejects times given in seconds: this is 1973 in milliseconds, but far in the future in seconds.
+ */
 const expiresAtMin = 1e11;
 /** A file that begins with more blanks than this is taken to be one of lines. */
 const headBytesMax = 1_024;
@@ -51,19 +53,19 @@ export function exportLine(listed: { readonly key: string } & ValueFields & Expi
 export async function* keyLines(source: ImportSource): AsyncGenerator<readonly KeyLine[], void> {
   let batch: KeyLine[] = [];
   let chars = 0;
-  // etcd leaves an empty value out, as `--keys-only` does with all. To import such a listing would
-  // empty every key, so a batch waits for the proof that the file has values.
+  // etcd omits an empty value, and `--keys-only` omits all values. Importing such a listing would
+  // empty every key, so no batch is yielded until at least one value has been seen.
   let hasValues = false;
   let valueless: InputPosition | undefined;
   try {
     for await (const items of itemsOf(source)) {
-      for (const { text, isOfEtcd, ...place } of items) {
-        const fields = objectIn(place, text);
+      for (const { text, isOfEtcd, ...position } of items) {
+        const fields = objectIn(position, text);
         if (!isOfEtcd && isEtcdEnvelope(fields)) continue;
         const isEncoded = isOfEtcd || 'mod_revision' in fields;
-        const found = keyLineOf(place, isEncoded ? fieldsOfEtcd(place, fields) : fields);
+        const found = keyLineOf(position, isEncoded ? fieldsOfEtcd(position, fields) : fields);
         hasValues ||= !isEncoded || typeof fields.value === 'string';
-        valueless = hasValues ? undefined : (valueless ?? (found.leased ? undefined : place));
+        valueless = hasValues ? undefined : (valueless ?? (found.leased ? undefined : position));
         batch.push(found);
         chars += text.length;
         if (batch.length < importBatch.linesMax && chars < importBatch.charsMax) continue;
@@ -110,40 +112,40 @@ function isEtcdEnvelope({ header, kvs, count: _count, more: _more, ...others }: 
 }
 
 /** Key and value are in base64. The revisions mean nothing in another store. */
-function fieldsOfEtcd(place: InputPosition, { key, value, lease }: Fields): Fields {
+function fieldsOfEtcd(position: InputPosition, { key, value, lease }: Fields): Fields {
   const valueBase64 = value ?? '';
   if (!isBase64(key) || !isBase64(valueBase64))
-    throw badLine(place, '"key" and "value" of etcd must be base64 with padding');
+    throw badLine(position, '"key" and "value" of etcd must be base64 with padding');
   try {
     const text = utf8Text(bytesIn({ valueBase64: key }) ?? new Uint8Array(0));
     return { key: text, valueBase64, leased: Number(lease ?? 0) !== 0 };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    throw badLine(place, `the key ${shownJson(key, 64)} is not UTF-8, which all keys must be here`);
+    throw badLine(position, `the key ${shownJson(key, 64)} is not UTF-8, which all keys must be here`);
   }
 }
 
-function lacksValues(place: InputPosition): KommanderError {
+function lacksValues(position: InputPosition): KommanderError {
   return badLine(
-    place,
+    position,
     `the keys have no values: run etcdctl without --keys-only, or, if they are empty, say so with jq '.kvs[].value //= ""'`,
   );
 }
 
-function keyLineOf(place: InputPosition, fields: Fields): KeyLine {
+function keyLineOf(position: InputPosition, fields: Fields): KeyLine {
   for (const name in fields) {
     if (knownNames.has(name)) continue;
-    throw badLine(place, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
+    throw badLine(position, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
   }
   const { key } = fields;
   const { keyBytesMax } = keyValueLimits;
   if (typeof key !== 'string' || key === '' || !fits(key, keyBytesMax))
-    throw badLine(place, `"key" must be a string of 1 to ${keyBytesMax} bytes of UTF-8`);
-  return { ...place, key, value: valueIn(place, fields), ...expiryIn(place, fields) };
+    throw badLine(position, `"key" must be a string of 1 to ${keyBytesMax} bytes of UTF-8`);
+  return { ...position, key, value: valueIn(position, fields), ...expiryIn(position, fields) };
 }
 
-function objectIn(place: InputPosition, text: string): Fields {
-  const advice = `each ${place.item ? 'item' : 'line'} must be one whole object, such as {"key":"a","value":"b"}`;
+function objectIn(position: InputPosition, text: string): Fields {
+  const advice = `each ${position.item ? 'item' : 'line'} must be one whole object, such as {"key":"a","value":"b"}`;
   let parsed: unknown;
   let reason = '';
   try {
@@ -155,37 +157,37 @@ function objectIn(place: InputPosition, text: string): Fields {
   if (isObject(parsed) && !Array.isArray(parsed)) return parsed;
   if (text.startsWith('['))
     throw badLine(
-      place,
+      position,
       `it begins an array in a file of lines; convert that part with jq -c '.[]'`,
     );
-  if (text === '{') throw badLine(place, `${advice}; convert the file with jq -c .`);
-  throw badLine(place, `it is not a JSON object${reason}; ${advice}`);
+  if (text === '{') throw badLine(position, `${advice}; convert the file with jq -c .`);
+  throw badLine(position, `it is not a JSON object${reason}; ${advice}`);
 }
 
 /** Tools that write tables as JSON put `null` in place of an absent field. */
-function valueIn(place: InputPosition, fields: Fields): string | Uint8Array {
+function valueIn(position: InputPosition, fields: Fields): string | Uint8Array {
   const [value, valueBase64] = [fields.value ?? undefined, fields.valueBase64 ?? undefined];
   if ((value === undefined) === (valueBase64 === undefined))
-    throw badLine(place, 'it needs either "value" or "valueBase64"');
+    throw badLine(position, 'it needs either "value" or "valueBase64"');
   if (valueBase64 !== undefined && !isBase64(valueBase64))
-    throw badLine(place, '"valueBase64" must be base64 with padding');
+    throw badLine(position, '"valueBase64" must be base64 with padding');
   if (value !== undefined && (typeof value !== 'string' || !value.isWellFormed()))
-    throw badLine(place, '"value" must be a string without lone surrogates; put JSON in quotes');
+    throw badLine(position, '"value" must be a string without lone surrogates; put JSON in quotes');
   const found = value ?? bytesIn({ valueBase64 });
   const { valueBytesMax } = keyValueLimits;
   if (found !== undefined && fits(found, valueBytesMax)) return found;
-  throw badLine(place, `the value has more than ${valueBytesMax} bytes`);
+  throw badLine(position, `the value has more than ${valueBytesMax} bytes`);
 }
 
-function expiryIn(place: InputPosition, { expiresAt, leased }: Fields): Expiry | undefined {
+function expiryIn(position: InputPosition, { expiresAt, leased }: Fields): Expiry | undefined {
   if (typeof (leased ?? false) !== 'boolean')
-    throw badLine(place, '"leased" must be true or false');
+    throw badLine(position, '"leased" must be true or false');
   if (leased === true) return { leased };
   if (expiresAt === undefined || expiresAt === null) return undefined;
   if (typeof expiresAt === 'number' && Number.isSafeInteger(expiresAt) && expiresAt >= expiresAtMin)
     return { expiresAt };
   const found = shownJson(expiresAt, 64);
-  throw badLine(place, `"expiresAt" must be whole milliseconds since 1970, but is ${found}`);
+  throw badLine(position, `"expiresAt" must be whole milliseconds since 1970, but is ${found}`);
 }
 
 function fits(value: string | Uint8Array, bytesMax: number): boolean {

@@ -64,7 +64,7 @@ export interface ServiceOutcome {
 }
 
 export interface CommandGroupOutcome extends Pick<ServiceOutcome, 'hint'> {
-  /** Null for a call that no attempt of this group writes. The client then sends it alone. */
+  /** Null for a call that the node has left out of the group. The client then sends it alone. */
   readonly result: readonly (Verdict | null)[];
 }
 

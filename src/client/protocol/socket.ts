@@ -42,6 +42,11 @@ export type ClientLine =
   | readonly [kind: 'credit', id: number, bytes: number]
   | readonly [kind: 'cancel', id: number];
 
+/**
+ * `hello` comes first, and `alive` is a heartbeat. A response is either one `answer`, or a `head`
+ * followed by `piece`s and then `end` or `abort`. `unbegun`: the request has not started, and can
+ * be resent.
+ */
 export type NodeLine =
   | readonly [kind: 'hello', carried: SocketMode]
   | readonly [kind: 'alive']

@@ -50,9 +50,9 @@ export interface Notice {
   /** A live query's answer, or a subscription's item without its cursor; encoded by `packValue`. */
   readonly value?: string;
   /**
-   * For a subscription, where it stands. That also comes without an item, so that after a quiet
-   * time the subscription can continue at another node. For a live query, the digest of a long
-   * answer; the answer is left out if the client has it.
+   * For a subscription, its position. It is also sent without an item, so that an idle subscription
+   * can resume at another node. For a live query, the digest of a long answer; the answer is left
+   * out if the client has it.
    */
   readonly cursor?: string;
   /** The source has ended. Only the refusal of a query has a `cause`. */

@@ -34,10 +34,10 @@ export function placeText({ line, item }: InputPosition): string {
   return item === undefined ? `line ${line}` : `line ${line}, item ${item}`;
 }
 
-export function badLine(place: InputPosition, problem: string): KommanderError {
-  return new KommanderError(`${placeText(place)}: ${problem}`, {
+export function badLine(position: InputPosition, problem: string): KommanderError {
+  return new KommanderError(`${placeText(position)}: ${problem}`, {
     code: 'INVALID_LINE',
-    details: { line: place.line },
+    details: { line: position.line },
   });
 }
 

@@ -37,14 +37,17 @@ const unanswered: State = {
 
 export class LiveStores {
   readonly #stream: ClientStream;
-  /** Absent in server-side rendering, where a store shows what the browser's will at first. */
-  readonly #admit: RegisterReader | undefined;
+  /**
+   * Absent in server-side rendering, where a store keeps the initial state, as a browser first
+   * does.
+   */
+  readonly #registerReader: RegisterReader | undefined;
   /** The stores that have subscribers, by the JSON of their requests. */
   readonly #followed = new Map<string, { store: LiveStore<unknown>; reader: StoreReader }>();
 
-  constructor(stream: ClientStream, admit: RegisterReader | undefined) {
+  constructor(stream: ClientStream, registerReader: RegisterReader | undefined) {
     this.#stream = stream;
-    this.#admit = admit;
+    this.#registerReader = registerReader;
   }
 
   storeOf(request: StreamRequest): LiveStore<unknown> {
@@ -64,7 +67,7 @@ export class LiveStores {
     const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
     // The listener is wrapped, so that one function that subscribes twice has two entries.
     const wrapper: Listener = (state) => listener(state);
-    if (this.#admit !== undefined) reader.begin(this.#admit);
+    if (this.#registerReader !== undefined) reader.begin(this.#registerReader);
     reader.listeners.add(wrapper);
     notify(wrapper, reader.state);
     return () => {
@@ -91,7 +94,7 @@ class StoreReader implements Reader {
   /** Present while it is in the stream. */
   #release: (() => void) | undefined;
   #cancelGrace: (() => void) | undefined;
-  /** Why it has no node. */
+  /** The error with which the reader has lost its connection. */
   #reason: KommanderError | undefined;
 
   constructor(stream: ClientStream, request: StreamRequest) {
@@ -100,10 +103,10 @@ class StoreReader implements Reader {
   }
 
   /** Joins the stream, unless it is there. */
-  begin(admit: RegisterReader): void {
+  begin(registerReader: RegisterReader): void {
     if (this.#release !== undefined) return;
     try {
-      this.#release = admit(this);
+      this.#release = registerReader(this);
     } catch (error) {
       return this.onEnd(error);
     }

@@ -117,8 +117,9 @@ async function call(
   if (sequence !== undefined && idempotencyKey === undefined)
     throw invalidOption('sequence', 'needs idempotencyKey');
   const isCommand = (): boolean => remote.names.get(name)?.isQuery === false;
-  const isKnown = isCommand();
-  if (isKnown) passGuards(name);
+  const isKnownCommand = isCommand();
+  // A guard throws if a command is not allowed here, as inside a workflow step.
+  if (isKnownCommand) passGuards(name);
   const input = packInput(rawInput);
   const packed = {
     name,
@@ -133,7 +134,7 @@ async function call(
       ? remote.callInGroup(packed, limits)
       : callAlone(remote, packed, callOptions, limits),
   );
-  if (!isKnown && isCommand()) passGuards(name);
+  if (!isKnownCommand && isCommand()) passGuards(name);
   if (finalResult.error !== undefined) throw finalResult.error;
   return finalResult.value;
 }

@@ -42,8 +42,8 @@ export class ServiceRanges {
       return;
     }
     this.#keyRouting = parts[1] as KeyRouting;
-    const apart = this.#ranges.filter((old) => old.endHash <= fromHash || old.fromHash >= endHash);
-    this.#ranges = [...apart, { text, fromHash, endHash, version, leader }];
+    const nonOverlapping = this.#ranges.filter((old) => old.endHash <= fromHash || old.fromHash >= endHash);
+    this.#ranges = [...nonOverlapping, { text, fromHash, endHash, version, leader }];
   }
 
   /** Until the next answer about the range, its commands go alone. */

@@ -46,33 +46,33 @@ const subscribeRules: OptionTable<RemoteSubscribeOptions> = {
 
 export class StreamReaders {
   readonly #stream: ClientStream;
-  readonly #packInput: (given: unknown) => string;
+  readonly #packInput: (input: unknown) => string;
   readonly #stores: LiveStores;
   readonly #open = new Set<Reader>();
   /** The bytes that the open readers take up in the request for a stream. */
   #byteCount = 0;
   #closed: KommanderError | undefined;
 
-  constructor(caller: Caller, packInput: (given: unknown) => string) {
+  constructor(caller: Caller, packInput: (input: unknown) => string) {
     this.#stream = new ClientStream(caller);
     this.#packInput = packInput;
-    const admit = (reader: Reader) => this.#admit(reader);
+    const admit = (reader: Reader) => this.#register(reader);
     this.#stores = new LiveStores(this.#stream, caller.servers.lacksPage ? undefined : admit);
   }
 
   /** @throws INVALID_ARGUMENT */
-  follow({ service, name }: QueryName, given: unknown): LiveStore<unknown> {
-    return this.#stores.storeOf({ kind: 'live', service, name, input: this.#packInput(given) });
+  follow({ service, name }: QueryName, input: unknown): LiveStore<unknown> {
+    return this.#stores.storeOf({ kind: 'live', service, name, input: this.#packInput(input) });
   }
 
   live(
     { service, name }: QueryName,
-    given: unknown,
+    input: unknown,
     options: FollowOptions = {},
   ): AsyncGenerator<unknown, void> {
     return this.#iterate(options, () => {
       checkOptions(options, callRules);
-      return { kind: 'live', service, name, input: this.#packInput(given) };
+      return { kind: 'live', service, name, input: this.#packInput(input) };
     });
   }
 
@@ -113,7 +113,7 @@ export class StreamReaders {
     const { signal, timeoutMs = defaultTimeoutMs } = options;
     const follower = new BufferedReader(this.#stream, request, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
-    const release = this.#admit(follower);
+    const release = this.#register(follower);
     // A signal that is aborted already is handled below, once `onRelease` is set.
     const forget = signal?.aborted ? undefined : onAbort(signal, abort);
     leaving.addEventListener('abort', abort);
@@ -140,7 +140,7 @@ export class StreamReaders {
    * @returns the function that releases it
    * @throws QUEUE_FULL, NODE_CLOSED
    */
-  #admit(reader: Reader): () => void {
+  #register(reader: Reader): () => void {
     const { sourcesMax, bodyBytesMax } = streamLimits;
     const request = reader.source();
     const byteCount = new TextEncoder().encode(JSON.stringify(request)).length;
@@ -161,7 +161,7 @@ export class StreamReaders {
 
 /** One live query or subscription, with what it has got and its reader has not taken. */
 class BufferedReader implements Reader {
-  /** From its first notice on. */
+  /** Whether it waits out a refused token or a full node. True from its first notice on. */
   isPatient = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;

@@ -32,14 +32,16 @@ import { decodeFinalResult } from './calls.ts';
 /** A live query or a subscription, as the stream sees it. */
 export interface Reader {
   /**
-   * Whether it waits for a valid token, or for room on a node. A reader that has never been served
-   * does not, because such a refusal then shows a mistake.
+   * Whether it keeps waiting when its token is refused or a node is at capacity. A reader that has
+   * never been served fails instead, because the refusal then points to a misconfiguration.
    */
   readonly isPatient: boolean;
   /** The request that resumes it from its current cursor. */
   source(): Omit<StreamSource, 'id'>;
   onNotice(value: string | undefined, cursor: string | undefined): void;
-  /** It has lost its node, until the next notice. */
+  /**
+   * The reader is disconnected, until its next notice (a message from the node for this reader).
+   */
   onGap(reason: KommanderError | undefined): void;
   onEnd(error: KommanderError): void;
 }
@@ -51,11 +53,11 @@ const healthyMs = 15_000;
  * tried.
  */
 const moveMs = 1_000;
-/** The same if the node had no room for the reader, or its hook `authorize` has thrown. */
+/** The same if the node was at capacity, or its hook `authorize` has thrown. */
 const slowMoveMs = 4_000;
 /** Milliseconds of silence after which a node counts as lost. It speaks every five seconds. */
 const silenceMs = 12_000;
-/** Milliseconds between two connections of a browser that has no network, until it has one. */
+/** Milliseconds between reconnects while the browser is offline. Coming online ends the pause. */
 const offlineMs = 40_000;
 /** Milliseconds for the answer to a change, the request that adds or removes readers. */
 const changeMsMax = 2_000;
@@ -109,7 +111,7 @@ export class ClientStream {
     this.#connection?.added.add(reader);
     this.#connection?.unserved.add(reader);
     if (this.#isPolling) this.#pausing.abort();
-    if (this.#isRunning) void this.#change();
+    if (this.#isRunning) void this.#sendChanges();
     else void this.#run();
   }
 
@@ -124,7 +126,7 @@ export class ClientStream {
       connection.readers.delete(id);
       connection.removed.push(id);
     }
-    if (this.#readers.size > 0) return void this.#change();
+    if (this.#readers.size > 0) return void this.#sendChanges();
     connection?.ending.abort();
     this.#pausing.abort();
   }
@@ -226,7 +228,7 @@ export class ClientStream {
       if (event.event === 'failure') throw errorIn(server.url, 200, event.data ?? '');
       if (event.event === 'open') {
         connection.stream = event.data ?? '';
-        void this.#change();
+        void this.#sendChanges();
       } else if (event.event === undefined) takeNotice(connection, event, this.#moveToFallback);
     }
     const message = `the stream from ${server.url} has ended or fallen silent: check the node, and that any proxy passes streams on`;
@@ -240,7 +242,7 @@ export class ClientStream {
   };
 
   /** Never rejects. */
-  async #change(): Promise<void> {
+  async #sendChanges(): Promise<void> {
     const connection = this.#connection;
     if (connection?.stream === undefined || connection.isChanging) return;
     const { stream, added, ending } = connection;
@@ -268,8 +270,8 @@ export class ClientStream {
       const token = tokenOf(caller);
       const limits = { signal: ending.signal, timeoutMs: changeMsMax };
       if (typeof token === 'object')
-        return await withToken(caller, token, limits, (own) =>
-          this.#trySendChange(connection, change, own),
+        return await withToken(caller, token, limits, (callerWithToken) =>
+          this.#trySendChange(connection, change, callerWithToken),
         );
       for (let count = 0; count <= tryCount; count++) {
         const message = { method: 'POST', path: streamPath, body };
@@ -281,7 +283,7 @@ export class ClientStream {
         if (isChanged !== false) return isChanged === true;
       }
     } catch {
-      // The next connection meets the error again if it lasts, and reports it.
+      // If the error persists, the next connection gets it too, and reports it.
     } finally {
       cancel();
     }
@@ -326,7 +328,7 @@ function sourcesOf(connection: Connection, readers: Iterable<Reader>): StreamSou
 function takeNotice(
   connection: Connection,
   { data = '' }: SentEvent,
-  passOn: (reader: Reader) => void,
+  moveToFallback: (reader: Reader) => void,
 ): void {
   const { readers, server, ending } = connection;
   const { id, value, cursor, error: fields } = fieldsIn(data);
@@ -340,7 +342,7 @@ function takeNotice(
     decodeFinalResult(Object(fields))?.error ?? malformedStream('an error that cannot be read');
   // A reader whose service or query this node lacks moves to a further stream. The first reader
   // never does, so there are never more streams than readers.
-  if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
+  if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return moveToFallback(reader);
   const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';
   if (needsPatience ? !reader.isPatient : !isTransientStreamError(error))
     return reader.onEnd(error);

@@ -7,7 +7,7 @@ import { checkPatience, type PatienceOptions } from './state-waits.ts';
 export interface Stoppable {
   /** Aborted when no further work may begin. */
   readonly stopping: AbortController;
-  /** Aborted when the work that is under way has had its time. */
+  /** Aborted when the grace period for running work is over. */
   readonly givingUp: AbortController;
   readonly ended: Promise<unknown>;
 }
@@ -21,15 +21,15 @@ export interface Stoppable {
 export async function stopGracefully(
   context: Context,
   { stopping, givingUp, ended }: Stoppable,
-  patience: PatienceOptions = {},
+  stopOptions: PatienceOptions = {},
 ): Promise<void> {
-  checkPatience(patience);
+  checkPatience(stopOptions);
   stopping.abort();
   const giveUp = (): void => givingUp.abort();
-  const timer = context.clock.setTimer(patience.timeoutMs ?? 30_000, giveUp);
-  const stopListening = onAbort(patience.signal, giveUp);
+  const timer = context.clock.setTimer(stopOptions.timeoutMs ?? 30_000, giveUp);
+  const stopListening = onAbort(stopOptions.signal, giveUp);
   const over = Promise.race([ended, whenAborted(givingUp.signal)]);
-  if (patience.timeoutMs !== undefined) await over;
+  if (stopOptions.timeoutMs !== undefined) await over;
   else if (!(await whileReachable(context, over))) giveUp();
   timer.cancel();
   stopListening();

@@ -46,7 +46,7 @@ export function longPollingLink(remote: RemoteLink): Link {
     try {
       polled.news = { answer: await remote.awaitChange(polled.call, unlike, ended) };
     } catch (error) {
-      // The next attempt meets the error itself if it lasts.
+      // If the error persists, the next attempt gets it too.
       ignoreFailure(error);
       await sleep(remote.clock, pollMs, ended);
     }
@@ -56,28 +56,28 @@ export function longPollingLink(remote: RemoteLink): Link {
   return {
     ...remote,
     async query(call, options) {
-      const questions = options?.signal && followed.get(options.signal);
-      if (questions === undefined) return await remote.query(call, options);
+      const attemptQueries = options?.signal && followed.get(options.signal);
+      if (attemptQueries === undefined) return await remote.query(call, options);
       const key = JSON.stringify(call);
-      const polled = questions.present.get(key) ??
-        questions.earlier.get(key) ?? { call, answerText: '' };
+      const polled = attemptQueries.present.get(key) ??
+        attemptQueries.earlier.get(key) ?? { call, answerText: '' };
       const news = options?.consistency === 'local' ? polled.news : undefined;
       polled.news = undefined;
       const answer = news === undefined ? await remote.query(call, options) : news.answer;
       polled.answerText = answerText(answer);
-      questions.present.set(key, polled);
+      attemptQueries.present.set(key, polled);
       return answer;
     },
     follow(signal, wake): Following {
-      const questions: AttemptQueries = { earlier: new Map(), present: new Map() };
+      const attemptQueries: AttemptQueries = { earlier: new Map(), present: new Map() };
       let ending: AbortController | undefined;
-      followed.set(signal, questions);
+      followed.set(signal, attemptQueries);
       return {
         rest() {
           ending ??= new AbortController();
-          const { present } = questions;
-          questions.earlier = present;
-          questions.present = new Map();
+          const { present } = attemptQueries;
+          attemptQueries.earlier = present;
+          attemptQueries.present = new Map();
           if (present.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
           for (const polled of present.values())
             if (polled.heldText !== polled.answerText) void hold(polled, ending.signal).then(wake);

@@ -34,7 +34,7 @@ export function drainJobs(
 ): { count: number; isDone: boolean } {
   const { queue } = scope;
   const { ready, extension } = queue;
-  const isDue = ({ id }: StoredItem): boolean => id <= throughId;
+  const shouldDrain = ({ id }: StoredItem): boolean => id <= throughId;
   const removed: StoredItem[] = [];
   let length = 0;
   const hasRoom = (): boolean =>
@@ -45,7 +45,7 @@ export function drainJobs(
   };
   const drain = (list: ItemList): void => {
     while (hasRoom()) {
-      const items = shiftWhile(list, isDue);
+      const items = shiftWhile(list, shouldDrain);
       if (items.length === 0) return;
       for (const item of items) recordRemoved(item);
     }
@@ -53,11 +53,11 @@ export function drainJobs(
   for (const [dueMs, list] of extension?.delayed ?? []) {
     if (!hasRoom()) break;
     const [first] = itemsOf(list);
-    if (first !== undefined && isDue(first)) changeDelayed(scope, dueMs, drain);
+    if (first !== undefined && shouldDrain(first)) changeDelayed(scope, dueMs, drain);
   }
   const delayedCount = removed.length;
   for (const [position, item] of ready) {
-    if (!hasRoom() || !isDue(item)) break;
+    if (!hasRoom() || !shouldDrain(item)) break;
     ready.delete(position);
     recordRemoved(item);
   }

@@ -1,7 +1,7 @@
 // Stores the jobs of a queue and moves them between states. A job is delayed, ready, taken or
-// failed; a taken job lives in its lease. In version 1 a job is only ready or taken, and the state
-// has the shape that earlier releases know. What version 2 adds is in the queue's `extension`.
-// `log` (the log's time and timers) is undefined in version 1.
+// failed; a taken job lives in its lease. In version 1 of the recipes' state machine a job is only
+// ready or taken, and the state has the shape that earlier releases know. What version 2 adds is in
+// the queue's `extension`. `log` (the log's time and timers) is undefined in version 1.
 
 import { pauseAfterAttempt } from '../library.ts';
 import { aName, aNumber, type Log, laterOperation, type Operation, runAt } from '../operation.ts';
@@ -17,7 +17,7 @@ export interface QueueScope {
   readonly log: Log | undefined;
 }
 
-/** In version 2, ready jobs beyond this number are packed. */
+/** From version 2 on, ready jobs beyond this number are packed into pages of JSON (`list.ts`). */
 const unpackedMax = 1_024;
 /** Delays end at multiples of these milliseconds, so that many jobs share a timer. */
 const dueStepMs = 10;
@@ -142,7 +142,9 @@ export function removeFailedItem({ state, queue }: QueueScope, id: number): Stor
   return failure?.item;
 }
 
-/** Forgets a job that is in no other place any more, and with the last job its queue. */
+/**
+ * Accounts for a job that was already removed from its list or lease. Deletes the queue if empty.
+ */
 export function dropItem({ state, name, queue }: QueueScope, item: StoredItem): void {
   const { extension } = queue;
   resize(state, -itemSize(name, item));

@@ -51,7 +51,9 @@ export interface HeldLease<Grant> {
   readonly forget: () => void;
 }
 
-/** The most milliseconds for the renewal that tells a step of the wall clock from a suspend. */
+/**
+ * Time limit of the renewal that checks whether a wall-clock jump was a suspend or a clock change.
+ */
 const clockCheckMsMax = 1_000;
 
 /**
@@ -63,7 +65,7 @@ export async function obtain<Grant extends { readonly token: number }>(
   { name, leaseMs, options = {} }: LeaseRequest & { readonly options: WaitOptions | undefined },
   write: (limits: WaitOptions) => Promise<Grant | undefined>,
 ): Promise<HeldLease<Grant> | undefined> {
-  // With an idempotency key, two callers would get one lease.
+  // This rejects `idempotencyKey`, with which two callers could get the same lease.
   checkPatience(options);
   const { signal, ...limits } = options;
   if (signal?.aborted) throw aborted(signal);
@@ -76,7 +78,8 @@ export async function obtain<Grant extends { readonly token: number }>(
     if (grant === undefined) return undefined;
     const { token } = grant;
     try {
-      // The write has waited, for a leader perhaps, and too little of the lease is certain.
+      // The write was slow, as during an election, so much of the lease may be gone. Renew it
+      // first.
       if (elapsedMs(context.clock, sent) > leaseMs / 4) {
         sent = momentOf(context.clock);
         if (!(await send(context, renew, { name, token }, { timeoutMs: leaseMs })))
@@ -129,7 +132,7 @@ function hold(
     return !signal.aborted;
   }
 
-  /** Polls, because no timer fires when a machine resumes. */
+  /** Polls, because no timer fires when a suspended host resumes. */
   function watchTime(): void {
     const nowMs = clock.monotonicMs();
     if (!isOver()) wallExpirySeenMs = undefined;

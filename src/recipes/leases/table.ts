@@ -43,7 +43,7 @@ export function checkLeaseLimit(state: State): void {
   if (state.leases.size >= limits.leasesMax) throw stateFull('leasesMax');
 }
 
-/** Names a lease. Callers of 0.2.0 give no name; the server requires it. */
+/** Identifies a lease. Callers of release 0.2.0 give no name; the HTTP server requires it. */
 export interface LeaseId {
   readonly name?: string | undefined;
   readonly token: number;

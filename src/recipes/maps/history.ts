@@ -65,8 +65,8 @@ function noteDropped(state: State, { name, revision }: StoredChange): void {
 }
 
 /**
- * Lets the revisions continue after `floor`. The history moves up with them, so that its positions
- * stay consecutive.
+ * After a restore or recovery, makes the revisions continue after `floor`. The history moves up
+ * with them, so that its positions stay consecutive.
  */
 export function skipRevisions(state: State, floor: number): void {
   const moved = [...state.history];

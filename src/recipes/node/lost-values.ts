@@ -20,8 +20,8 @@ export function skipLostValues(state: State, { index, timestamp }: CommandEntry)
   if (epoch <= (state.era ?? 0)) return;
   state.era = epoch;
   const last = Math.max(state.lastToken, state.lastItemId, state.revision);
-  // Two clusters from one backup share nothing but the time, and no counter gains a million per
-  // second.
+  // Jump to the time in microseconds. No counter grows by a million per second, so that exceeds
+  // every value issued so far, even by another cluster that was restored from the same backup.
   const microseconds = timestampWallMs(timestamp) * 1_000;
   const isTimeUsable = last < microseconds && microseconds < microsecondsMax;
   const floor = isTimeUsable ? microseconds : last + fallbackSkip + (index % fallbackSkip);

@@ -50,7 +50,7 @@ export function linkOf(
    * Migrates the partition to the version that the command needs, and then writes the command. A
    * replica of an earlier release would stop at a command of a later version, or skip it.
    */
-  async function switchFirst(
+  async function migrateThenWrite(
     call: OperationCall,
     options: RecipeWriteOptions = {},
   ): Promise<unknown> {
@@ -62,12 +62,13 @@ export function linkOf(
       timeoutMs: Math.max(1, timeoutMs - (clock.monotonicMs() - beganMs)),
       ...(signal && { signal }),
     });
-    // A read waits for a partition that does not exist yet.
+    // A dummy query, because a read waits until an on-demand partition exists.
     await partition.query(
       'run',
       { kind: 'lock.holder', name: '-' } as OperationCall,
       remainingLimits(),
     );
+    // Skip the migration to version 3 if the command would change nothing.
     if (version === 3) {
       const asking = partition.query(
         'run',
@@ -88,10 +89,10 @@ export function linkOf(
     clock,
     ownerId: node.nodeId,
     write: (call, options) =>
-      (neededBy(call) <= knownVersion ? replicate : switchFirst)(call, withBeganMs(options)),
+      (neededBy(call) <= knownVersion ? replicate : migrateThenWrite)(call, withBeganMs(options)),
     query: (call, options) => partition.query('run', call, options),
-    // A write may succeed once memory is free, but a replica that had no memory for its snapshot
-    // stays stopped.
+    // Which errors are transient. After MEMORY_FULL a write may succeed once memory is free, but a
+    // replica that had no memory for its snapshot stays stopped.
     mayPass({ code, retryable }) {
       if (code !== 'MEMORY_FULL') return retryable;
       const [status] = node.status({ fromPartition: partition.partitionId, limit: 1 }).partitions;

@@ -30,9 +30,9 @@ export const exchangeLimits = {
 } as const;
 
 /**
- * A job that has lost so many attempts with the lease of its worker is a suspect: it may kill its
- * process. A lease holds only one suspect, so such a job costs no other job more attempts than
- * this.
+ * A job whose worker's lease has expired this often is a suspect: it may be crashing its workers. A
+ * lease holds at most one suspect, so such a job wastes at most this many attempts of any other
+ * job.
  */
 const suspectLostCount = 2;
 /** Milliseconds for which a suspect is delayed if the lease already holds another. */
@@ -155,7 +155,7 @@ function takeItems(scope: QueueScope, batch: StoredBatch, count: number): void {
       hasSuspect ??= [...batch.items.values()].some(isSuspect);
       if (hasSuspect) {
         restoreItem(scope, item, suspectDelayMs);
-        // To delay all other suspects too would leave one job for each delay.
+        // Stop here: delaying all other suspects too would let only one of them run per delay.
         break;
       }
       hasSuspect = true;
@@ -163,7 +163,8 @@ function takeItems(scope: QueueScope, batch: StoredBatch, count: number): void {
     batch.items.set(item.id, item);
     batch.lastIds.push(item.id);
   }
-  // The lease may be older than that of a job's previous holder.
+  // Issue a new fencing token, because this lease's own token may be lower than that of a job's
+  // previous holder.
   scope.state.lastToken += 1;
   batch.jobToken = scope.state.lastToken;
 }

@@ -30,7 +30,7 @@ export interface WorkerState<Value> {
   change: PromiseWithResolvers<void> | undefined;
 }
 
-/** The lists have the jobs that are not reported yet. */
+/** The work under one lease. `done`, `failed` and `unstarted` have the jobs yet to be reported. */
 interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   readonly unstarted: number[];
   readonly lease: Lease;
@@ -73,10 +73,10 @@ export async function workUnderLease<Value>(
   const { lease, grant, forget } = heldLease;
   const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
   const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
-  let isOver = false;
+  let hasLeaseEnded = false;
   startJobs(worker, work, grant);
-  for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !isOver); ) {
-    if (isOver || (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))) {
+  for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded); ) {
+    if (hasLeaseEnded || (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))) {
       await nextChangeOf(worker);
       continue;
     }
@@ -94,7 +94,7 @@ export async function workUnderLease<Value>(
     );
     if (answer !== undefined) startJobs(worker, work, answer, done.length + failed.length > 0);
     else forget();
-    isOver = answer === undefined;
+    hasLeaseEnded = answer === undefined;
   }
   forget();
 }

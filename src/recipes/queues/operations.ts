@@ -70,7 +70,10 @@ export const removeFailed: Operation<QueueName & { id: number }, boolean> = fail
   dropItem,
 );
 
-/** Workers wait for this answer, also those of releases that cannot pause a queue. */
+/**
+ * Reports no ready jobs for a paused queue. Workers wait for this answer, so even those of releases
+ * that know nothing of pausing stay idle.
+ */
 export const size: Operation<QueueName, QueueSize> = operation(
   'queue.size',
   { name: aName },

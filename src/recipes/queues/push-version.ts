@@ -49,6 +49,7 @@ export async function pushJob(
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
   const pushes = partOf(context, newPushes);
   const { name, value } = job;
+  // Batch only while other writes are in flight, and only pushes without write options.
   if (context.writeCount > 0 && Object.keys(limits).length === 0) {
     if (!pushes.isSwitched) learnOfSwitch(context, pushes, name).catch(ignoreFailure);
     // The caller may change the value as soon as this call returns.
@@ -98,7 +99,8 @@ async function learnOfSwitch(context: Context, pushes: Pushes, name: string): Pr
   if (nowMs < pushes.askedMs + versionCheckIntervalMs) return;
   pushes.askedMs = nowMs;
   if (!(await ask(context, switched, { name }, { consistency: 'local' }))) return;
-  // A link checks the version before its first such command, which later pushes could overtake.
+  // The first command of version 2 waits for a version check, so later pushes could overtake it.
+  // Send an empty batch first, to get that check done.
   await send(context, addAll, { name, jobs: [] });
   pushes.isSwitched = true;
 }

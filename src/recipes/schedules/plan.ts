@@ -45,9 +45,9 @@ export function dueTimesOf(cron: string, timeZone: string): DueTimes {
   checked('timeZone', () => new Intl.DateTimeFormat('en', { timeZone }));
   const parsed = checked('cron', () => {
     const { length } = cron.trim().split(/\s+/);
-    const isCounted = length === 5 || length === 6 || cron.trim().startsWith('@');
+    const hasValidFieldCount = length === 5 || length === 6 || cron.trim().startsWith('@');
     // The parser would take a date for a single run, and its own error offers seven fields.
-    if (cron.includes(':') || !isCounted)
+    if (cron.includes(':') || !hasValidFieldCount)
       throw new Error('write five or six fields, such as "30 2 * * *"');
     const options = { mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' } as const;
     return new Cron(cron, { ...options, timezone: timeZone });
@@ -88,27 +88,27 @@ export function nextStep(
   }
 
   if (nextMs > nowMs) return undefined;
-  const through = (ms: number): Step => ({
+  const stepThrough = (ms: number): Step => ({
     throughMs: ms,
-    nextMs: times.after(Math.max(ms, ownReadingOf(nextMs, times))),
+    nextMs: times.after(Math.max(ms, localDueTimeOf(nextMs, times))),
   });
   if (running.length >= (policy.overlap === 'allow' ? runsMax : 1)) {
     // A time that was due before the run began is only late, and waits for its turn.
     const isOverlap = running.every(({ startedMs }) => startedMs < nextMs);
-    return policy.overlap === 'skip' && isOverlap ? through(nowMs) : undefined;
+    return policy.overlap === 'skip' && isOverlap ? stepThrough(nowMs) : undefined;
   }
   const isPassedOver = policy.missed !== 'all' && isMissed(nextMs);
   const dueMs = isPassedOver ? Math.max(nextMs, times.latest(nowMs) ?? 0) : nextMs;
-  return isSkipped(dueMs) ? through(nowMs) : { ...through(dueMs), dueMs };
+  return isSkipped(dueMs) ? stepThrough(nowMs) : { ...stepThrough(dueMs), dueMs };
 }
 
 /**
  * A caller with other time zone data may have computed `dueMs`. If this caller finds no such due
  * time, but one shortly after it, both mean the same time of day, which must not run twice.
  */
-function ownReadingOf(dueMs: number, times: DueTimes): number {
-  const ownMs = times.after(dueMs - 1);
-  return ownMs - dueMs <= zoneErrorMs ? ownMs : dueMs;
+function localDueTimeOf(dueMs: number, times: DueTimes): number {
+  const localMs = times.after(dueMs - 1);
+  return localMs - dueMs <= zoneErrorMs ? localMs : dueMs;
 }
 
 function checked<Result>(argument: string, compute: () => Result): Result {

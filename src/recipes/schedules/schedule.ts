@@ -122,8 +122,8 @@ function startSchedule(
   const serving = serveSchedule(caller).finally(() => context.stops.delete(stop));
   context.stops.add(stop);
 
-  function stop(patience?: PatienceOptions): Promise<void> {
-    return stopGracefully(context, { stopping, givingUp, ended: serving }, patience);
+  function stop(stopOptions?: PatienceOptions): Promise<void> {
+    return stopGracefully(context, { stopping, givingUp, ended: serving }, stopOptions);
   }
 
   async function status(options?: ReadOptions): Promise<ScheduleStatus | undefined> {
@@ -148,13 +148,13 @@ async function statusOf(
 
 export function scheduleStatusOf(view: ScheduleView): ScheduleStatus {
   const { name, cron, timeZone, nextMs, running } = view;
-  const lost = view.interrupted.at(-1);
+  const interruptedRun = view.interrupted.at(-1);
   return {
     name,
     cron,
     timeZone,
     nextMs,
     running,
-    last: lost === undefined ? view.last : { ...lost, outcome: 'interrupted' },
+    last: interruptedRun === undefined ? view.last : { ...interruptedRun, outcome: 'interrupted' },
   };
 }

@@ -44,8 +44,9 @@ export const aScheduleName: v.GenericSchema<string> = v.pipe(
 );
 
 /**
- * A caller that starts replaces another expression at once. Any other caller only challenges that
- * expression, and replaces it if none of its callers answers by this command.
+ * Stores, confirms or challenges a cron expression. A caller that is starting (`isStart`) replaces
+ * a different expression at once. A running caller only challenges it, and replaces it if no caller
+ * confirms it with this command within `answerMsMax`.
  */
 export const define: Operation<Definition & { isStart: boolean }, void> = laterOperation(
   'schedule.define',
@@ -161,8 +162,10 @@ export const scheduleOperations: Operations = {
 };
 
 /**
- * Schedules go by the timestamps, because `log.timeMs` stays ahead for long after a wrong clock has
- * been corrected. It then runs slowly, so the timer is set too early, and again when it fires.
+ * Advances the schedule's revision and time, and sets the timer for its next due time. Schedules
+ * use the entries' timestamps and not `log.timeMs`, which stays ahead for long after a wrong clock
+ * has been corrected. While it is ahead it runs slowly, so the timer is deliberately set early, and
+ * set again when it fires.
  */
 function noteChange(name: string, schedule: StoredSchedule, log: Log): void {
   const nowMs = timestampWallMs(log.entry.timestamp);

@@ -133,9 +133,9 @@ export function queueStatus(state: State, name: string): QueueStatus {
 }
 
 export function lockStatus({ locks, leases }: State, name: string): LockStatus {
-  const line = locks.get(name) ?? [];
-  const [token = 0] = line;
-  return { name, nodeId: leases.get(token)?.nodeId ?? '', token, waiting: line.length - 1 };
+  const holderAndWaiters = locks.get(name) ?? [];
+  const [token = 0] = holderAndWaiters;
+  return { name, nodeId: leases.get(token)?.nodeId ?? '', token, waiting: holderAndWaiters.length - 1 };
 }
 
 /** The first `count` items in the order of `compare`, found without sorting them all. */

@@ -25,17 +25,18 @@ import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 
 /** Starts a child, or resumes the run that an earlier history of the parent has started. */
-export function startChild(turn: Turn, given: ChildStart): void {
-  const existing = runAt(turn.shard, keyOf(given));
-  if (existing !== undefined && isSameValue(existing.input, given.input))
-    return resumeChild(turn, existing, given);
-  const obstacle = obstacleToNewRun(existing, given);
-  if (obstacle !== undefined) return refuse(turn, given, `cannot run again: ${obstacle}`);
+export function startChild(turn: Turn, request: ChildStart): void {
+  const existing = runAt(turn.shard, keyOf(request));
+  if (existing !== undefined && isSameValue(existing.input, request.input))
+    return resumeChild(turn, existing, request);
+  const obstacle = obstacleToNewRun(existing, request);
+  if (obstacle !== undefined) return refuse(turn, request, `cannot run again: ${obstacle}`);
   if (existing !== undefined) remove(turn, existing);
-  const run = newRun(turn, given);
-  run.parent = given.parent;
-  if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${given.retryCount ?? 0}`);
-  if (given.hasUndo) run.isPinned = true;
+  const run = newRun(turn, request);
+  run.parent = request.parent;
+  // From version 3 on, a child's idempotency keys are deterministic (`key-base.ts`).
+  if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${request.retryCount ?? 0}`);
+  if (request.hasUndo) run.isPinned = true;
   setStatus(turn, run, 'ready');
 }
 
@@ -59,18 +60,19 @@ function obstacleToNewRun(
   return `its input has changed, and its earlier run has left effects; ${advice}`;
 }
 
-function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
-  const { parent, hasUndo = false, force = false, followsUndone } = given;
+function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
+  const { parent, hasUndo = false, force = false, followsUndone } = request;
   const retryOptions = { version: turn.version, isForced: force, followsUndone };
   const hasStopped = run.status === 'failed' || run.status === 'cancelled';
   const isChecked = !force && (hasStopped || (run.status === 'completed' && followsUndone));
   const obstacle = isChecked ? obstacleToRetry(run, retryOptions) : undefined;
-  if (obstacle !== undefined) return refuse(turn, given, `cannot be retried: ${obstacle}`);
+  if (obstacle !== undefined) return refuse(turn, request, `cannot be retried: ${obstacle}`);
   run.parent = parent;
   if (hasStopped) resume(turn, run, retryOptions);
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
   if (!run.isStopping) return;
+  // The child is still undoing its steps. It resumes when that has finished (`endOrResume`).
   run.isToGoOn = true;
   run.isRetryForced = force;
   if (turn.version > 2) run.followsUndone = followsUndone;
@@ -97,10 +99,10 @@ export function endOrResume(turn: Turn, run: Run, end: End, resultSize: number):
 /**
  * Makes a completed child undo its steps. It answers when it is cancelled, or an undo has failed.
  */
-export function undoChild(turn: Turn, given: ChildCall): void {
-  const run = runAt(turn.shard, keyOf(given));
-  if (run === undefined) return refuse(turn, given, 'is no longer kept');
-  run.parent = given.parent;
+export function undoChild(turn: Turn, request: ChildCall): void {
+  const run = runAt(turn.shard, keyOf(request));
+  if (run === undefined) return refuse(turn, request, 'is no longer kept');
+  run.parent = request.parent;
   if (run.status === 'completed') reopen(turn, run);
   if (!isEnd(run.status)) cancel(turn, run, {});
   else if (hasFailedUndos(run)) resume(turn, run, {});

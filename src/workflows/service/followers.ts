@@ -58,15 +58,16 @@ export function followersIn(
   const results = undone.filter(({ name }) => dropped.has(name));
   // A child that has not completed has given no result, but its steps may have caused signals.
   const stopped = repeated.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
-  const all = followsUndone ? { round: 0, after: undefined } : undefined;
-  const forEffects = all ?? earliest(results, ({ endRound }) => endRound + 1);
-  const forWaits = all ?? firstBegun([...undone, ...stopped]);
-  // A run that stopped under an earlier version was promised that its retry keeps such results.
+  const wholeRun = followsUndone ? { round: 0, after: undefined } : undefined;
+  const effectThreshold = wholeRun ?? earliest(results, ({ endRound }) => endRound + 1);
+  const waitThreshold = wholeRun ?? firstBegun([...undone, ...stopped]);
+  // A stop without `version` was written before version 3 of the service. For such a run the old
+  // rule holds: a retry keeps the results that have followed an undone step.
   const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
   const followers = spans.flatMap((span): Follower[] => {
     const { name, askedRound, endRound } = span;
     const account = accounts.get(name);
-    const { round, after } = account === undefined ? forWaits : forEffects;
+    const { round, after } = account === undefined ? waitThreshold : effectThreshold;
     if (round === Infinity || (account === undefined ? endRound : askedRound) < round) return [];
     const kept = account === undefined ? signalIn(span) : resultIn(span, account);
     return account !== undefined && kept !== undefined && mayKeepResults
@@ -74,12 +75,12 @@ export function followersIn(
       : [{ name, after, kept }];
   });
   const [unread] = run.signals ?? [];
-  if (unread !== undefined && forWaits.round < Infinity)
-    followers.push({ name: '', after: forWaits.after, kept: `the unread signal "${unread.name}"` });
-  if (hasLostUnnamed(run.history) && forEffects.round < Infinity && !mayKeepResults)
+  if (unread !== undefined && waitThreshold.round < Infinity)
+    followers.push({ name: '', after: waitThreshold.after, kept: `the unread signal "${unread.name}"` });
+  if (hasLostUnnamed(run.history) && effectThreshold.round < Infinity && !mayKeepResults)
     followers.push({
       name: '',
-      after: forEffects.after,
+      after: effectThreshold.after,
       kept: 'whatever a lost step may have done',
     });
   if (followsUndone && run.continuation !== undefined)
@@ -135,8 +136,8 @@ function earliest(
 }
 
 /**
- * What has failed runs again. But if it may have taken effect, it has its old idempotency key then,
- * and so the other system would answer with that effect.
+ * What a retry would keep of a step, call or child. A failed one runs again. But if it may have
+ * taken effect, it reuses its idempotency key, so the external system would return the old effect.
  */
 function resultIn({ name, entries }: NameHistory, account: EffectAccount): string | undefined {
   const { isTaken, isInDoubt, isUndone } = account;

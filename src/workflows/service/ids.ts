@@ -85,7 +85,7 @@ export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
   setPage(ids, page, [before.slice(from, at), line, before.slice(at)].join(''));
 }
 
-/** Undefined if the id is free, as far as these ids know. */
+/** Looks up a remembered id. Undefined if it is unknown or has expired. */
 export function recalledId(
   ids: Ids | undefined,
   key: string,

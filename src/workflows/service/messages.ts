@@ -54,7 +54,7 @@ export interface ChildStart extends ChildCall {
   /** The child has run before and may have left effects, which a new run would repeat. */
   readonly hasRun?: boolean | undefined;
   readonly force?: boolean | undefined;
-  /** How often a retry has asked for the child again. A new run of it gets other keys by that. */
+  /** How often a retry has asked for the child again. It seeds a new run's idempotency keys. */
   readonly retryCount?: number | undefined;
   /** The child had begun after something that was then undone, so it must keep nothing. */
   readonly followsUndone?: boolean | undefined;
@@ -117,6 +117,8 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const child = childOf(wait);
   if (isUndo(wait.name))
     return sendToWorkflowService(turn, 'undoChild', keyOf(child), { ...child, parent });
+  // A retry changes the `stamp`, and leaves notes about the child in the history: `lost` if it may
+  // have left effects, and one `reached` for each retry.
   const wasRetried = run.stamp !== (run.continuation ?? run).uid;
   const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
   const hasRun = notes.some(({ kind }) => kind === 'lost');
@@ -202,18 +204,19 @@ export function answerParent(turn: Turn, run: Run): void {
  * effects it has left, and `change` alters that answer, it tells the parent again.
  */
 export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
-  const hasTold = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
-  const before = hasTold ? worstReasonOf(remainingEffectsOf(run)) : undefined;
+  const hasAnsweredParent = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
+  const before = hasAnsweredParent ? worstReasonOf(remainingEffectsOf(run)) : undefined;
   change();
-  if (hasTold && worstReasonOf(remainingEffectsOf(run)) !== before) answerParent(turn, run);
+  if (hasAnsweredParent && worstReasonOf(remainingEffectsOf(run)) !== before) answerParent(turn, run);
 }
 
-function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): WaitOutcome {
+function outcomeOfStopped({ version }: Turn, run: Run, isAnswerToUndo: boolean): WaitOutcome {
   const left = worstReasonOf(remainingEffectsOf(run));
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
+  // From version 3 of the service on, the parent also gets what it needs to judge its own retry.
   const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run), hasUndone };
-  if (wasToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
+  if (isAnswerToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
   const { workflow, id } = nameOf(run.key);
   const what = run.status === 'failed' ? `has failed: ${run.error}` : 'was cancelled';
   const error = {

@@ -45,8 +45,9 @@ function nameIn({ name }: Entry): string {
 }
 
 /**
- * Asks the runs that hold or await a place to confirm it, because a lost run would keep its place
- * permanently. What one command may send is bounded, so only the first ones are asked.
+ * Asks the runs that hold or await a place to confirm it. A run that the recovery has lost would
+ * otherwise never release its place. What one command may send is bounded, so only the first ones
+ * are asked.
  */
 function askHolders(turn: Turn): void {
   const places = [...turn.shard.places];

@@ -32,8 +32,8 @@ export interface EffectAccount {
 }
 
 /**
- * The accounts by name, in the order of the history. A lost step whose name is unknown is under
- * `undefined`.
+ * The accounts by name, in the order of the history. The key `undefined` stands for an unidentified
+ * step that a failed worker may have begun.
  */
 export function accountsOf(history: readonly Change[]): Map<string | undefined, EffectAccount> {
   const accounts = new Map<string | undefined, EffectAccount>();
@@ -160,7 +160,7 @@ function recordFailedChild(account: EffectAccount, { left, error }: Change): voi
     account.left = left;
     account.isInDoubt = false;
   } else if (error?.code === 'WORKFLOW_FAILED') {
-    // Under version 1, a child has not told what it has left.
+    // Version 1 of the service did not report a failed child's remaining effects.
     account.isInDoubt = true;
   }
 }

@@ -27,9 +27,9 @@ const listedNamesMax = 3;
 
 /** The circumstances of a retry. */
 export interface RetryCircumstances {
-  /** Of the service. Version 2 keeps whatever has followed an undone step. */
+  /** The version of the service. Version 2 keeps whatever has followed an undone step. */
   readonly version: number;
-  /** It keeps whatever has followed an undone step, and is never refused. */
+  /** A forced retry keeps whatever has followed an undone step, and is never refused. */
   readonly isForced?: boolean | undefined;
   /** The run is a child, and all of it has followed something that its parent has undone. */
   readonly followsUndone?: boolean | undefined;
@@ -42,7 +42,7 @@ export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean 
 }
 
 /** Why going forward again could repeat or forget an effect; undefined if it could not. */
-export function obstacleToRetry(run: Run, how: RetryCircumstances): string | undefined {
+export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): string | undefined {
   const { history } = run;
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
@@ -54,8 +54,9 @@ export function obstacleToRetry(run: Run, how: RetryCircumstances): string | und
   const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
   if (child !== undefined)
     return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
-  if (how.version <= 2) return undefined;
-  const kept = followersIn(run, dropped, how).find(({ kept }) => kept !== undefined);
+  // Only from version 3 on does the service check what has followed an undone step.
+  if (circumstances.version <= 2) return undefined;
+  const kept = followersIn(run, dropped, circumstances).find(({ kept }) => kept !== undefined);
   return kept && refusalFor(kept);
 }
 
@@ -71,12 +72,12 @@ export function firstKeptOf(run: Run): string | undefined {
 }
 
 /** Removes from the history what is to run again. */
-export function rewind(run: Run, how: RetryCircumstances, timeMs: number): void {
+export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: number): void {
   const failedUndos = failedUndosIn(run.history);
   run.isStopping = hasFailedUndos(run);
-  if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));
+  if (run.isStopping) return dropEntries(run, ({ name }) => failedUndos.has(name));
   const dropped = droppedIn(run.history);
-  const followers = how.version > 2 && !how.isForced ? followersIn(run, dropped, how) : [];
+  const followers = circumstances.version > 2 && !circumstances.isForced ? followersIn(run, dropped, circumstances) : [];
   for (const { name, kept } of followers) {
     assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
     dropped.add(name).add(undoPrefix + name);
@@ -87,7 +88,7 @@ export function rewind(run: Run, how: RetryCircumstances, timeMs: number): void 
   );
   const isOfUndone = ({ target = '' }: Entry): boolean =>
     dropped.has(stepOf(target)) && accounts.get(stepOf(target))?.isUndone === true;
-  drop(run, (entry) => {
+  dropEntries(run, (entry) => {
     if (isEffectNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
     return isStop(entry) || dropped.has(entry.name);
   });
@@ -95,7 +96,7 @@ export function rewind(run: Run, how: RetryCircumstances, timeMs: number): void 
     run.history.push({ ...note, atMs: timeMs, isOptional: true });
     run.size += note.size;
   };
-  if (how.version > 2)
+  if (circumstances.version > 2)
     for (const note of reachedNotesOf(run, { dropped, children, followers })) addNote(note);
   for (const name of dropped) {
     const account = accounts.get(name);
@@ -108,15 +109,16 @@ export function rewind(run: Run, how: RetryCircumstances, timeMs: number): void 
     }
     if (reasonOf(account, false) === undefined) continue;
     // The entries that recorded this effect are gone, so a note keeps it on record.
-    // Nor can anybody tell any more when it began, so every signal may have followed it.
-    const isCause = how.version > 2 && account.hasUndo && !children.has(name);
-    addNote({ ...noteOf('lost', name, account.hasUndo), ...(isCause && { since: 0 }) });
+    // Its start is no longer known either, so `since: 0` makes every signal count as following it.
+    const mayHaveCausedSignals = circumstances.version > 2 && account.hasUndo && !children.has(name);
+    addNote({ ...noteOf('lost', name, account.hasUndo), ...(mayHaveCausedSignals && { since: 0 }) });
   }
 }
 
 /**
  * Without these notes, `flow.hasPassed` would treat a name that has left the history as one that
- * the run has skipped. A child gets one at every retry, because its notes are counted.
+ * the run has skipped. A child gets one at every retry, because the number of its notes is its
+ * `retryCount`.
  */
 function reachedNotesOf(
   { history }: Run,
@@ -197,7 +199,7 @@ function reactionsToFailureIn(history: readonly Entry[]): string[] {
   });
 }
 
-function drop(run: Run, isDropped: (entry: Entry) => boolean): void {
+function dropEntries(run: Run, isDropped: (entry: Entry) => boolean): void {
   const history: Entry[] = [];
   /** For each old position, the new one. */
   const positions: number[] = [];

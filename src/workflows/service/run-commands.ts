@@ -54,10 +54,10 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
     return isSameValue(existing.input, given.input)
       ? { stamp: existing.stamp, ending: endingOf(existing) }
       : turn.context.refuse('OTHER_INPUT');
-  const recalled = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
-  if (recalled !== undefined)
-    return recalled.hasInput(storableCopy('the input', given.input).value)
-      ? progressOfId(keyOf(given), recalled.outcome)
+  const rememberedId = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
+  if (rememberedId !== undefined)
+    return rememberedId.hasInput(storableCopy('the input', given.input).value)
+      ? progressOfId(keyOf(given), rememberedId.outcome)
       : turn.context.refuse('OTHER_INPUT');
   const run = newRun(turn, given);
   if (given.leaseMs !== undefined) {
@@ -95,6 +95,7 @@ export function newRun({ shard, context }: Turn, given: Start): Run {
 /** Stops a run's children, and has a worker undo its steps. @returns whether it had not ended */
 export function cancel(turn: Turn, run: Run, { force }: Pick<Forcible, 'force'>): boolean {
   if (isEnd(run.status)) return false;
+  // A child that was to resume after its undos no longer does.
   if (run.isToGoOn) run.isToGoOn = false;
   if (force) noteForced(turn, run);
   if (force || !needsWorker(run)) endRun(turn, run, { status: 'cancelled' });
@@ -113,8 +114,8 @@ function needsWorker({ status, lossCount, history, waits = [], parent }: Run): b
 }
 
 /**
- * Notes the running steps as lost. The worker may have begun more steps than it has reported, so a
- * note without a name follows.
+ * For a forced cancellation: records each running step as `lost` (outcome unknown). The worker may
+ * have begun more steps than it has reported, so one more such entry, without a name, follows.
  */
 function noteForced(turn: Turn, run: Run): void {
   run.isForced = true;
@@ -134,13 +135,14 @@ export function retry(
   { force = false, hasParentCompleted }: Omit<Retry, keyof RunName> = {},
 ): boolean | Refusal<'RETRY_UNSAFE', string> {
   if (run.status === 'stuck') {
-    forgiveLosses(run);
+    resetFailureCounts(run);
     setStatus(turn, run, 'ready');
     return true;
   }
   // After a recovery, this is how an operator says that a run is right to wait.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const { version } = turn;
+  // From version 3 of the service on, a child whose ancestors have all completed is retried alone.
   const isDetachedFromParent = version > 2 && hasParentCompleted === true;
   const refusalOf = isDetachedFromParent ? obstacleToRetry : refusalOfRetry;
   const obstacle = force ? undefined : refusalOf(run, { version });
@@ -166,7 +168,7 @@ export function refusalOfRetry(
 export function resume(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'version'>): void {
   const { isForced = false } = how;
   reopen(turn, run);
-  forgiveLosses(run);
+  resetFailureCounts(run);
   rewind(run, { ...how, version: turn.version }, turn.context.timeMs);
   // Answers to the earlier history must not end the waits of this one.
   run.stamp = turn.context.newId();
@@ -180,7 +182,7 @@ export function resume(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'vers
  * `lossCount` (the run's lost leases) stays at 1 if it was higher, so that the next worker still
  * knows that steps may have run unseen.
  */
-function forgiveLosses(run: Run): void {
+function resetFailureCounts(run: Run): void {
   run.lossCount = Math.min(run.lossCount, 1);
   if (run.stuckCount !== undefined) run.stuckCount = 0;
 }

@@ -129,6 +129,7 @@ export function entryOf({ context, version }: Turn, run: Run, change: Change): E
   const entry = { ...rest, atMs: context.timeMs };
   if (afterMs !== undefined) entry.dueMs = context.timeMs + afterMs;
   if (isStop(change)) run.isStopping = true;
+  // A stop (failure or cancellation) records the service's version, which sets the retry rules.
   if (isStop(change) && version > 2) entry.version = version;
   run.size += change.size;
   return isNote(change) ? { ...entry, isOptional: true } : entry;
@@ -147,7 +148,7 @@ export function recordArrival(turn: Turn, run: Run, change: Change): void {
   } else run.arrived.push(entry);
 }
 
-/** The history of an ended run still tells what becomes of the work that it had begun. */
+/** Appends to the history of an ended run, whose calls, children and steps may finish later. */
 function amend(turn: Turn, run: Run, change: Change): void {
   unretainRun(turn.shard, run);
   const entry = entryOf(turn, run, change);
@@ -299,8 +300,9 @@ export function keep(turn: Turn, run: Run): void {
   }
   if (run.isPinned) return;
   const retained = retainedRunsOf(shard, run);
-  // A run that is beyond the limit by itself displaces no other. It stays until the next one ends,
-  // so that its caller can ask for the result. If the last run was such a one, it goes now.
+  // An oversized run (one that alone exceeds the size limit) evicts no others. It stays until the
+  // next run ends, so that its caller can ask for the result. If the previous run was oversized,
+  // evict it now.
   if (retained.size > limits.keptSizeMax)
     evict(turn, must([...retained.keys].at(-1), 'a run has that size'));
   retained.keys.add(run.key);

@@ -7,7 +7,8 @@ import { packRun, unpackRun } from './packed-runs.ts';
 import type { AnyShard, Run, Turn } from './state.ts';
 
 /**
- * The runs of version 1 are packed in the background: `countMax` in each shard, and then a pause.
+ * Version 1 of the service did not pack runs. After an upgrade, a background sweep packs `countMax`
+ * of them in each shard, and then pauses.
  */
 const sweepLimits = { countMax: 200, pauseMs: 1_000 } as const;
 

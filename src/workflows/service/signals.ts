@@ -32,6 +32,7 @@ interface Match {
 export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined | Refused {
   const { context } = turn;
   if (isEnd(run.status)) return context.refuse('RUN_ENDED');
+  // From version 3 of the service on, signals are numbered, so that requeuing keeps their order.
   const number = turn.version > 2 ? { number: (run.signalCount ?? 0) + 1 } : undefined;
   const accepted = { ...unreadOf(name, data, context.timeMs), ...number };
   const wait = takerOf(run, accepted);
@@ -47,7 +48,8 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   run.signals.push(accepted);
   run.size += accepted.size;
   if (!run.waits?.some((each) => isFor(each, name))) {
-    // A deployment may have added this signal to such a wait, which only a worker can tell.
+    // No open wait is for this signal. But a deployment may have added it to an open `waitForAny`,
+    // which only a worker can tell, so wake the run.
     if (isAtRest(run) && run.waits?.some(({ signals }) => signals)) setStatus(turn, run, 'ready');
     return undefined;
   }
@@ -135,7 +137,8 @@ function listenerOf(
   { isOldest }: { readonly isOldest: boolean },
 ): Entry | undefined {
   const wait = waits?.find((each) => isFor(each, name) && listening?.waits.includes(each.name));
-  // The deadline of a wait for several signals may lie before the wait's beginning.
+  // A `waitForAny` takes no signal that came after its deadline. That can happen even to a new
+  // wait, whose deadline may be in the past.
   if (wait?.signals !== undefined && atMs > (wait.dueMs ?? Infinity)) return undefined;
   return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }

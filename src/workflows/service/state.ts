@@ -39,7 +39,7 @@ export const limits = {
   /** The idempotency keys of signals that one run remembers. */
   signalKeysMax: 10_000,
   /**
-   * How many running steps of one run a worker reports, and how many steps of lost workers a run
+   * How many running steps of one run a worker reports, and how many steps of expired leases a run
    * remembers.
    */
   shownStepsMax: 100,
@@ -84,7 +84,7 @@ export type RunStatus = (typeof runStatuses)[number];
 /** The statuses of a run that has ended. */
 export type EndStatus = 'completed' | 'failed' | 'cancelled';
 
-/** What a function can ask for. A `place` is the wait for a limit of concurrency. */
+/** What a function can ask for. A `place` is the wait for a permit under a concurrency limit. */
 export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as const;
 /** One of `kinds`. */
 export type Kind = (typeof kinds)[number];
@@ -383,7 +383,7 @@ export interface Line {
   readonly stuck: Set<string>;
   /** The ended runs with an effect that has an undo, and that remains or may remain. */
   unsettled?: Set<string>;
-  /** The runs with `earlyCalls` that have waited for long. */
+  /** The runs whose `earlyCalls` have waited long enough to cause a finding. */
   early?: Set<string>;
   /**
    * The runs with open waits whose answers a recovery may have lost, and the names of those waits.

@@ -122,11 +122,11 @@ export type RunCounts = { readonly workflow: string } & Readonly<Record<RunStatu
 export interface HistoryTail {
   readonly length: number;
   readonly entries: readonly Entry[];
-  /** A write may bring a signal or an overdue timer. */
+  /** A signal or an overdue timer is pending, which the worker's next write may fetch. */
   readonly hasBacklog?: boolean;
 }
 
-/** A run as a worker needs it. */
+/** What a worker needs to replay a run. `uid` and `repeats` seed its steps' idempotency keys. */
 export interface Script extends HistoryTail {
   readonly run: string;
   readonly uid: string;
@@ -156,7 +156,7 @@ export function versionIn({ version = 1, laterVersion }: Versions): number {
 /** A run that a worker has taken. */
 export interface ClaimedRun extends Script, Versions {
   readonly token: number;
-  /** A step may have been running on a worker that has fallen silent. */
+  /** An earlier worker's lease has expired, so a step may have run without a recorded outcome. */
   readonly wasLost: boolean;
   readonly losses?: Losses | undefined;
 }
@@ -206,7 +206,7 @@ export function endingOf({
   return { run: key, stamp, status, result, error, ...(problem && { problem }) };
 }
 
-/** What a start, and the query `progress`, tell of a run of which only the id is remembered. */
+/** The answer of a start, or of the query `progress`, for an evicted run whose id is remembered. */
 export function progressOfId(run: string, outcome: RememberedOutcome): Progress {
   const error = outcome.status === 'failed' ? 'the reason is no longer kept' : undefined;
   return { stamp: '', ending: { run, stamp: '', ...outcome, error } };
@@ -237,9 +237,9 @@ function isUnsettledIn(line: Line | undefined, key: string): boolean {
 }
 
 function awaitedIn({ key, waits, listening }: Run, { leases }: AnyShard): string | undefined {
-  const counts = ({ name, kind }: Entry): boolean =>
+  const isAwaited = ({ name, kind }: Entry): boolean =>
     kind !== 'signal' || listening === undefined || listening.waits.includes(name);
-  return leases.get(key)?.steps?.[0]?.name ?? waits?.find(counts)?.name;
+  return leases.get(key)?.steps?.[0]?.name ?? waits?.find(isAwaited)?.name;
 }
 
 /** The answer of the query `inspect`. */
@@ -258,21 +258,21 @@ export function detailsOf(run: Run, shard: AnyShard): RunDetails {
 
 function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
   const steps = new Map<string, StepSummary>();
-  const known = (name: string, sinceMs: number): StepSummary =>
+  const summaryOrNew = (name: string, sinceMs: number): StepSummary =>
     steps.get(name) ?? { name, kind: 'step', status: 'due', sinceMs, failureCount: 0 };
-  const ended = new Set<string>();
+  const endedNames = new Set<string>();
   for (const entry of [...run.history, ...(run.arrived ?? [])]) {
     const name = isEffectNote(entry) ? entry.target : entry.name;
     if (!name) continue;
-    steps.set(name, withEntry(known(name, entry.atMs), entry));
-    if (!isNote(entry) && isFinal(entry)) ended.add(name);
+    steps.set(name, withEntry(summaryOrNew(name, entry.atMs), entry));
+    if (!isNote(entry) && isFinal(entry)) endedNames.add(name);
   }
   // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
   // has ended.
   for (const { name, sinceMs } of running)
-    if (!ended.has(name)) steps.set(name, { ...known(name, sinceMs), status: 'running', sinceMs });
+    if (!endedNames.has(name)) steps.set(name, { ...summaryOrNew(name, sinceMs), status: 'running', sinceMs });
   for (const [name, { reason }] of run.earlyCalls ?? [])
-    steps.set(name, { ...known(name, run.sinceMs), error: reason });
+    steps.set(name, { ...summaryOrNew(name, run.sinceMs), error: reason });
   return [...steps.values()];
 }
 

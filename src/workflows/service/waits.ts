@@ -107,6 +107,7 @@ export function endOrphans(turn: Turn, run: Run): void {
 /** The timer of a wait has fired. One that has outlasted its wait does nothing. */
 export function onTimerDue(turn: Turn, { run: key, name }: Pick<Address, 'run' | 'name'>): void {
   const run = runAt(turn.shard, key);
+  // A timer without a name belongs to no wait, and only wakes the run.
   if (name === '' && (run?.status === 'waiting' || run?.status === 'stuck'))
     setStatus(turn, run, 'ready');
   const wait = run?.waits?.find((each) => each.name === name);
@@ -128,16 +129,17 @@ function waitAt({ shard }: Turn, to: Address): { run: Run; wait: Entry } | undef
   return run?.stamp === to.stamp && wait !== undefined ? { run, wait } : undefined;
 }
 
-/** Ends a wait with the outcome of its call, child or place. */
-export function answer(turn: Turn, given: AddressedOutcome): void {
-  const found = waitAt(turn, given);
+/** Ends a wait with the outcome of its call or child, or with a concurrency permit (`place`). */
+export function answer(turn: Turn, outcome: AddressedOutcome): void {
+  const found = waitAt(turn, outcome);
   const canUndo = found !== undefined && !isEnd(found.run.status);
-  if (given.pinned !== undefined && !canUndo) sendRelease(turn, [given.pinned]);
-  if (found === undefined) return correctChildEffects(turn, given);
+  // A pinned child is retained so that its parent can undo it. Unpin it if that cannot happen.
+  if (outcome.pinned !== undefined && !canUndo) sendRelease(turn, [outcome.pinned]);
+  if (found === undefined) return correctChildEffects(turn, outcome);
   const { run, wait } = found;
-  const { size, ...kept } = storableOutcomeOf(given);
+  const { size, ...storable } = storableOutcomeOf(outcome);
   forgetEarlyCall(turn, run, wait.name);
-  endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, size, kept.error) });
+  endWait(turn, run, wait, { ...storable, size: sizeOf(wait.name, size, storable.error) });
 }
 
 /**
@@ -150,7 +152,7 @@ function correctChildEffects(turn: Turn, given: AddressedOutcome): void {
   if (run === undefined || given.child === undefined) return;
   const isPresent = run.history.some((entry) => targetOf(entry) === given.child);
   keepingParentInformed(turn, run, () =>
-    isPresent ? correctEntry(run, given) : correctCarried(run, given),
+    isPresent ? correctEntry(run, given) : correctCarriedOverEffects(run, given),
   );
 }
 
@@ -170,7 +172,7 @@ function correctEntry({ history, arrived = [] }: Run, { name, left }: AddressedO
  * Corrects what a child has left after the run has continued as new, which it may have done even
  * before the child's first answer.
  */
-function correctCarried(run: Run, { child, left, pinned }: AddressedOutcome): void {
+function correctCarriedOverEffects(run: Run, { child, left, pinned }: AddressedOutcome): void {
   if (run.continuation === undefined) return;
   const reason = left ?? (pinned === undefined ? 'no-undo' : 'not-undone');
   const remaining = run.continuation.remaining.flatMap((effect) => {

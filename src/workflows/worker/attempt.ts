@@ -25,6 +25,7 @@ export interface AttemptOwner {
   onEnd(attempt: StepAttempt): void;
   /** An attempt that was given up has succeeded. */
   onLate(task: Task, value: unknown): void;
+  /** The step's code has misused the API, which fails the run. */
   onMistake(task: Task, error: unknown): void;
 }
 

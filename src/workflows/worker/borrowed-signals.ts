@@ -1,8 +1,8 @@
-// A signal is only lent (a `Loan`, see `loans.ts`) if it has gone to a wait that the workflow's
-// function did not await, as after a lost `Promise.race`. This file decides whether such a signal
-// returns to the run's queue. It does not guess what a callback has done with it, but replays the
-// function without that signal. If the function then gets just as far, and waits for the signal or
-// ends in the same way, it has not acted on it.
+// Decides whether a signal that the workflow's function may never have seen goes back into the
+// run's queue. Such a signal (a `Loan`, see `loans.ts`) was delivered to a wait that the function
+// did not await, as after a lost `Promise.race`. A callback may still have acted on it. To find
+// out, the function is replayed without the signal. If it then gets just as far, and waits for the
+// signal or ends in the same way, it has not acted on it.
 //
 // A round is the function's reaction to one outcome. The history entry `unread` requeues a signal.
 
@@ -15,10 +15,10 @@ import type { Loan } from './loans.ts';
 import { Replay } from './replay.ts';
 import { type RequestedTask, signalsOf } from './tasks.ts';
 
-/** How many signals return at one time, so that their notes fit into a write. */
+/** How many signals are requeued at a time, so that their history entries fit into one write. */
 export const returnedCountMax = 16;
 
-/** The notes `unread` for the signals that are to return. Call it after `advance`. */
+/** The history entries `unread` for the signals to requeue. Call it after `advance`. */
 export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
   const hasFailed = (replay.isOver && !replay.hasReturned) || replay.records.stop !== undefined;
   if (hasFailed || replay.mismatch() !== undefined) return [];
@@ -26,9 +26,10 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
     const due = replay.waits.loans.due(replay.hasReturned).slice(0, returnedCountMax);
     const [first] = due;
     if (first === undefined) return [];
-    // The later ones return too if they can, so that they do not overtake the first.
-    const isAlone = due.length === 1 || due.some(({ answer }) => answer === 'begun');
-    for (const loans of isAlone ? [[first]] : [due, [first]])
+    // Try to requeue the later signals with the first, so that they do not overtake it. The answer
+    // `begun` means that the branch which lost the race has started work because of the signal.
+    const isFirstOnly = due.length === 1 || due.some(({ answer }) => answer === 'begun');
+    for (const loans of isFirstOnly ? [[first]] : [due, [first]])
       if (await getsAsFarWithout(replay, loans)) return notesFor(replay, loans);
     replay.waits.loans.forget([first]);
   }
@@ -53,7 +54,7 @@ function unreadNoteOf({ name, answer }: Loan): Change {
   return { ...noteOf('unread', name), ...(answer === 'declined' && { value: true }) };
 }
 
-/** The work of such a step may have read what the callback has set, which no replay shows. */
+/** A step that began after the signal may have read what a callback set, which no replay shows. */
 function hasBegunStepSince({ effects }: Replay, loan: Loan): boolean {
   return effects.some(({ task, round }) => task.kind === 'step' && round >= loan.round);
 }
@@ -69,7 +70,8 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
   for (const entry of replay.records.entries)
     if (!names.has(entry.name) || entry.state !== 'done') trialReplay.note(entry);
   await trialReplay.advance();
-  // What the code that had lost has begun is in the history, and is missed without the signal.
+  // If the losing branch has begun work because of the signal, that work is in the history, so a
+  // replay without the signal is expected to mismatch.
   if (answer !== 'begun' && trialReplay.mismatch() !== undefined) return false;
   if (changedInputOf(trialReplay) !== changedInputOf(replay)) return false;
   if (dueRound === undefined) return trialReplay.hasReturned && endsAlike(replay, trialReplay);

@@ -1,7 +1,8 @@
-// Executes one workflow run on one worker. A claim is the run as the service has handed it out,
-// with its lease. This is the loop that gives the function its outcomes, and writes under the
-// lease. The function gets a step's result before it is durable, so the write can also carry what
-// the function does next, such as its end. But no step begins until all before it is durable.
+// The main loop of one workflow run on one worker. It replays the run's history, starts the steps
+// that the workflow's function asks for, passes their outcomes to the function, and saves the new
+// history entries in the workflow service, under the run's lease. The function gets a step's result
+// before it is durable, so that the same write can carry what the function does next, such as its
+// end. But no step starts until every earlier entry is durable.
 
 import { assert } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
@@ -23,13 +24,13 @@ import { Steps } from './steps.ts';
 import { Unsaved } from './unsaved.ts';
 
 /**
- * The errors of a write that another worker would get too, after it had run the steps again. So
- * they make the run stuck.
+ * Write errors that a handover cannot fix: another worker would run the steps again and get the
+ * same error. So the run gets the status `stuck`.
  */
 const unwritableCodes: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
 
 /** Once this share of a lease has passed, it is renewed before a step begins under it. */
-const staleShare = 0.75;
+const renewalLeaseShare = 0.75;
 
 /**
  * An execution lasts for as long as the worker holds the run, or keeps the run's function in memory
@@ -39,8 +40,9 @@ export class Execution implements Hold {
   readonly host: Host;
   readonly replay: Replay;
   readonly steps: Steps;
+  /** The run and its lease, as the service has handed them to this worker. */
   claim: ClaimedRun;
-  /** When the last write was sent that the service has taken as a renewal. */
+  /** The send time of the last request that has granted or renewed the lease. */
   confirmedMs = 0;
   /**
    * Until this time, the steps may continue without a confirmed lease, because the process was
@@ -50,9 +52,10 @@ export class Execution implements Hold {
   readonly #workflow: Workflow;
   readonly #unsaved: Unsaved;
   readonly #planner: Planner;
-  /** The service has something for the run, which the answer to a write will bring. */
-  #hasNews = false;
-  #isLost = false;
+  /** The service has new input for the run, such as a signal. The next write fetches it. */
+  #hasNewInput = false;
+  /** This worker has lost the run's lease. */
+  #isLeaseLost = false;
   #mayHaveEnded = false;
   #wake: (() => void) | undefined;
 
@@ -68,12 +71,13 @@ export class Execution implements Hold {
     this.#planner = new Planner({ hold: this, workflow, replay, steps, unsaved: this.#unsaved });
   }
 
+  /** The version of the workflow service's state machine, which decides what it can store. */
   get version(): number {
     return versionIn(this.claim);
   }
 
   get isLost(): boolean {
-    return this.#isLost;
+    return this.#isLeaseLost;
   }
 
   /** Whether a step is running. */
@@ -81,15 +85,15 @@ export class Execution implements Hold {
     return this.steps.running.size > 0;
   }
 
-  /** @param hasNews the service has something for the run */
+  /** Wakes the main loop. @param hasNews the service has new input for the run */
   wake(hasNews = false): void {
-    this.#hasNews ||= hasNews;
+    this.#hasNewInput ||= hasNews;
     this.#wake?.();
   }
 
   /**
    * An event says that the run has ended. The event may be older than the claim, so a write finds
-   * out whether the run is really lost.
+   * out whether this worker still has the lease.
    */
   checkEnded(): void {
     this.#mayHaveEnded = true;
@@ -97,18 +101,19 @@ export class Execution implements Hold {
   }
 
   /**
-   * Aborts the steps, and writes nothing more under the lease. Their results are still submitted.
+   * Treats the lease as lost: aborts the running steps, and writes nothing more under the lease. A
+   * step that succeeds anyway still has its result submitted (`late-results.ts`).
    *
    * @param isExpected the application has caused the loss, and needs no report
    */
   lose(reason: string, isExpected = false): void {
-    if (this.#isLost) return;
+    if (this.#isLeaseLost) return;
     const { run } = this.claim;
     const error = new KommanderError(`the worker has lost the run ${run}: ${reason}`, {
       code: 'LEASE_LOST',
       details: { reason },
     });
-    this.#isLost = true;
+    this.#isLeaseLost = true;
     const step = this.#stepAtRisk();
     if (step !== undefined && !isExpected)
       this.host.reporter.ofRun({ error, run, step, isNotable: true });
@@ -117,26 +122,28 @@ export class Execution implements Hold {
   }
 
   /**
-   * Works until the worker no longer holds the run.
+   * Runs the main loop until the worker releases the run or loses its lease.
    *
    * @returns whether the run waits, so that this execution can continue with a later claim
    * @throws why the service has not answered
    */
   async drive(claim: ClaimedRun, sentMs: number): Promise<boolean> {
-    assert(!this.#isLost, 'an execution that has lost its run is not used again');
+    assert(!this.#isLeaseLost, 'an execution that has lost its run is not used again');
     assert(this.steps.isAtRest, 'only an execution at rest takes a claim');
     this.claim = claim;
     this.confirmedMs = sentMs;
+    // A lease lists the run's running steps, and a new lease starts with an empty list.
     this.steps.forgetShown();
     try {
       await this.#catchUp(claim);
-      if (claim.wasLost) await this.#noteLostSteps();
+      // `wasLost`: an earlier worker's lease on this run has expired.
+      if (claim.wasLost) await this.#recordInterruptedSteps();
       return await this.#work();
     } catch (error) {
       this.lose('the service does not answer');
       throw error;
     } finally {
-      if (this.#isLost) this.steps.handInResults(this.#unsaved.changes);
+      if (this.#isLeaseLost) this.steps.handInResults(this.#unsaved.changes);
     }
   }
 
@@ -147,8 +154,9 @@ export class Execution implements Hold {
   }
 
   async #work(): Promise<boolean> {
-    while (!this.#isLost) {
+    while (!this.#isLeaseLost) {
       this.#planner.plan();
+      // "Fresh" steps are those that the function has asked for and that have not started yet.
       if (this.#mayBeginSteps()) {
         this.steps.beginFresh();
         this.#planner.limitSteps();
@@ -156,11 +164,13 @@ export class Execution implements Hold {
       // The `await` is conditional: without an outcome there may be no write, and a step that ended
       // during the `await` could then go unnoticed.
       if (this.steps.hasOutcomes) await this.#giveOutcomes();
-      if (this.#isLost) break;
+      if (this.#isLeaseLost) break;
+      // Once no step is left to run here, `parting()` gives the status to save, such as `waiting`
+      // or `completed`.
       const next =
         this.#planner.parting() ?? (this.#mustWrite() ? { status: 'running' } : undefined);
       if (next === undefined) await this.#untilWoken();
-      else if (!(await this.#save(next))) return !this.#isLost && next.status === 'waiting';
+      else if (!(await this.#save(next))) return !this.#isLeaseLost && next.status === 'waiting';
     }
     return false;
   }
@@ -169,10 +179,10 @@ export class Execution implements Hold {
     const { link, leaseMs, isStopping } = this.host;
     if (this.replay.fresh.size === 0 || this.#unsaved.changes.length > 0 || isStopping)
       return false;
-    return link.clock.monotonicMs() - this.confirmedMs <= staleShare * leaseMs;
+    return link.clock.monotonicMs() - this.confirmedMs <= renewalLeaseShare * leaseMs;
   }
 
-  /** Gives the function the outcomes that have come, as far as one write can carry them. */
+  /** Passes the outcomes of finished steps to the function, as many as fit into one write. */
   async #giveOutcomes(): Promise<void> {
     while (this.#unsaved.hasRoom) {
       const outcome = this.steps.takeOutcome();
@@ -183,12 +193,15 @@ export class Execution implements Hold {
     }
   }
 
-  /** Whether there is something to tell or to fetch, or a step that begins only after a write. */
+  /**
+   * Whether there is something to save or to fetch, or a step that may start only after a write.
+   */
   #mustWrite(): boolean {
     const { fresh, progress } = this.replay;
+    // Version 1 of the service cannot store progress (the value of `flow.publish`).
     const hasProgress = progress !== undefined && this.version > 1;
     const hasFreshSteps = fresh.size > 0 && !this.host.isStopping;
-    return this.#unsaved.changes.length > 0 || this.#hasNews || hasProgress || hasFreshSteps;
+    return this.#unsaved.changes.length > 0 || this.#hasNewInput || hasProgress || hasFreshSteps;
   }
 
   #untilWoken(): Promise<void> {
@@ -197,6 +210,7 @@ export class Execution implements Hold {
     });
   }
 
+  /** Fetches the history entries that this worker lacks, and resumes the function. */
   async #catchUp(tail: HistoryTail): Promise<void> {
     const { replay } = this;
     const { length } = replay.records.entries;
@@ -207,14 +221,16 @@ export class Execution implements Hold {
       if (entries === undefined) return this.lose('it was removed or retried');
       for (const entry of entries) replay.note(entry);
       // What the function now waits for may be among the unread signals.
-      if (tail.hasBacklog) this.#hasNews = true;
+      if (tail.hasBacklog) this.#hasNewInput = true;
     }
     await this.#advance();
   }
 
   /**
-   * Resumes the function, and requeues the signals that went to its waits but that it has not used
-   * (`loans.ts`).
+   * Resumes the function. A signal may have gone to a wait that the function no longer awaits, as
+   * after `Promise.race`; `loans` tracks such signals. For each one that the function has not used,
+   * a history entry `unread` puts it back into the run's queue. That needs version 3 of the
+   * service.
    */
   async #advance(): Promise<void> {
     const { replay } = this;
@@ -229,16 +245,18 @@ export class Execution implements Hold {
   }
 
   /**
-   * Notes as lost the steps that are due now, because the previous worker may have run them, with
-   * an unknown outcome.
+   * After a takeover, the previous worker may have started the steps that are due now. Records for
+   * each a history entry of the kind `lost`, which means "outcome unknown". Version 1 of the
+   * service cannot store such entries, so there they are kept only in memory.
    */
-  async #noteLostSteps(): Promise<void> {
+  async #recordInterruptedSteps(): Promise<void> {
     const { replay } = this;
     if (replay.mismatch() !== undefined) return;
     for (const { name, undo } of await lostStepsOf(this.#workflow, this.claim, replay)) {
       if (this.version === 1) replay.records.lost.add(name);
       else this.#unsaved.record(noteOf('lost', name, undo !== undefined));
     }
+    // `losses` has the steps that the expired leases listed, which this code may not reach.
     const { losses } = this.claim;
     if (losses === undefined) return;
     for (const name of otherLostStepsOf(this.#workflow, losses, replay))
@@ -246,9 +264,9 @@ export class Execution implements Hold {
   }
 
   /** @returns whether the worker still holds the run */
-  async #save(wanted: Next): Promise<boolean> {
+  async #save(intended: Next): Promise<boolean> {
     const sentMs = this.host.link.clock.monotonicMs();
-    const { next, saved } = await this.#write(wanted);
+    const { next, saved } = await this.#write(intended);
     if (saved === undefined) {
       const reason = this.#mayHaveEnded ? 'it was cancelled' : 'its lease has ended';
       this.lose(reason, this.#mayHaveEnded);
@@ -256,19 +274,21 @@ export class Execution implements Hold {
     }
     this.#unsaved.clear();
     if (saved.isHeld) {
-      if (!this.#hasNews) this.#mayHaveEnded = false;
+      if (!this.#hasNewInput) this.#mayHaveEnded = false;
       this.confirmedMs = Math.max(this.confirmedMs, sentMs);
       await this.#catchUp(saved);
     } else this.#announce(next);
     return saved.isHeld;
   }
 
-  /** If the service cannot take the changes, the run gets stuck instead of what is wanted. */
-  async #write(wanted: Next): Promise<{ readonly next: Next; readonly saved: Saved | undefined }> {
+  /**
+   * Saves the changes. If the service rejects them as unwritable, saves the status `stuck` instead.
+   */
+  async #write(intended: Next): Promise<{ readonly next: Next; readonly saved: Saved | undefined }> {
     const { service } = this.host.link;
-    const write = this.#writeOf(wanted);
+    const write = this.#buildWrite(intended);
     try {
-      return { next: wanted, saved: await this.#withRetries(() => service.save(write)) };
+      return { next: intended, saved: await this.#withRetries(() => service.save(write)) };
     } catch (error) {
       if (!isKommanderError(error) || !unwritableCodes.has(error.code)) throw error;
       this.#unsaved.clear();
@@ -280,15 +300,16 @@ export class Execution implements Hold {
     }
   }
 
-  #writeOf(next: Next): Save {
+  #buildWrite(next: Next): Save {
     const { replay } = this;
     const { run, token } = this.claim;
+    // A write that keeps the lease lists the running steps. Any other write releases the run.
     if (next.status !== 'running') this.steps.forgetShown();
     const running = next.status === 'running' ? this.steps.showInWrite() : [];
     const listening = replay.listening();
     const progress = this.version === 1 ? undefined : replay.progress;
     if (progress !== undefined) replay.progress = undefined;
-    this.#hasNews = false;
+    this.#hasNewInput = false;
     return {
       run,
       token,
@@ -300,10 +321,13 @@ export class Execution implements Hold {
     };
   }
 
-  /** Tells this process what it would otherwise learn from an event, or not at all. */
+  /**
+   * After the run is released: reports its error, and notifies this process if the run has ended.
+   */
   #announce({ status, result, error }: Next): void {
     const { link, reporter } = this.host;
     const { run, stamp } = this.claim;
+    // `mistake` is a misuse of the `flow` API; `thrown` is an error that the function has thrown.
     const { mistake, thrown, records } = this.replay;
     if (error !== undefined) {
       const { cause } = mistake ?? thrown ?? {};
@@ -316,14 +340,14 @@ export class Execution implements Hold {
   }
 
   /**
-   * Retries a call that is refused for now, while the worker renews the lease. Giving the run up
+   * Retries a call after a transient error, while the worker renews the lease. Giving the run up
    * would not help: another worker would run the steps again, and be refused too.
    *
-   * @returns undefined if the run is lost first
+   * @returns undefined if the lease is lost first
    */
   async #withRetries<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
     const { link, reporter, leaseMs } = this.host;
-    for (let waitMs = pauseMs; !this.#isLost; waitMs = doubled(waitMs, 1, leaseMs)) {
+    for (let waitMs = pauseMs; !this.#isLeaseLost; waitMs = doubled(waitMs, 1, leaseMs)) {
       try {
         return await call();
       } catch (error) {

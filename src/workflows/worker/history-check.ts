@@ -26,6 +26,7 @@ export function sequelsOf(replay: Replay): string[] {
     .map(({ task }) => task.name);
 }
 
+/** `mistake` is a misuse of `flow`; `target` is the step or wait that a retry runs again. */
 function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay): number {
   const { target } = mistake ?? thrown ?? {};
   if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
@@ -37,6 +38,7 @@ function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay)
 }
 
 function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
+  // `fresh` has the tasks that have not begun, and `lost` the steps with an unknown outcome.
   const entry = records.get(task.name)?.entry;
   if (entry === undefined) return !fresh.has(task) || records.lost.has(task.name);
   if (entry.state !== 'failed') return true;

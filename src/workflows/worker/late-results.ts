@@ -23,6 +23,7 @@ export async function submitLateResult(
   claim: ClaimedRun,
   change: Change,
 ): Promise<void> {
+  // Version 1 of the service has no command for late results.
   if (versionIn(claim) === 1) return;
   const { run, uid, repeats } = claim;
   const repeat = repeats?.get(stepOf(change.name)) ?? 0;

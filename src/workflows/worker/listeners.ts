@@ -37,7 +37,7 @@ export interface Activity {
   readonly busyRound: number | undefined;
   /** Whether all open steps and waits have lost a race. */
   readonly isIdle: boolean;
-  /** Whether the service can take a signal back from this wait, which may then borrow one. */
+  /** Whether this wait may get a signal provisionally, because the service can requeue it. */
   readonly mayBorrow?: (name: string) => boolean;
 }
 
@@ -99,7 +99,8 @@ export class Listeners {
    * The function has asked for a step or wait of any kind.
    *
    * @returns for a signal wait, the outcome of an earlier wait for the same signal that the
-   * function has left unheeded. Only version 2 of the service needs that, for lack of loans.
+   * function has left unheeded. Only version 2 of the service needs that, because it cannot requeue
+   * a signal.
    */
   add(requested: RequestedTask): Change | undefined {
     if (this.#last?.round === requested.round) {
@@ -166,8 +167,8 @@ export class Listeners {
     if (attention === 'lost') return this.#stanceOfLoser(requested, listener, activity);
     listener.sleepCount = this.#sleepCount;
     if (task.wait?.signals !== undefined) return 'listens';
-    // Nothing uses this wait yet, so older signals go first. Not so if it has a timeout, which it
-    // might then reach although its signal has come.
+    // Nothing uses this wait yet, so older signals go first. A wait with a timeout is exempt,
+    // because it might otherwise time out although its signal has come.
     if (answer.trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
     const { busyRound } = activity;
     const usedRound = lastUseOf(traces);

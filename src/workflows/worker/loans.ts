@@ -25,8 +25,9 @@ export interface Loan {
   /** The round in which the function has come back for the signal. */
   dueRound?: number;
   /**
-   * The code that has lost the race has answered the signal by beginning something. That is either
-   * `declined`, so that the signal returns at once, or `begun`, so that it can never return.
+   * Set if the branch that lost the race has reacted to the signal by asking for a step or wait.
+   * `declined`: that request is refused, and the signal is requeued at once. `begun`: the request
+   * stands, so the signal can never be requeued.
    */
   answer?: 'declined' | 'begun';
 }
@@ -50,7 +51,8 @@ export class Loans {
   /** Call it in the round in which a wait gets a signal, before the function does. */
   noteSignal({ task: { name }, answer }: RequestedTask, signal: string): void {
     if (this.#tracer.isSurelyAwaited(answer.trace)) return;
-    // Version 2 passes a signal on to a later wait without the service, which cannot take it back.
+    // Under version 2 of the service, the worker itself passes a signal on to a later wait. The
+    // service has never seen that wait open, and so cannot requeue its signal.
     if (this.#records.get(name)?.first.state !== 'waiting') return;
     const { attention, traces } = standingOf(answer.trace);
     const { round } = this.#tracer;

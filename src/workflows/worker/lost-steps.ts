@@ -19,6 +19,7 @@ export async function lostStepsOf(
   script: Script,
   replay: Replay,
 ): Promise<Task[]> {
+  // `fresh` has the tasks that are due to begin next.
   const tasks = [...replay.fresh];
   const tryWith = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
     const other = new Replay(workflow, script, assumed);

@@ -45,7 +45,7 @@ export class Planner {
   readonly undos: Undos;
   readonly #parts: ExecutionParts;
   /** Once the function has returned: the unused effects that still lack their note. */
-  #unnoted: string[] | undefined;
+  #unnotedEffects: string[] | undefined;
 
   constructor(parts: ExecutionParts) {
     const { replay, unsaved, steps } = parts;
@@ -56,7 +56,7 @@ export class Planner {
   /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */
   plan(): void {
     const { replay } = this.#parts;
-    if (this.#obstacle() !== undefined) return replay.fresh.clear();
+    if (this.#stuckReason() !== undefined) return replay.fresh.clear();
     if (replay.unnotedGuards.length > 0) this.#recordGuards();
     if (replay.records.stop === undefined) this.#recordFailure();
     if (replay.records.stop !== undefined) this.#planUndo();
@@ -71,19 +71,19 @@ export class Planner {
     for (const attempt of steps.running) this.#limitAfterStop(attempt);
   }
 
-  /** The status with which the worker gives the run up; undefined while it has work to do. */
+  /** The status with which the worker releases the run; undefined while it has work to do. */
   parting(): Next | undefined {
     const { hold, replay, steps } = this.#parts;
     if (!steps.isAtRest) return undefined;
-    const error = this.#obstacle();
+    const error = this.#stuckReason();
     if (error !== undefined) return { status: 'stuck', error };
     if (replay.fresh.size > 0) return hold.host.isStopping ? { status: 'ready' } : undefined;
     const isStopping = replay.records.stop !== undefined;
     return (isStopping ? this.#endAfterUndos() : this.#endByReturn()) ?? { status: 'waiting' };
   }
 
-  /** Why the run must wait for other code, on this worker or on the nodes. */
-  #obstacle(): string | undefined {
+  /** Why the run is stuck until other code is deployed, on this worker or on the nodes. */
+  #stuckReason(): string | undefined {
     const { hold, replay } = this.#parts;
     const { newFeature, records } = replay;
     const mismatch = replay.mismatch() ?? replay.waits.unclear();
@@ -94,7 +94,8 @@ export class Planner {
 
   /**
    * A replay treats a name without an entry as one that the run has skipped, if anything follows in
-   * the history. So each `false` of `flow.hasPassed` is noted before anything else is written.
+   * the history. So each `false` of `flow.hasPassed` is noted before anything else is written. The
+   * note needs version 3 of the service.
    */
   #recordGuards(): void {
     const { hold, replay, unsaved } = this.#parts;
@@ -105,6 +106,7 @@ export class Planner {
 
   #recordFailure(): void {
     const { replay, unsaved } = this.#parts;
+    // `mistake` is a misuse of the `flow` API.
     const failure = replay.mistake ?? replay.thrown;
     if (failure === undefined) return;
     const { error, target } = failure;
@@ -130,28 +132,31 @@ export class Planner {
     replay.fresh.clear();
     for (const attempt of steps.running) {
       if (!unsaved.hasRoom) return;
-      // The note keeps a retry from mistaking the abort for a failure of the step itself.
+      // The note keeps a retry from mistaking the abort for a failure of the step itself. Version 1
+      // of the service has no notes.
       if (hold.version > 1) unsaved.record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
     }
     if (!steps.isAtRest || hold.version === 1) return;
-    this.#unnoted ??= unusedEffectsOf(replay, workflow.removed);
-    while (this.#unnoted.length > 0 && unsaved.hasRoom)
-      unsaved.record(noteOf('unused', this.#unnoted.pop()));
+    this.#unnotedEffects ??= unusedEffectsOf(replay, workflow.removed);
+    while (this.#unnotedEffects.length > 0 && unsaved.hasRoom)
+      unsaved.record(noteOf('unused', this.#unnotedEffects.pop()));
   }
 
   #planUndo(): void {
     const { hold, replay, steps } = this.#parts;
     const { fresh, records } = replay;
-    // A lost step must run again, because only its result lets it be undone.
+    // A step whose outcome is unknown (`lost`) must run again, because its undo needs its result,
+    // unless that result has arrived late.
     const mustRun = ({ name, work, undo }: Task): boolean =>
       isUndo(name) || (!!work && !!undo && records.lost.has(name) && !records.late.has(name));
     for (const task of fresh) if (!mustRun(task)) fresh.delete(task);
     this.limitSteps();
     if (!steps.isAtRest) return;
     if (fresh.size > 0) return;
-    // Only its answer tells whether a call or child must be undone. Under version 1 the run does
-    // not wait for children, because that version stops no child before its parent has ended.
+    // Only its answer tells whether a call or child must be undone. Under version 1 of the service
+    // the run does not wait for children, because that version stops no child before its parent has
+    // ended.
     for (const { kind } of records.unanswered.values())
       if (kind === 'call' || hold.version > 1) return;
     this.undos.advance();
@@ -172,7 +177,7 @@ export class Planner {
     const { replay } = this.#parts;
     const { result, nextInput } = replay;
     // The notes that did not fit need a further write.
-    if (this.#unnoted?.length) return { status: 'running' };
+    if (this.#unnotedEffects?.length) return { status: 'running' };
     if (nextInput !== undefined)
       return { status: 'ready', next: { input: nextInput.value, unread: replay.waits.dropped() } };
     return result && { status: 'completed', result: result.value };

@@ -34,11 +34,11 @@ export class Records {
   readonly late = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
   readonly unanswered = new LazyMap<string, Change>();
-  /** The names that have a note `reached`. */
+  /** The names for which `flow.hasPassed` has answered false, as a note `reached` records. */
   readonly reached = new LazySet<string>();
   /**
-   * The waits that have returned a signal because their code would have begun something, each with
-   * the position at which it had come.
+   * The waits that had lost a race, and whose signal was requeued because their code would have
+   * begun a step or wait. The value is the history position at which the signal had arrived.
    */
   readonly declined = new LazyMap<string, number>();
   /** The position of the latest outcome. */

@@ -92,15 +92,15 @@ export class Replay {
   thrown: Failure | undefined;
   /** A wrong use of `flow`. The function is not told, so it cannot catch it. */
   mistake: Failure | undefined;
-  /** What has been published, until the execution takes it. */
+  /** The latest value of `flow.publish`, until the execution saves it. */
   progress: StoredValue | undefined;
   /** Something that the function has done, and the version of the service that it needs. */
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
   readonly guards = new LazyMap<string, boolean>();
-  /** Those with the answer false that lack their note `reached`. The planner takes them. */
+  /** The guards that have answered false and have no note `reached` yet. The planner writes it. */
   readonly unnotedGuards: string[] = [];
-  /** Called when a running step has made a mistake, or has published. */
+  /** Called when a running step has misused `flow`, or has called `flow.publish`. */
   onNews: (() => void) | undefined;
 
   readonly #assumed: ReadonlyMap<string, boolean> | undefined;
@@ -121,7 +121,7 @@ export class Replay {
   #kindMismatch: string | undefined;
   /** The guards that answer false only for their note `reached`. */
   readonly #reachedGuards = new Set<string>();
-  /** Those of them that have been tried with true, and whether that has fitted the history. */
+  /** The `#reachedGuards` that were replayed with true, and whether that has fitted the history. */
   readonly #skipped = new LazyMap<string, boolean>();
   /** See `RequestedTask.since`. */
   #seenLength = 0;
@@ -165,9 +165,10 @@ export class Replay {
   }
 
   /**
-   * Code that lacks a guarded step may have taken the run past it, although newer code had reached
-   * it before. That shows in entries for which the function asks only if it skips the step, or
-   * several. So guards are skipped until the history fits, and each is then tried without again.
+   * During a deployment, a worker with older code may have taken the run past a guarded step that
+   * newer code had already reached. The history then has entries that the function asks for only if
+   * it skips that step, or several. So guards are set to true (skip) until the history fits. Then
+   * each is reset to false, and stays so unless the history fits worse.
    */
   async #skipPassedGuards(): Promise<void> {
     for (const name of this.#reachedGuards)
@@ -187,7 +188,7 @@ export class Replay {
   }
 
   async #giveOutcomes(): Promise<void> {
-    const begun = this.#stage === 'outdated' ? this.#beginAgain() : undefined;
+    const begun = this.#stage === 'outdated' ? this.#resetFunction() : undefined;
     const tracer = this.#tracer;
     if (this.#stage !== 'begun') {
       this.#stage = 'begun';
@@ -197,7 +198,7 @@ export class Replay {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
-        if (this.#unasked.size === 0 || !(await this.#tryWidening())) break;
+        if (this.#unasked.size === 0 || !(await this.#tryBeginExtraItem())) break;
       } else if (entry.state === 'failed') await this.#deliverError(entry);
       else if (entry.error !== undefined) this.fail(`"${entry.name}": ${entry.error.message}`);
       else if (lacksResult(entry))
@@ -249,7 +250,7 @@ export class Replay {
     return asked;
   }
 
-  /** The function has yet to ask for an entry's name, or to get its outcome. */
+  /** Records that the function has yet to ask for this entry's name, or to get its outcome. */
   #expect(entry: HistoryEntry, hasStopped: boolean): void {
     const { name, state } = entry;
     if (isStop(entry) || isNote(entry)) return;
@@ -268,7 +269,7 @@ export class Replay {
    *
    * @returns the names of the steps that are running, and so must not begin again
    */
-  #beginAgain(): Set<string> {
+  #resetFunction(): Set<string> {
     const { open, fresh, records } = this;
     const isRunning = (task: Task): boolean =>
       !fresh.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
@@ -430,14 +431,14 @@ export class Replay {
 
   #checkNew(task: Task): void {
     const { name, kind, wait, undo } = task;
-    if (kind === 'child' && undo !== undefined) this.#needs(2, `the undo of the child "${name}"`);
+    if (kind === 'child' && undo !== undefined) this.#requireServiceVersion(2, `the undo of the child "${name}"`);
     if (kind !== 'signal') return;
-    if (wait?.signals !== undefined) this.#needs(3, 'flow.waitForAny');
+    if (wait?.signals !== undefined) this.#requireServiceVersion(3, 'flow.waitForAny');
     if (this.#waits.checkNew(task))
-      this.#needs(2, `the wait "${name}", which follows one that has lost a race,`);
+      this.#requireServiceVersion(2, `the wait "${name}", which follows one that has lost a race,`);
   }
 
-  #needs(version: number, title: string): void {
+  #requireServiceVersion(version: number, title: string): void {
     if (version >= (this.newFeature?.version ?? 0)) this.newFeature = { title, version };
   }
 
@@ -445,7 +446,7 @@ export class Replay {
     const nextInput = storableCopy('the input of continueAsNew', input);
     this.#checkAwaited();
     this.nextInput ??= nextInput;
-    this.#needs(2, 'flow.continueAsNew');
+    this.#requireServiceVersion(2, 'flow.continueAsNew');
     return this.#tracer.answer().promise;
   }
 
@@ -474,7 +475,7 @@ export class Replay {
       );
   }
 
-  /** Whether the wait of an outcome still has its signal, if it is for several. */
+  /** For an outcome of `flow.waitForAny`: whether the code still lists the signal that arrived. */
   #isListed({ name, kind, target }: Change): boolean {
     const signals = kind === 'signal' ? this.open.get(name)?.task.wait?.signals : undefined;
     if (target === undefined || signals === undefined || signals.includes(target)) return true;
@@ -491,7 +492,7 @@ export class Replay {
    * Begins one more item of a `flow.map`, beyond its limit. If a deployment has lowered the
    * concurrency, the history has items that the code has not begun yet.
    */
-  async #tryWidening(): Promise<boolean> {
+  async #tryBeginExtraItem(): Promise<boolean> {
     let hasBegun = false;
     await this.#tracer.runRound(() => {
       hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin());

@@ -26,7 +26,7 @@ export class SignalWaits {
   readonly #replay: Replayed;
   readonly #tracer: Tracer;
   readonly #listeners: Listeners;
-  #unclear: string | undefined;
+  #stuckReason: string | undefined;
 
   constructor(replay: Replayed, tracer: Tracer) {
     this.#replay = replay;
@@ -39,12 +39,12 @@ export class SignalWaits {
   unclear(): string | undefined {
     const { stop, declined } = this.#replay.records;
     if (stop !== undefined) return undefined;
-    return this.#unclear ?? (declined.size > 0 ? this.#passedOver() : undefined);
+    return this.#stuckReason ?? (declined.size > 0 ? this.#ignoredSignalProblem() : undefined);
   }
 
   /** Sets `unclear`, unless there is an earlier reason. */
   noteUnclear(reason: string): void {
-    this.#unclear ??= reason;
+    this.#stuckReason ??= reason;
   }
 
   /** The waits that may take a signal now. */
@@ -68,7 +68,10 @@ export class SignalWaits {
     return changed.length === 0 ? listening : { ...listening, changed };
   }
 
-  /** Under version 2: the signals that waits which had lost have got, and the function has not. */
+  /**
+   * The signals that went to waits which had lost, and that the function has never seen. Empty from
+   * version 3 of the service on, which requeues such signals.
+   */
   dropped(): ReturnType<Listeners['dropped']> {
     return this.#replay.version > 2 ? [] : this.#listeners.dropped();
   }
@@ -93,7 +96,8 @@ export class SignalWaits {
   /**
    * The function has asked for a step or wait of any kind.
    *
-   * @returns under version 2, the outcome of a new wait that gets the signal of an earlier one
+   * @returns under version 2 of the service, which cannot requeue signals: the outcome of a new
+   * wait that inherits the signal of an earlier one
    */
   noteAsked(requested: RequestedTask): Change | undefined {
     const { name, kind } = requested.task;
@@ -122,11 +126,11 @@ export class SignalWaits {
   }
 
   /**
-   * A wait that has lost has returned its signal, because it would have begun something. If the
-   * function now goes on to another effect instead of waiting for the signal, that signal may have
-   * been meant to prevent this effect.
+   * Detects an ambiguous case. A signal was requeued because its wait had lost a race and would
+   * have begun something. If the function now begins another effect instead of waiting for the
+   * signal, the signal may have been meant to prevent that effect.
    */
-  #passedOver(): string | undefined {
+  #ignoredSignalProblem(): string | undefined {
     const { records, open, effects } = this.#replay;
     for (const [name, position] of records.declined) {
       const wait = open.get(name);

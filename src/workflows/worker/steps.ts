@@ -26,7 +26,7 @@ export class Steps {
    * The outcomes that the function has yet to get. A `Change` is an outcome that has needed no
    * attempt.
    */
-  readonly #ended: (StepAttempt | Change)[] = [];
+  readonly #outcomeQueue: (StepAttempt | Change)[] = [];
   /** The steps that the service was last told of. */
   #reported: readonly Running[] = [];
   /** The steps under `flow.hasPassed` that were about to begin at the last write. */
@@ -50,12 +50,12 @@ export class Steps {
 
   /** Whether no attempt runs, and the function has had every outcome. */
   get isAtRest(): boolean {
-    return this.#running.size + this.#ended.length === 0;
+    return this.#running.size + this.#outcomeQueue.length === 0;
   }
 
   /** Whether an outcome waits for the function. */
   get hasOutcomes(): boolean {
-    return this.#ended.length > 0;
+    return this.#outcomeQueue.length > 0;
   }
 
   /** Begins all fresh steps. All that the function has seen must be durable. */
@@ -73,18 +73,18 @@ export class Steps {
   /** Queues an outcome that is known already, so that the task need not begin. */
   endAtOnce(task: Task, outcome: Change): void {
     assert(this.#replay.fresh.delete(task), 'a task begins once');
-    this.#ended.push(outcome);
+    this.#outcomeQueue.push(outcome);
   }
 
   /** Takes the oldest outcome that the function has yet to get. */
   takeOutcome(): Change | undefined {
-    const ended = this.#ended.shift();
+    const ended = this.#outcomeQueue.shift();
     return ended instanceof StepAttempt ? this.#changeOf(ended) : ended;
   }
 
   /** A step that runs, or whose outcome the function has yet to get. */
   stepAtRisk(): string | undefined {
-    const attempts = [...this.#running, ...this.#ended];
+    const attempts = [...this.#running, ...this.#outcomeQueue];
     return attempts.find((each) => each instanceof StepAttempt)?.task.name;
   }
 
@@ -111,29 +111,29 @@ export class Steps {
   }
 
   /**
-   * As `show`. Unlike a renewal, a write is answered before a step begins, so only a write lets a
-   * guarded step begin.
+   * As `show`, but also lets the listed steps under `flow.hasPassed` begin (see `#freshGuarded`). A
+   * renewal cannot do that, because steps begin without waiting for its answer.
    */
   showInWrite(): readonly Running[] {
     this.#reportedGuarded = this.#freshGuarded();
     return this.show();
   }
 
-  /** A new lease lists no step. */
+  /** Forgets which steps were reported, because a new lease lists none. */
   forgetShown(): void {
     this.#reported = [];
     this.#reportedGuarded = [];
   }
 
   /**
-   * Once the run is lost: submits to the service the results among these changes, and those that
+   * Once the lease is lost: submits to the service the results among these changes, and those that
    * are queued.
    */
   handInResults(unsaved: readonly Change[] = []): void {
     assert(this.#hold.isLost, 'a worker that holds its run writes the results');
     for (const change of unsaved)
       if (change.kind === 'step' && change.state === 'done') this.#submitLateResult(change);
-    for (const ended of this.#ended.splice(0))
+    for (const ended of this.#outcomeQueue.splice(0))
       if (ended instanceof StepAttempt && ended.outcome !== undefined && 'value' in ended.outcome)
         this.#submitLateResult(successOf(ended.task, ended.outcome.value));
   }
@@ -159,7 +159,7 @@ export class Steps {
 
   #onEnd(attempt: StepAttempt): void {
     assert(this.#running.delete(attempt), 'an attempt ends once');
-    this.#ended.push(attempt);
+    this.#outcomeQueue.push(attempt);
     if (this.#hold.isLost) this.handInResults();
     else this.#hold.wake();
   }

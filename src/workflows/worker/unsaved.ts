@@ -28,8 +28,8 @@ export class Unsaved {
   }
 
   /** Adds a change to the history that the function sees, and to the next write. */
-  record(given: Change): void {
-    const change = this.#asStored(given);
+  record(original: Change): void {
+    const change = this.#asStored(original);
     this.#replay.note(change);
     this.#changes.push(change);
     this.#size += change.size;
@@ -44,12 +44,14 @@ export class Unsaved {
   #asStored(change: Change): Change {
     const { name, kind, error } = change;
     const { version } = this.#hold;
-    // The function must get now what it will get in a replay, and version 1 does not store an
-    // error's `fields` and `causes`. So they are dropped here too.
+    // The function must get now what it will get in a replay, and version 1 of the service does not
+    // store an error's `fields` and `causes`. So they are dropped here too.
     if (version === 1 && error !== undefined)
       return { ...change, error: { ...error, fields: undefined, causes: undefined } };
     if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
-    // A step begins without an entry, and a retry must know what it has followed.
+    // A step begins without a history entry, but a retry must know which outcomes preceded it. So
+    // from version 3 on, `since` stores how much history the function had seen when it asked for
+    // the step.
     const { open, records } = this.#replay;
     const { since = Infinity } = open.get(name) ?? {};
     return since <= records.lastOutcomeAt ? { ...change, since } : change;
