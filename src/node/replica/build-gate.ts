@@ -1,7 +1,7 @@
 // A build is the bundled code of a service, and the partition map gives each build a version
 // number. A leader sends a peer no entry and no snapshot of such a service until that peer has
 // stored all build numbers that the leader knows. So a node's stored map always names the build for
-// every version on its disk. To Raft, this is a loss of messages.
+// every version on its disk. To Raft, the withheld messages look like lost ones.
 
 import { historyOf } from '../../cluster/builds.ts';
 import { spaceOf } from '../../cluster/partition-map.ts';

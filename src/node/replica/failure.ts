@@ -21,8 +21,8 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
   // help.
   const isMachineFailure =
     isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'MEMORY_FULL');
-  const evidence = isMachineFailure ? undefined : keepCrashReport(replicas, partition, cause);
-  const reportFields = evidence === undefined ? {} : { evidence };
+  const crashReportPath = isMachineFailure ? undefined : keepCrashReport(replicas, partition, cause);
+  const reportFields = crashReportPath === undefined ? {} : { evidence: crashReportPath };
   const error = isMachineFailure ? cause : replicaStopped(partition, cause, reportFields);
   partition.stopped = error;
   watch(replicas, partition);
@@ -43,7 +43,10 @@ export function keepStopped(partition: Partition, reason: KommanderError | undef
   partition.stopped = reason;
 }
 
-/** Ends a partition that has left the map. @param gone for the callers whose calls had no effect */
+/**
+ * Ends a partition that has left the map. @param gone the error for the callers whose calls had no
+ * effect
+ */
 export function retirePartition(
   replicas: Replicas,
   partition: Partition,
@@ -74,7 +77,7 @@ function replicaStopped(
 /**
  * Fails everything that callers wait for in this partition.
  *
- * @param unwritten for the calls that write nothing
+ * @param unwritten the error for the calls that write nothing
  */
 export function failCallers(
   replicas: Replicas,

@@ -79,8 +79,8 @@ export function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
 }
 
 /**
- * The hash space of a partition. Undefined for a partition without keys, and for an unlisted one in
- * a cluster without names.
+ * The hash space of a partition. Undefined for a partition without keys, and for one that is not in
+ * the map of a cluster without named machines.
  */
 export function spaceHere(replicas: Replicas, partitionId: PartitionId): number | undefined {
   return spaceOf(replicas.cluster.map, partitionId) ?? replicas.ranges.spaces.get(partitionId);

@@ -55,7 +55,7 @@ export function noteStoreTrouble(
   if (isLocked(partition) && trouble?.kind !== 'locked') {
     const fields = { partitionId };
     observeMassEvent(replicas, { level: 'info', name: 'database-unlocked', fields });
-    // Proposals have waited.
+    // Resume the proposals that have waited for the lock.
     markDirty(replicas, partition);
   }
   if (trouble === undefined) return endStoreTrouble(replicas, partition);

@@ -25,8 +25,8 @@ export function checkAppendable(
   if (!isAtVersion(partition, rangeVersion) && !hasCachedResult(partition, proposal))
     throw partitionMoved(partition.id);
   if (origin.kind !== 'peer') return;
-  // A node whose replica leaves would not get the entry, and so could never tell its caller the
-  // outcome.
+  // The write was forwarded. If the sender's replica is being removed, the sender would not get the
+  // entry, and so could never tell its caller the outcome.
   const replica = replicas.peers.replicaIds.get(origin.peer) ?? 0;
   if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
     throw senderLeaves(partition.id);
@@ -34,7 +34,8 @@ export function checkAppendable(
 
 /**
  * Whether this is the retry of a write that took effect before a split or merge changed the key
- * range. Such a retry still gets its cached result.
+ * range. Such a retry still gets its cached result, unless the partition is frozen for a merge
+ * (`sealedFor`).
  */
 function hasCachedResult({ sessionTable, ranging }: Partition, { request }: Proposal): boolean {
   if (request === undefined || ranging.applied.sealedFor !== undefined) return false;

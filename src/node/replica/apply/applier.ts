@@ -184,7 +184,10 @@ function applyEntries(
   );
 }
 
-/** Skips the entries that a machine with its own store already has. */
+/**
+ * Skips the entries that a machine with its own store already has. The machine knows entries by
+ * their original indexes, which can differ from the stored ones in a restored cluster (`gaps.ts`).
+ */
 function skipAlreadyApplied(
   replicas: Replicas,
   partition: Partition,
@@ -311,7 +314,8 @@ function finish(
   if (last === undefined) return;
   countApplied(replicas, partition, entries);
   replicas.meters.appliedEntries += entries.length;
-  // A skipped entry is empty by now, and its caller must not see that as a success.
+  // An entry that an operator has skipped was replaced by an empty one. Its caller must not see
+  // that as a success.
   for (const skip of replicas.skips.decided.get(partition.id)?.entries ?? noSkips) {
     if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
       settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');

@@ -1,7 +1,8 @@
 // The file format of crash reports (docs/internals/stored-formats.md#crash-reports): one JSON
 // object per line. The first line identifies the replica, and the second has the core's state
 // before the recorded inputs. Then follow one line per input, the state after them, and a checksum,
-// which reveals truncated or changed files.
+// which reveals truncated or changed files. "Evidence" is the former name of crash reports; it
+// remains in the format's name, the file names and the error code.
 
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -102,7 +103,8 @@ const invalidContent =
   'the file has a valid checksum but invalid content: this library did not write it';
 
 /**
- * Formats a field of the heading for an error message; undefined unless it is a string or a number.
+ * Formats a field of the heading (the first line) for an error message; undefined unless it is a
+ * string or a number.
  */
 function shownField(value: unknown): string | undefined {
   return typeof value === 'string' || typeof value === 'number' ? String(value) : undefined;

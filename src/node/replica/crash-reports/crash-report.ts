@@ -1,7 +1,8 @@
 // Crash reports. A replica writes one when an internal check fails; the simulator takes them too. A
 // report contains the last inputs of the core, its state before and after them, and the context
 // that a replay needs, but none of the application's data. The number of files is limited, and an
-// error while writing one is only logged.
+// error while writing one is only logged. Option and event names still use the former term,
+// "evidence".
 
 import { must } from '../../../base/assert.ts';
 import { releaseVersion } from '../../../base/release.ts';

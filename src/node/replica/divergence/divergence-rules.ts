@@ -35,7 +35,10 @@ export function isBinding(mark: number): boolean {
   return (mark & markBits.told) !== 0 && (mark & markBits.status) !== statuses.bug;
 }
 
-/** What speaks against a replica whose outcome is not that of a peer; undefined if nothing does. */
+/**
+ * Classifies how this replica's outcome differs from a peer's. Undefined if the difference gives no
+ * reason to suspect this replica.
+ */
 export function differenceOf(ownMark: number, peerMark: number): Difference | undefined {
   const [ownStatus, peerStatus] = [ownMark & markBits.status, peerMark & markBits.status];
   if (ownStatus === statuses.unknown || peerStatus === statuses.unknown) return undefined;
@@ -57,7 +60,10 @@ export function isWorse(one: Difference, other: Difference | undefined): boolean
   return other === undefined || differences.indexOf(one) > differences.indexOf(other);
 }
 
-/** When replicas doubt each other, a missing write is stronger evidence than a different value. */
+/**
+ * The severity of a doubt, which decides between replicas that doubt each other: a missing write is
+ * stronger evidence than a different value.
+ */
 export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
   return Math.max(1, differences.indexOf(difference) - differences.indexOf('effects'));
 }
@@ -123,8 +129,9 @@ export function judge(
   const differsOnlyInValues = !isWorse(difference, 'effects');
   if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1))
     return 'fenced';
-  // If two replicas succeed differently, the service may be one on which all replicas differ. If
-  // callers were given the outcomes of both, neither can serve as the reference for the other.
+  // Only values differ, and no two compared replicas agree: the service may be nondeterministic, so
+  // that all replicas differ. If callers were given the outcomes of both, neither can serve as the
+  // reference for the other.
   const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
   if (!doubt.isTold || isMutual) return 'open';
   // A third replica would decide. If none is in reach, this replica is fenced, so that it gives no

@@ -36,7 +36,7 @@ import { outcomeAt, outcomesOf } from './outcome-history.ts';
 import { smallMsMax } from './schedule.ts';
 import { replicaNodes } from './verdicts.ts';
 
-/** The pause after a comparison doubles, and keeps comparisons within 2 % of the time. */
+/** Exponential backoff between comparisons. `factor` keeps them within 2 % of the time. */
 const askPause = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
 
 /** A difference from the outcome of one peer. */
@@ -56,13 +56,13 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
   outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || doAllDiffer(verdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
-  const former = outcomes.doubt;
+  const previousDoubt = outcomes.doubt;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
   // compared, so that the difference is reported.
-  if (difference === 'untold' && (former || verdict || !isLeading(replicas, partition))) return;
-  let doubt = former;
+  if (difference === 'untold' && (previousDoubt || verdict || !isLeading(replicas, partition))) return;
+  let doubt = previousDoubt;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
-    const inheritedDoubt = former?.difference === 'untold' ? undefined : former;
+    const inheritedDoubt = previousDoubt?.difference === 'untold' ? undefined : previousDoubt;
     doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
     for (const each of inheritedDoubt?.dissenters ?? []) doubt.dissenters.add(each);
     doubt.isFenced = inheritedDoubt?.isFenced ?? false;
@@ -72,9 +72,9 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
     outcomes.doubt = doubt;
     replicas.outcomes.doubted.add(partition);
   }
-  const isNews = !doubt.dissenters.has(dissenter) || doubt !== former || (isTold && !doubt.isTold);
-  doubt.isKept ||= former?.isKept === true || isUndecided(partition);
-  replicas.outcomes.isUnstored ||= isNews && (doubt.isFenced || doubt.isKept);
+  const hasNewEvidence = !doubt.dissenters.has(dissenter) || doubt !== previousDoubt || (isTold && !doubt.isTold);
+  doubt.isKept ||= previousDoubt?.isKept === true || isUndecided(partition);
+  replicas.outcomes.isUnstored ||= hasNewEvidence && (doubt.isFenced || doubt.isKept);
   doubt.dissenters.add(dissenter);
   doubt.isTold ||= isTold;
   doubt.isStale = true;
@@ -210,8 +210,8 @@ function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt
   }
   const hasDissenter = compared.some((nodeId) => doubt.dissenters.has(nodeId));
   if (!hasDissenter || compared.length < (doubt.groups?.flat().length ?? 0)) return;
-  // The doubt must outlast the removal of a dissenter whose state other replicas have too, so those
-  // become dissenters.
+  // Every replica with the same state as a dissenter becomes a dissenter too, so that removing the
+  // first one does not end the doubt.
   for (const group of groups)
     if (group.some((nodeId) => doubt.dissenters.has(nodeId)))
       for (const nodeId of group) doubt.dissenters.add(nodeId);
@@ -241,7 +241,8 @@ async function compareStates(
   doubt.isStale = false;
   try {
     if (!comparisons.isLarge) await ask(true);
-    // A large state is read once for a doubt, and otherwise at its checkpoints.
+    // Hashing a large state is expensive: compare it once per doubt, and otherwise only at
+    // checkpoints.
     if (comparisons.isLarge && doubt.groups === undefined) await ask(false);
     doubt.isChecked = true;
     pauseMs = Math.max(pauseMs, Math.min(msMax, factor * (nowMs(replicas) - startMs)));

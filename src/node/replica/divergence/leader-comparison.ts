@@ -30,9 +30,12 @@ import {
 } from './state-sample.ts';
 import { areAlike, replicaNodes, verdictFields, verdictTopic } from './verdicts.ts';
 
-/** Attempts at ever later indexes, while some replica is past the index. */
+/**
+ * If a replica has already applied past the index, the leader retries with a later one, up to this
+ * many attempts.
+ */
 const attemptsMax = 3;
-/** Outlines that are asked for in the search for a path. */
+/** The most rounds of outlines in the search for the path of the value that differs. */
 const outlinesMax = 24;
 
 /**
@@ -108,7 +111,7 @@ async function verdictOf(
 
 /**
  * Follows the outlines of two replicas to the place where they differ. Writes continue meanwhile;
- * if one ends the difference, the path ends where the search has got to.
+ * if one removes the difference, the path found so far is returned.
  */
 async function differingPath(
   context: ComparisonContext,

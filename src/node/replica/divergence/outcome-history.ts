@@ -16,7 +16,10 @@ import type { Partition } from '../state/partition.ts';
 export const outcomeBytes = 8;
 
 export const trailLimits = {
-  /** Of all partitions of a node. A replica that is further behind is compared by its digest. */
+  /**
+   * The total for all partitions of a node. A replica that is further behind is compared by its
+   * digest.
+   */
   bytesMax: 4_194_304,
   /**
    * A partition's first chunk has room for so many outcomes, and each further one for twice as many
@@ -25,7 +28,7 @@ export const trailLimits = {
   chunkCountMin: 8,
   chunkCountMax: 4_096,
 } as const;
-/** What a chunk takes besides its outcomes. */
+/** The memory overhead of a chunk, besides its outcomes. */
 const chunkBytes = 256;
 
 /** The outcomes of consecutive indexes. */

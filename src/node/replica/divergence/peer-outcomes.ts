@@ -106,8 +106,9 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
 
 /**
  * Whether a majority that includes this peer lacks an outcome that a caller got from this replica
- * before its restart. Only the doubts of those peers still show that, and they end if this replica
- * gets a worse doubt. So this replica must note it.
+ * before its restart. The restart has erased that outcome here. Only the peers' doubts still show
+ * it, and they end if this replica gets a worse doubt. So this replica must record the
+ * contradiction itself.
  */
 function majorityLacksForgottenOutcome(
   { settings }: Replicas,

@@ -43,7 +43,7 @@ export function compareAtCheckpoint(
   index: LogIndex,
 ): void {
   if (partition.machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
-  // Nobody asks for the checkpoints that a start applies again.
+  // No leader will ask for the digest of a checkpoint that is replayed during a start.
   if (replicas.node.isReplaying || partition.raft.progress.size < 2) return;
   const sampleRequest = {
     partitionId: partition.id,

@@ -86,8 +86,8 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
       observeMassEvent(replicas, { level: 'error', name: 'replicas-differ', fields });
     return;
   }
-  // The replicas that are equal now may have been equal before too, while a replica that has not
-  // answered still differs.
+  // An agreement clears an earlier difference only if each of its groups took part. Otherwise the
+  // replica that differs may simply not have answered.
   const isUnanswered = (group: readonly NodeId[]): boolean =>
     !group.some((nodeId) => compared.includes(nodeId));
   if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))

@@ -197,7 +197,10 @@ export async function untilApplied(
   }
 }
 
-/** Notes that a feed reads the partition now. */
+/**
+ * Returns the partition's feed state, and notes that a feed reads the partition now. `sleepers` are
+ * the waiting requests; `overdueCount` counts the disk reads that have timed out and still hang.
+ */
 function feedingOf(replicas: Replicas, partition: Partition): Feeding {
   partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0, overdueCount: 0 };
   partition.feeding.keptUntilMs =
@@ -217,8 +220,8 @@ function shownEntries(
   const { version, sealedFor } = partition.ranging.applied;
   return entriesAfterSkips(replicas, partition, entries).map((entry) => {
     const step = rangeStepIn(entry);
-    const isVoid = step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
-    return isVoid ? withPayload(entry, undefined) : entry;
+    const isAbortedSeal = step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
+    return isAbortedSeal ? withPayload(entry, undefined) : entry;
   });
 }
 

@@ -9,8 +9,8 @@ import { storedIndex } from '../../shared/index.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**
- * A feed may begin in the future. In a cluster with gaps, a feed that begins further ahead than
- * this is from another cluster.
+ * A feed may begin at an index that the log has not reached yet. In a cluster with gaps, a feed
+ * that begins further ahead than this is from another cluster.
  */
 export const aheadEntriesMax = 4_294_967_296;
 

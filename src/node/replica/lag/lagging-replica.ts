@@ -1,5 +1,5 @@
-// What follows when a replica lags: which calls the leader serves instead, and what the calls that
-// stay here must wait for. `surveys.ts` decides whether a replica lags.
+// Routes calls around a replica that lags: decides which calls the leader serves instead, and which
+// index the calls that stay here must wait for. `surveys.ts` decides whether a replica lags.
 
 import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/index.ts';
@@ -40,7 +40,11 @@ export function mayAskLeader(replicas: Replicas, partition: Partition): boolean 
   return leader === undefined || takesCalls(replicas.peers, leader);
 }
 
-/** The last entry that this node knows to be committed. */
+/**
+ * The last entry that this node knows to be committed: from its own log, from a leader's message
+ * (`heardIndex`), from a result that a peer gave a caller here (`shownIndex`), or from a peer's
+ * applied index (`missedIndex`).
+ */
 export function committedIndex({ raft, lag }: Partition): LogIndex {
   return Math.max(raft.log.commitIndex, lag.heardIndex, lag.shownIndex, lag.missedIndex ?? 0);
 }
@@ -74,7 +78,8 @@ export function noteLeaderPosition(
 }
 
 /**
- * Keeps what a leader knows of its peers beyond its term, and forgets the replicas that have left.
+ * Records how far a leader's peers are, so that this is still known after its term, and forgets the
+ * replicas that have left.
  */
 export function notePeerPositions({ raft, lag }: Partition): void {
   for (const id of lag.peerIndexes?.keys() ?? [])

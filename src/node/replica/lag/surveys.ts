@@ -36,7 +36,7 @@ export const lagLimits = {
    * an election timeout.
    */
   offerVerdicts: 4,
-  /** Above the partitions of the largest cluster. */
+  /** A limit for decoding, higher than the largest cluster's number of partitions. */
   partitionsMax: 1_048_576,
 } as const;
 
@@ -78,8 +78,8 @@ interface Position {
 interface Survey {
   readonly positions: ReadonlyMap<Partition, Position[]>;
   /**
-   * This node had shown its trouble to others before it asked them. So of nodes that get into
-   * trouble together, the last one to ask sees the trouble of all.
+   * Whether this node was already reporting lasting lag or a failing disk when it asked its peers.
+   * If several nodes degrade together, the last one to ask therefore sees that all are degraded.
    */
   readonly wasTroubled: boolean;
   /** At least one peer can write to its disk, and has no lasting lag. */
@@ -87,8 +87,8 @@ interface Survey {
 }
 
 /**
- * Called at every tick. Time is counted in ticks, so that a node that stood still does not treat
- * its replicas as lagging.
+ * Called at every tick. Time is counted in ticks, so that a node whose event loop was blocked does
+ * not treat its replicas as lagging.
  */
 export function tickSurveys(replicas: Replicas): void {
   const { lag } = replicas;

@@ -1,5 +1,5 @@
-// The one search for the leader of a partition, and the calls to it. Only this file writes
-// `leadership.found`.
+// Finds the leader of a partition, and calls it. Only this file writes `leadership.found`, the
+// cached result of the last search.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -66,12 +66,15 @@ export async function searchLeader<Response>(
   throw noLeader(replicas, partition);
 }
 
-/** Makes a search begin at this node while the partition has no replica here. */
+/** Makes the next search begin at `leader`, as long as the partition has no replica here. */
 export function expectLeader({ leadership }: Partition, leader: NodeId | undefined): void {
   leadership.found = leader;
 }
 
-/** For the answer to `callLeader`: the partition, if this node leads it. @throws NOT_LEADER */
+/**
+ * For the handlers of `callLeader`'s requests: the partition, if this node leads it. @throws
+ * NOT_LEADER
+ */
 export function ledPartition(replicas: Replicas, partitionId: number): Partition {
   const partition = replicas.partitions.get(partitionId);
   const leader = partition === undefined ? undefined : leaderNode(replicas, partition);

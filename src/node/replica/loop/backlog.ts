@@ -50,6 +50,7 @@ export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
   return true;
 }
 
+/** Defers, until the running disk write ends, the partitions on which no caller waits. */
 function holdUnawaited({ turns, writer, node }: Replicas): void {
   const { toApply, backlog } = turns;
   if (writer.stage !== 'syncing' || backlog.isReleased || node.state !== 'running') return;
@@ -62,7 +63,10 @@ function isAwaited({ raft, proposals, reads }: Partition): boolean {
   return raft.role === Role.leader || proposals.entries > 0 || reads.rounds.length > 0;
 }
 
-/** Called when a partition has new work, which may be that of a caller. */
+/**
+ * Called when a partition has new work. If it was deferred, it is reconsidered, because a caller
+ * may wait on it now.
+ */
 export function reviewHeld({ turns }: Replicas, partition: Partition): void {
   if (turns.backlog.held.has(partition)) turns.toApply.add(partition);
 }

@@ -113,10 +113,12 @@ function receiveMessage(
 
 /** Whether the log store can accept what the message would write. Raft repeats dropped messages. */
 function canTake(replicas: Replicas, partition: Partition, message: PeerMessage): boolean {
-  // A follower that is busy storing must not seem lost to its leader, nor the leader to it.
+  // With a full disk queue, accept only heartbeats, so that leader and follower do not consider
+  // each other down.
   if (isQueueFull(replicas, partition))
     return message.type === 'heartbeat' && message.term === partition.raft.currentTerm;
-  // A replica that cannot apply entries would have to hand the leadership back.
+  // Refuse a leadership transfer (`timeoutNow`) if this replica cannot apply entries or may have
+  // diverged: it would have to hand the leadership back.
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'full') return false;
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'locked') return false;
   if (message.type === 'timeoutNow' && (isUnusable(partition) || isInDoubt(partition)))

@@ -27,7 +27,7 @@ const readAheadCount = 64;
 /**
  * Restores every state machine from its snapshot and the committed entries after it.
  *
- * @param onBase is called between the two
+ * @param onBase is called for each partition after its snapshot, and before its entries
  */
 export async function restoreAll(
   replicas: Replicas,
@@ -82,8 +82,8 @@ export async function restoreAll(
 }
 
 /**
- * A version that this node cannot run stops only its replica, and the targets of that replica's
- * splits, which have no state without it. Any other error ends the start.
+ * A service version whose code this node lacks stops only its replica, and the targets of that
+ * replica's splits, which have no state without it. Any other error ends the start.
  */
 function stopForVersion(replicas: Replicas, partition: Partition, error: unknown): void {
   if (missingVersionOf(error) !== undefined) return replicas.loop.stopPartition(partition, error);

@@ -1,5 +1,5 @@
-// Replicas whose machine this node was not given. They are stopped from their first moment: without
-// a machine, a replica would skip commands and compact them.
+// Detects replicas whose state machine is missing from this node's options. They are stopped from
+// their first moment: without a machine, a replica would skip commands and compact them.
 
 import { invalidOption, KommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -10,7 +10,7 @@ import type { Replicas } from '../state/context.ts';
 
 /**
  * Why this node cannot run its replica of a partition; undefined if it can. A node with neither
- * option replicates only the logs of the partitions without a name.
+ * `stateMachine` nor `machines` runs the unnamed partitions as plain replicated logs.
  */
 export function unservedError(
   replicas: Replicas,
@@ -38,8 +38,9 @@ export function lacksMachine(replicas: Replicas, partitionId: PartitionId): bool
 }
 
 /**
- * Refuses to start with `machines` alone on data that no name leads to. The partitions of the
- * option `stateMachine` are therefore empty on every node that runs without it.
+ * Refuses to start a node that has only the option `machines` if a partition has data but belongs
+ * to no named machine. The partitions of the option `stateMachine` are therefore empty on every
+ * node that runs without it.
  *
  * @throws INVALID_OPTION
  */

@@ -49,7 +49,7 @@ export interface LeaderAnswer {
 
 /** What the leader is to do besides answering. */
 export interface MembersRequest {
-  /** Find out `isSettled`, which takes an entry. */
+  /** Determine `isSettled`, for which the leader must append an empty entry. */
   readonly settles: boolean;
   /** Transfer the leadership to this voter. */
   readonly successor: NodeId | undefined;

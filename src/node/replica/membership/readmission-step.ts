@@ -17,7 +17,7 @@ export function formerReplicas(conf: ConfState, present: ReplicaId): ReplicaId[]
 
 /**
  * Whether the member has lost its vote in a readmission, and is to get it back. Only such a member
- * has several learners.
+ * has several learner replicas: its former one and its new one.
  */
 export function isReturning(
   { voters, learners }: Pick<ConfState, 'voters' | 'learners'>,

@@ -85,8 +85,8 @@ export function memoryRefusalOf(
 }
 
 /**
- * Whether the full node keeps the state of the partition. For a partition that is newer than the
- * node's notice, the map tells where its first replicas are.
+ * Whether the node that is short of memory keeps the state of the partition. For a partition that
+ * is newer than the node's notice, the map tells where its first replicas are.
  */
 function needsMemoryAt(
   replicas: Replicas,

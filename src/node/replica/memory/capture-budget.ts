@@ -1,6 +1,7 @@
 // Lets a state machine capture (quickly copy) its state, so that entries need not wait for its
-// snapshot or digest. A capture needs more than the machine's spare heap, so it gets only memory
-// that is plainly free. Without that memory, entries wait.
+// snapshot or digest. A capture needs more than the headroom that is reserved for the machine
+// (`spareHeapBytes`), so it gets only memory that is free beyond that. Without that memory, entries
+// wait.
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
@@ -41,7 +42,10 @@ export async function captureState(
   };
 }
 
-/** No caller waits for a node that is starting, and its states have yet to fit into memory. */
+/**
+ * The memory available for captures. None during a start: no caller waits then, and the states
+ * still need the memory.
+ */
 function freeBytes({ memory, settings, node }: Replicas): number {
   const { process, spareHeapBytes } = memory.status;
   if (node.isReplaying) return 0;

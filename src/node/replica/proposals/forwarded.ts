@@ -79,6 +79,7 @@ function answerMembers(
   [payload]: readonly OutgoingPayload[],
 ): void {
   const request = decodeMembersRequest(must(payload, 'a request has a payload').data);
+  // A response has no field for a result, so the members travel in the details of a refusal.
   const respond = ({
     code,
     message,
@@ -114,7 +115,7 @@ export function refuseStray(
 }
 
 /**
- * Repeats the checks of the forwarding node: an entry that this version cannot apply would stop
+ * Repeats the checks of the forwarding node: an entry that this release cannot apply would stop
  * every replica.
  *
  * @throws MalformedBytesError
@@ -152,7 +153,7 @@ export function checkForwardedSizes(
   );
 }
 
-/** Whether this version accepts this kind of library proposal. @throws MalformedBytesError */
+/** Whether this release accepts this kind of library proposal. @throws MalformedBytesError */
 function isKnown({ id }: Partition, type: string, data: Uint8Array): boolean {
   switch (type) {
     case systemTypes.checkpoint:

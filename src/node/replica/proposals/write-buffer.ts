@@ -51,12 +51,12 @@ export function layOutStaged(payloads: readonly OutgoingPayload[]): readonly Pro
     if (!(payloads[from] as OutgoingPayload).beginsBlock) continue;
     const adjacent = adjacentFrom(payloads, from);
     const { source, end } = adjacent.at(-1) as OutgoingPayload;
-    // An entry keeps its whole block in memory.
+    // An entry keeps its whole block in memory, so a block that is less than half full is copied.
     if (end < source.length / 2) continue;
     if (doneCount < from) runs.push(layOutRun(payloads.slice(doneCount, from)));
     runs.push(layOutInPlace(adjacent, source.subarray(0, end)));
     doneCount = from + adjacent.length;
-    // The next batch begins a block too.
+    // Start a fresh block, so that the next batch can be laid out in place too.
     if (source === block) block = noBlock;
   }
   if (doneCount === 0) return layOutRun(payloads);

@@ -41,7 +41,7 @@ const emptiedData = encodeDescriptor({
 
 /**
  * Fails the callers of a removed replica. That includes those who wait for a leader: no leader will
- * turn to this replica.
+ * contact this replica again.
  */
 export function dismissCallers(replicas: Replicas, partition: Partition): void {
   failCallersOfRemoved(replicas, partition);

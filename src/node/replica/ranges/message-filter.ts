@@ -40,7 +40,7 @@ export function screenAppend(
     if (raft.progress.size === 0) askForSnapshot(replicas, partition, from);
     return undefined;
   }
-  // A replica that is still to come from a split has no log.
+  // An empty log may belong to the target of a split that this node has yet to apply.
   const parent = raft.log.lastIndex === 0 ? awaitedParent(replicas, partition) : undefined;
   // A rejection would make the leader send the state that this node is about to have.
   if (parent !== undefined)
@@ -57,7 +57,8 @@ export function screenAppend(
   const isCommitted = message.leaderCommit > message.prevLogIndex;
   if (!tryHoldBack(replicas, partition, from, message) && isCommitted)
     askForSnapshot(replicas, partition, from);
-  // If the logs differ before the merge, the leader must learn that.
+  // If the logs differ before the merge, pass the append on without entries, so that the leader
+  // gets a rejection.
   return matches(raft.log, { index: message.prevLogIndex, term: message.prevLogTerm })
     ? undefined
     : { ...message, entries: [] };

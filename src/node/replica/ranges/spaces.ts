@@ -22,7 +22,9 @@ export function inheritSpace(
   storeMeta(replicas, metaKeys.spaces, encodeSpaces(replicas.ranges.spaces));
 }
 
-/** Called when the node has taken a new map, so that both are stored in one batch. */
+/**
+ * Called when the node has taken a new map, so that the map and the spaces are stored in one batch.
+ */
 export function reviewSpaces(replicas: Replicas, former: PartitionMap): void {
   const { partitions, ranges, cluster } = replicas;
   if (cluster.map.machines.length === 0) return;

@@ -120,8 +120,8 @@ async function stoppingTargetOnFailure<Result>(
 }
 
 /**
- * A merge waits for the stored state of its source, and a source is kept until its target has
- * stored its own.
+ * Arranges for the state after the step to become durable. A merge waits for the stored state of
+ * its source, and a source is kept until its target has stored its own state.
  */
 function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): void {
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)

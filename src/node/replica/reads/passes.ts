@@ -117,7 +117,9 @@ function giveAnswer(
   answer: CallAnswer,
 ): void {
   if (answer.length > 1) return caller.resolve(answer[1]);
-  // The ordinary way waits for the partition's first version, and asks another build again.
+  // The answer has only a version: the service's version does not support the query. If the
+  // partition has no version yet (0), or runs builds, `fail()` resends the query by the encoded
+  // path, which waits for the first version, or retries with another build.
   if (answer[0] === 0 || versioning?.facts._build !== undefined) return caller.fail();
   const refusal = { command: caller.query.call.name, partitionId, version: answer[0] };
   caller.fail(versionFailure(refusal).toError(false));
@@ -125,7 +127,7 @@ function giveAnswer(
 
 function giveError(partition: Partition, caller: QueryCaller, error: unknown): void {
   // The query has hit a failure of this replica, which is no fault of its caller. `fail` without an
-  // error has the query sent the ordinary way.
+  // error resends the query by the usual, encoded path.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
   if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
   else

@@ -21,7 +21,7 @@ interface PromiseRequest {
 /** Limits what a promise adds to an outage or a restart, whatever the election timeout. */
 export const promiseMsMax = 2_000;
 
-/** The length of this node's promises. They end well before a silent leader is missed. */
+/** The length of this node's promises. They end well before the election timeout. */
 export function promiseMs({ settings: { electionMs } }: Replicas): number {
   return Math.min(promiseMsMax, Math.floor(electionMs / 2));
 }

@@ -19,7 +19,10 @@ import { buildNewsOf, codeIdAt, noteVersion } from '../versions/own-version.ts';
 import { planSwitch } from '../versions/switch-plan.ts';
 import { surveyMachine } from './survey.ts';
 
-/** Answers how many numbers this node has on its disk, after a short wait for those wanted. */
+/**
+ * Answers how many build numbers this node has on its disk. If it knows fewer than the caller
+ * wants, it first waits briefly for them.
+ */
 export const numbersTopic: Topic<number, number, Replicas> = {
   name: 'builds.stored',
   room: 'upkeep',
@@ -77,9 +80,9 @@ function askForNumbers(replicas: Replicas, nodeId: NodeId): Promise<void> | unde
  * Asks the members for the facts that are needed to number a build as this version. That may take
  * long, so it is done before the partition's writes are blocked.
  *
- * @returns the function after which the leader may append the entry that begins or switches to this
- * version. It throws
- *   PARTITION_BUSY if the version is another one by then
+ * @returns a function that commits the number. Once it has resolved, the leader may append the
+ * entry that begins or switches to this version. It throws PARTITION_BUSY if the version stands for
+ * another build by then
  */
 export async function prepareNumber(
   replicas: Replicas,

@@ -77,8 +77,9 @@ function maintainBuilds(
 }
 
 /**
- * A state without a history is in the folder's first build. The cluster records that as soon as it
- * can, since a folder that is not committed calls every build its first.
+ * If the map has no build history for a service, its state is assumed to belong to the first build
+ * in the folder of builds. The cluster records that as soon as it can: if that folder is not under
+ * version control, every new build would claim to be the first.
  */
 function recordFirstBuild(replicas: Replicas, partition: Partition): void {
   const adoption = partition.versioning?.facts._build?.adoption;

@@ -68,7 +68,7 @@ export function validDryRun(replicas: Replicas, partition: Partition): DryRun | 
   return nowMs(replicas) < staleAtMs ? dryRun : undefined;
 }
 
-/** The most recent dry run, unless its version has come to mean other code. */
+/** The most recent dry run, unless its version number now stands for different code. */
 export function lastDryRunOf({ versioning }: Partition): DryRun | undefined {
   const { dryRun, facts } = versioning ?? {};
   return dryRun && facts && dryRun.id === codeIdAt(facts, dryRun.version) ? dryRun : undefined;
@@ -98,7 +98,8 @@ export function tryMigration(
     onTurn?.();
     return tryFromPause(replicas, partition, versioning, version);
   };
-  // Such a dry run disturbs nobody, and must not wait for the long one of another service.
+  // The dry run of a built-in machine, or one without a migration, disturbs nobody, and must not
+  // wait for the long one of another service.
   const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
     ? dryRun()
@@ -210,7 +211,8 @@ async function verdictOf(
     if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
       return undefined;
     const fields = { partitionId, version, error };
-    // A state that does not fit into memory twice may well be migrated in place.
+    // The dry run needs a second copy of the state, but the real migration works in place and may
+    // well fit. So this counts as passed.
     if (isKommanderError(error, 'MEMORY_FULL')) {
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
       return passed;

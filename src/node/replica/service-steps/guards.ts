@@ -13,7 +13,10 @@ import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
 import { dryRunTopic } from './dry-runs.ts';
 import { surveyVersions } from './survey.ts';
 
-/** Why one of these nodes must get no replica or vote in a partition, if it has said so. */
+/**
+ * The reason to refuse these nodes a replica or vote in a partition: one of them reports that it
+ * lacks the code of the partition's version. Undefined otherwise.
+ */
 export async function codeRefusal(
   replicas: Replicas,
   partitionId: PartitionId,

@@ -32,7 +32,7 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   const dryRun = lastDryRunOf(partition);
   if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
   if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
-  // After a start, only a leader can tell that the state lacks no entries.
+  // After a start, the state may lack entries until a leader has committed one in the current term.
   if (raft.leader === undefined || termAt(raft.log, raft.log.commitIndex) !== raft.currentTerm)
     return false;
   if (dryRun?.version !== facts.newestVersion) return true;

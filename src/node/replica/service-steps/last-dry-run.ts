@@ -11,8 +11,9 @@ import { lastDryRunOf, tryMigration } from './dry-runs.ts';
 import { mayFallSilent } from './migration-cost.ts';
 
 /**
- * Whether the outcome of the migration may depend on the state. A dry run that takes the leadership
- * away cannot be the last, because every successor would have to repeat it.
+ * Whether the outcome of the migration may depend on the state. There is no last dry run if it
+ * would block so long that the node must hand over its leadership, because every successor would
+ * have to repeat it.
  */
 export function needsLastDryRun(
   replicas: Replicas,
@@ -25,8 +26,9 @@ export function needsLastDryRun(
 }
 
 /**
- * Blocks the partition's writes until `releaseWrites`, and tries the state that its log leads to.
- * The writes are not blocked while the dry run waits for other dry runs to end. Never rejects.
+ * Blocks the partition's writes until `releaseWrites`, and makes a dry run on the state at the end
+ * of its log. The writes are not blocked while the dry run waits for other dry runs to end. Never
+ * rejects.
  *
  * @returns false if there was no dry run, or if it has failed
  */
@@ -40,14 +42,14 @@ export async function passesLastDryRun(
   const hold = (): void => {
     versioning.heldInTerm = raft.currentTerm;
   };
-  const isTried = (): boolean => {
+  const hasPassedAtLogEnd = (): boolean => {
     const dryRun = lastDryRunOf(partition);
     const hasPassed = dryRun?.version === version && dryRun.failure === undefined;
     return hasPassed && dryRun.index >= raft.log.lastIndex;
   };
-  if (isTried()) hold();
+  if (hasPassedAtLogEnd()) hold();
   else await tryMigration(replicas, partition, version, hold);
-  return isTried();
+  return hasPassedAtLogEnd();
 }
 
 /** Lets the writes continue, if they were blocked. */

@@ -40,7 +40,7 @@ export function migrationKindOf({ versioning }: Partition, version: number): Mig
   return (['blocking', 'concurrent'] as const).find((kind) => kinds.includes(kind)) ?? 'none';
 }
 
-/** Whether the peers would miss this node while it runs the migration. */
+/** Whether the migration may block this node for so long that its peers consider it down. */
 export function mayFallSilent(replicas: Replicas, partition: Partition, version: number): boolean {
   return silentMsMaxOf(replicas, partition, version) > 0;
 }

@@ -39,7 +39,7 @@ interface MigrationReport {
   readonly durations: readonly { readonly subject: string; readonly durationMs: number }[];
 }
 
-const newsCodec = record<MigrationReport>({
+const reportCodec = record<MigrationReport>({
   migrations: list(
     record<ReportedMigration>({
       partitionId: whole,
@@ -63,10 +63,10 @@ export const migrationsTopic: Topic<MigrationReport, MigrationReport, Replicas> 
   name: 'versions.migrations',
   room: 'upkeep',
   isReadOnly: true,
-  request: newsCodec,
-  response: newsCodec,
-  answer(replicas, news, from) {
-    noteReport(replicas, from, news);
+  request: reportCodec,
+  response: reportCodec,
+  answer(replicas, report, from) {
+    noteReport(replicas, from, report);
     return ownReport(replicas);
   },
 };
@@ -91,7 +91,7 @@ export function endMigration(replicas: Replicas, migration: Migration): void {
   if (informed.size > 0) void reportMigrationsToPeers(replicas);
 }
 
-/** Resolves when all peers have answered with their own news, or after `timeoutMs`. */
+/** Resolves when all peers have answered with their own reports, or after `timeoutMs`. */
 export async function reportMigrationsToPeers(
   replicas: Replicas,
   timeoutMs: number = replicas.settings.electionMs,

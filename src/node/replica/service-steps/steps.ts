@@ -20,7 +20,8 @@ export function submitStep(
   partition: Partition,
   step: LeaderStep,
 ): Promise<CommitResult> {
-  // An empty partition needs its initial state in order to answer queries.
+  // A read-only copy of a cluster allows only `begin`, because an empty partition needs its initial
+  // state in order to answer queries.
   assert(step.kind === 'begin' || !replicas.cluster.genesis.isReadOnly, 'a copy stands still');
   const payload = new OutgoingPayload(
     typeBytes(systemTypes.service),

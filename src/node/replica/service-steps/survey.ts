@@ -117,7 +117,10 @@ function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
   return _build && { ..._build, id: codeIds?.[0] ?? _build.build };
 }
 
-/** The caller asks again and again, but each of its surveys may wait for a silent member. */
+/**
+ * Notes that a caller waits for the partition's switch. The note lasts two election timeouts: the
+ * caller polls, but each of its surveys may wait for a silent member.
+ */
 function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
   if (partition.versioning === undefined) return;
   partition.versioning.awaitedUntilTick = node.tickCount + 2 * settings.electionTicks;
@@ -255,7 +258,10 @@ function shared<Found>(
   return surveying;
 }
 
-/** Whether a member with this newest version has one of this node's frozen ones, by number. */
+/**
+ * Whether a member's newest version is at least the first of this node's frozen versions (those
+ * with `codeIds`), so that their code ids can be compared.
+ */
 function hasFrozen({ partitions }: Replicas, id: PartitionId, theirNewest: number): boolean {
   const { codeIds = [], newestVersion = 0 } = partitions.get(id)?.versioning?.facts ?? {};
   return codeIds.length > 0 && theirNewest > newestVersion - codeIds.length;

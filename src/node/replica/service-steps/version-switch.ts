@@ -56,7 +56,10 @@ export function tickSwitches(replicas: Replicas): void {
   void surveyBehind(replicas, [...serviceSteps.behind]);
 }
 
-/** Only a leader that has applied an entry of its own term knows the partition's version. */
+/**
+ * Whether the partition should move to a later version, or get its first (version 0 means none
+ * yet). Only a leader that has applied an entry of its own term knows the partition's version.
+ */
 function isBehind(replicas: Replicas, partition: Partition): boolean {
   const { raft, applying, versioning } = partition;
   if (versioning === undefined || isSwitching(replicas, partition)) return false;
@@ -127,8 +130,8 @@ function groupsOf(
 }
 
 /**
- * A new partition does not get ahead of the others, because that would rule out a return to the
- * earlier code.
+ * Gives new partitions their first version. It is no later than that of the machine's other
+ * partitions, because that would rule out a rollback to the earlier code.
  */
 async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
   const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
@@ -204,13 +207,13 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
     const versionSurvey = await surveyVersions(replicas, [partitionId]);
     const plan = planSwitch(versionSurvey, partitionId, wantedVersionOf(replicas, partition));
-    const isOpen = plan.version < version && plan.nextVersion === version;
-    return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
+    const isSwitchPossible = plan.version < version && plan.nextVersion === version;
+    return isSwitchPossible && isBehind(replicas, partition) ? plan.untried : undefined;
   };
   // No switch while a replica may have diverged: it would rule out a return to the code with which
   // the replicas agreed.
   await checkNotDiverged(replicas, partition);
-  const giveNumber =
+  const assignBuildNumber =
     partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
   if (
@@ -218,18 +221,18 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     !(await passesDryRunsOn(replicas, untried, { partitionId, version }))
   )
     return;
-  const isLast = needsLastDryRun(replicas, partition, version);
-  const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
+  const needsLastRun = needsLastDryRun(replicas, partition, version);
+  const isRepeated = needsLastRun || isWorthRepeating(replicas, partition, version);
   // No switch during a merge, which would then migrate the other partition without a dry run.
   const isMerging = (): boolean => changeOf(replicas.cluster.map, partitionId)?.kind === 'merge';
   if (isMerging()) return;
   let switching: Promise<LogIndex>;
   try {
-    const repeat = isLast ? passesLastDryRun : isTriedAgain;
+    const repeat = needsLastRun ? passesLastDryRun : isTriedAgain;
     if (isRepeated && !(await repeat(replicas, partition, version))) return;
     // The passed dry runs of other replicas may have expired during the last dry run. They are
     // renewed now, because they would expire again during another last dry run.
-    const stale = isLast ? await untriedNow() : [];
+    const stale = needsLastRun ? await untriedNow() : [];
     if (stale === undefined || !(await passesDryRunsOn(replicas, stale, { partitionId, version })))
       return;
     if (isRepeated || untried.length > 0) {
@@ -237,8 +240,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    const isDue = (): boolean => !isMerging() && (!isLast || blocksWritesForDryRun(partition));
-    if (giveNumber !== undefined && isDue()) await giveNumber();
+    const isDue = (): boolean => !isMerging() && (!needsLastRun || blocksWritesForDryRun(partition));
+    if (assignBuildNumber !== undefined && isDue()) await assignBuildNumber();
     if (!isDue()) return;
     checkUpgraded(replicas.peers, 'services');
     switching = appendSwitch(replicas, partition, version);
@@ -262,8 +265,9 @@ async function isTriedAgain(
 /**
  * Whether the leader should repeat its dry run, if it makes no last dry run (`last-dry-run.ts`).
  * The writes since its dry run may have added a timer that the new version does not take. A recent
- * dry run is not repeated, since the next one would miss as many writes. Nor is one that takes the
- * leadership away, since every successor would repeat it.
+ * dry run is not repeated, since the next one would miss as many writes. Nor is a dry run that
+ * blocks so long that the node must hand over its leadership, since every successor would repeat
+ * it.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
   const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.dryRun ?? {};

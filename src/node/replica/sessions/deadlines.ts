@@ -1,7 +1,7 @@
 // Decides when a ticket (a prepared write that waits for its commit or rollback) expires. Usually
 // that is at its deadline. If the node's time was corrected while the ticket was open, the deadline
-// no longer fits the time. The ticket's age on the monotonic clock holds in either case, but begins
-// again at a restart.
+// no longer fits the time. Then the ticket's age on the monotonic clock decides, which is immune to
+// corrections but starts from zero at a restart.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
@@ -10,8 +10,8 @@ import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/sessions.ts';
 
 /**
- * Without a correction, a ticket's age counts only from this multiple of its lifetime, because
- * monotonic clocks run at different rates.
+ * Without a correction of the time, age alone expires a ticket only at this multiple of its
+ * lifetime, because monotonic clocks run at different rates.
  */
 const ageMargin = 1.25;
 
@@ -30,7 +30,8 @@ export function isTicketOverdue(replicas: Replicas, ticket: Ticket, now: Timesta
   const { atMs, stepCount } = sightingOf(replicas, ticket);
   const ageInLifetimes =
     ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
-  // A ticket from the future has a timestamp that has not gone back with the time.
+  // The deadline is unreliable if the time was corrected since the ticket was first seen
+  // (`stepCount`), or was set back to before the ticket's timestamp. Then only the age counts.
   if (stepCount !== replicas.time.stepCount || ticket.timestamp > now) return ageInLifetimes >= 1;
   return ticket.deadline <= now || ageInLifetimes >= ageMargin;
 }

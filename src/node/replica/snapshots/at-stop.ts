@@ -1,6 +1,7 @@
 // Takes a snapshot of a replica during a graceful shutdown. It becomes the base (starting state) of
-// the log, so the next start replays nothing. It is no checkpoint: the log keeps its entries for
-// feeds and followers, and the count towards the next checkpoint continues after the start.
+// the log, so the next start replays nothing. It is stored by the same code as a checkpoint's
+// snapshot, but has none of a checkpoint's other effects: the log keeps its entries for feeds and
+// followers, and the count towards the next checkpoint continues after the start.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -31,10 +32,12 @@ export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): b
   const { id, machine, applying, ranging, snapshots, storage } = partition;
   if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
   if (partition.stopped !== undefined || !hasReplica(partition)) return false;
-  // The replay of a state that differs from those of the others may fix it, so it gets no
-  // snapshot.
+  // This replica's state differs from its peers'. A replay may fix that, whereas a snapshot would
+  // preserve it.
   if (replicas.comparisons.replicas.get(id)?.difference !== undefined) return false;
-  // Splits and merges take their own snapshots, in an order that they rely on.
+  // Splits and merges take their own snapshots, in an order that they rely on. So take none during
+  // one: not of a source that is frozen for a merge (`sealedFor`), of a split's target whose state
+  // is still stored only in the source's log (`isBorrowed`), or of that source.
   if (changeOf(replicas.cluster.map, id) !== undefined || ranging.applied.sealedFor !== undefined)
     return false;
   if (isBorrowed(storage.durableBase) || isNeededBySplit(replicas, partition)) return false;
@@ -58,6 +61,7 @@ export function snapshotAtStop(
   return new Promise((resolve) => {
     addPause(replicas, partition, {
       index: Math.max(partition.raft.log.commitIndex, partition.applying.lastApplied),
+      // The replica has already applied past that index.
       miss: () => resolve(undefined),
       async run() {
         resolve(await storeFinalSnapshot(replicas, partition));
@@ -75,6 +79,8 @@ async function storeFinalSnapshot(
   await snapshots.taking;
   if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;
   try {
+    // Pin the whole log, or storing the snapshot would compact it. `holdLog` takes the index as the
+    // application knows it, which can differ from the stored one in a restored cluster.
     const fromIndex = originalIndex(gaps, raft.log.compactedIndex) + 1;
     holdLog(replicas, partition, { fromIndex, owner: 'stop' });
     await takeDueSnapshot(replicas, partition, 'checkpoint');
@@ -95,7 +101,9 @@ export function checkpointProgressOf(replicas: Replicas, partition: Partition): 
   return { index, entries, bytes, isDue: replicas.checkpoints.due.has(partition) };
 }
 
-/** Called at a start, before the first entry. */
+/**
+ * Restores the progress that was saved at the shutdown. Called at a start, before the first entry.
+ */
 export function resumeCheckpoints(
   replicas: Replicas,
   partition: Partition,

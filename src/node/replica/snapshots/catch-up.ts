@@ -12,8 +12,8 @@ import type { CatchUp } from '../state/snapshots.ts';
 import { lastSnapshotBytes } from './stored.ts';
 
 /**
- * A follower may fall further behind by so many times the larger of `checkpointBytes` and the
- * snapshot.
+ * The leader gives up on a follower whose backlog has grown by more than this many times the larger
+ * of `checkpointBytes` and the snapshot's size.
  */
 const keptIntervalsMax = 8;
 /**
@@ -42,7 +42,10 @@ export function markCheckpoint({ retention, raft }: Partition, index: LogIndex):
   marks.push({ index, bytes: retention.appliedBytes });
 }
 
-/** Decides again for which followers the log is kept below `allowedIndex`. */
+/**
+ * Decides again for which followers the log is kept below `allowedIndex`, the index up to which it
+ * could otherwise be compacted.
+ */
 export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
   const { raft, retention } = partition;
   const former = retention.catchUps;

@@ -23,21 +23,26 @@ export const cheaperLogLimits: Readonly<Record<'diskShare' | 'freeShare' | 'blin
     blindBytes: usualCheckpoint.bytes,
   };
 
-/** Sets `allowedIndex` after a checkpoint at `index` has moved `trailingIndex`. */
+/**
+ * Called after a checkpoint at `index`. `trailingIndex` is how far the options allow compaction.
+ * This sets `allowedIndex`, the actual limit, which is lower if more log is worth keeping.
+ */
 export function keepCheaperLog(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { retention, snapshots } = partition;
   const stateBytes = snapshotCostOf(replicas, partition);
   const cheaperIndex =
     stateBytes === 0 ? index : indexAt(partition, bytesAt(partition, index) - stateBytes);
   allowUpTo(replicas, partition, cheaperIndex);
-  // The copy that a peer once got of a machine's own store must not stay for as long as this log.
+  // A snapshot of a machine's own store, once made for a peer, must not stay on disk for as long as
+  // this extra log does.
   const isOld = (snapshots.latest?.index ?? 0) < retention.trailingIndex;
   if (retention.cheaperBytes > 0 && isOld) forgetLatestSnapshot(partition);
 }
 
 /**
  * At a start, accounts for the log that is kept below the last checkpoint, before any entry is
- * applied. Reading that log would delay the start, so it counts as being as large as it may be.
+ * applied. Reading that log would delay the start, so it is assumed to have its maximum size, that
+ * of the state.
  */
 export function adoptCheaperLog(replicas: Replicas, partition: Partition): void {
   const { retention, storage, raft } = partition;

@@ -29,7 +29,7 @@ export function seeksLongerLog(replicas: Replicas, partition: Partition): boolea
   const { raft, machine, snapshots } = partition;
   if (machine !== undefined || replicas.settings.logOnlyCompaction !== 'slowest') return false;
   const fromIndex = highestMissingIndex(partition);
-  // A member with an empty log is new, and has no claim to earlier entries.
+  // A member with an empty log is new, and need not get the earlier entries.
   if (fromIndex <= 1) return false;
   if (snapshots.search?.term !== raft.currentTerm || snapshots.search.fromIndex !== fromIndex) {
     const search = { term: raft.currentTerm, fromIndex, isOver: false };

@@ -10,7 +10,9 @@ import type { Mark } from '../state/snapshots.ts';
 export const markLimits = {
   /** Marks per `trailingBytes`: the resolution at which that limit is applied. */
   fineCount: 16,
-  /** The marks before these are thinned out, so that all of them are at most so many. */
+  /**
+   * The most marks in total. Beyond that, those older than the newest `fineCount` are thinned out.
+   */
   countMax: 64,
 } as const;
 

@@ -16,8 +16,8 @@ import { endSnapshotHold, holdSnapshot } from './stored.ts';
 export const reminderLimits = { snapshotElections: 3, logElections: 10 } as const;
 
 /**
- * What a reminder names. No snapshot that is transferred has zero bytes, so earlier releases ignore
- * it.
+ * A reminder is a progress report for this dummy snapshot of zero bytes. No real transfer has zero
+ * bytes, so earlier releases ignore it.
  */
 export function reminderOf(index: LogIndex): SnapshotIdentity {
   return { index, byteLength: 0, checksum: 0 };
@@ -53,7 +53,10 @@ function sentSnapshot(
   return sent.find((each) => each && each.index === index) || undefined;
 }
 
-/** For a peer that has all bytes of its snapshot, or is silent. It may still need the log. */
+/**
+ * Unpins the snapshot of a peer that has all its bytes, or is silent. The peer may still need the
+ * log.
+ */
 export function releaseSnapshot(replicas: Replicas, partition: Partition, peer: NodeId): void {
   const receiver = partition.retention.receivers?.get(peer);
   if (receiver?.snapshot === undefined) return;
@@ -76,7 +79,10 @@ export function reviewReceivers(replicas: Replicas, partition: Partition): void 
   }
 }
 
-/** Only a leader knows this. From then on, `catch-up.ts` keeps the log for that peer. */
+/**
+ * Whether the peer has installed the snapshot. Only a leader knows this. From then on,
+ * `catch-up.ts` keeps the log for that peer.
+ */
 function hasInstalled(
   { peers }: Replicas,
   { raft }: Partition,

@@ -441,7 +441,7 @@ export function tickSnapshotReceives(replicas: Replicas): void {
       receive.silentTicks = 0;
       answer(replicas, partition, receive, false);
     }
-    // A new leader may have had the entries in its log.
+    // The snapshot is obsolete if a new leader has meanwhile sent the entries from its log.
     const isPassed = receive.identity.index <= partition.raft.log.commitIndex;
     if (receive.silentTicks >= ticksMax || isPassed) endSnapshotReceive(partition);
     else tickFetching(replicas, partition, receive);

@@ -53,8 +53,8 @@ export async function restoreState(
   snapshot: Snapshot,
 ): Promise<void> {
   const descriptor = descriptorOf(snapshot.data);
-  // A borrowed base belongs to the target of a split in memory, which has already copied the
-  // session table and the machine's state.
+  // This is the target of an in-memory split, whose state is still stored only in the source's log
+  // ("borrowed"). The split has already copied the session table and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
   await restoreSessionTable(replicas, partition, () =>
     storedSessionTable(replicas, partition, descriptor),
@@ -161,7 +161,7 @@ export async function restoreBase(
     return noteMachineAt(partition, neededIndex);
   }
   // The index of the machine's own store does not show which ranges it has given or taken; only the
-  // lost log did.
+  // log did, and the log is lost. So refuse a non-empty store with an empty log.
   if (isLogEmpty && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
   // The machine's own store may lack the snapshot although its index is that of the snapshot. A

@@ -82,7 +82,8 @@ export function compactBehindFollowers(replicas: Replicas): void {
   const { catchingUp, receiving } = replicas.checkpoints;
   for (const partition of shedCheaperLogs(replicas)) {
     reviewCatchUps(replicas, partition);
-    // This is also due while the queue of a full disk is full, and then happens only once.
+    // Unlike the cases below, compact even if the disk queue is full. On a full disk, that happens
+    // only once.
     guard(replicas, partition, compactAsAllowed);
   }
   for (const partition of receiving) {

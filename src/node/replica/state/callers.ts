@@ -30,7 +30,7 @@ export class Callers {
     );
   }
 
-  /** Whether one wait can stand for these callers and for one with these limits. */
+  /** Whether a further caller with these limits can share the wait of these callers. */
   waitsLike({ deadlineMs, mayMove = false }: WaitLimits): boolean {
     const laterMs = deadlineMs - this.#firstDeadlineMs;
     return mayMove === this.wait.mayMove && laterMs >= 0 && laterMs <= lateMsMax;

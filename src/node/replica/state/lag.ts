@@ -31,7 +31,7 @@ export interface Lag {
   peerIndexes: Map<ReplicaId, LogIndex> | undefined;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
-  /** The latest of these verdicts in a row at which the replica was the leader. */
+  /** How many of the latest such verdicts in a row came while the replica was the leader. */
   ledCount: number;
 }
 
@@ -61,7 +61,7 @@ export interface NodeLag {
   /** A replica lags, and is stuck or has lagged for long. */
   hasLastingLag: boolean;
   /**
-   * This node has lasting lag or cannot store, while a peer has neither trouble. So it is never
+   * This node has lasting lag or cannot store, while a peer has neither problem. So it is never
    * true on all nodes of a cluster.
    */
   isOutdone: boolean;

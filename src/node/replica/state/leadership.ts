@@ -47,7 +47,7 @@ export interface Unreached {
 /** The last answer of a peer. */
 export interface KnownCondition extends Condition {
   readonly askedAtTick: number;
-  /** Since when the peer has answered without a break that it gets no entries. */
+  /** Since when the peer has continuously reported that it receives no entries. */
   readonly idleSinceTick: number | undefined;
 }
 

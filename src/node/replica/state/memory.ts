@@ -32,8 +32,8 @@ export interface MemoryWatch {
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
   /**
-   * For each limit, the fullness that the writes have not caused: that of the start, or that which
-   * the application has reached beside small states.
+   * For each limit, the fullness that the writes have not caused: the level at the start, or the
+   * level that the application's own data has reached while the states were small.
    */
   readonly steadyLevels: Partial<Record<'heap' | 'resident', number>>;
   /** What the gauge was last told. */

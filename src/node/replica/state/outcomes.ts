@@ -1,6 +1,7 @@
 // What a node keeps in order to compare the outcomes of commands with its peers. The indexes of
 // commands are original ones (`gaps.ts`). A doubt is a replica's suspicion that it has diverged,
-// and its dissenters are the peers with another outcome. Only doubts are stored on disk.
+// and its dissenters are the peers with another outcome. Only doubts are stored on disk. An outcome
+// is "told" if a caller got it.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -23,7 +24,7 @@ export interface Chunk {
 export const differences = [
   // No caller is known to have got either outcome.
   'untold',
-  // A statement could not be prepared here, and the peer no longer knows its own outcome.
+  // An SQL statement could not be prepared here, and the peer no longer knows its own outcome.
   'unconfirmed',
   // Only the result differs from the caller's, which may be harmless.
   'result',
@@ -33,7 +34,7 @@ export const differences = [
   'surplus',
   // The command has succeeded on the peer, and not here.
   'lacking',
-  // A statement could not be prepared here, unlike on the peer.
+  // An SQL statement could not be prepared here, unlike on the peer.
   'misfit',
 ] as const;
 export type Difference = (typeof differences)[number];

@@ -12,7 +12,7 @@ export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, i
 export interface Ranging {
   /** The version of the range as applied, and whether it is frozen for a merge or emptied. */
   applied: RangeState;
-  /** The index from which `applied` is known to hold. */
+  /** The log index from which `applied` is known to be valid. */
   sinceIndex: LogIndex;
   /** The state machine is giving or taking a range, and must not be read. */
   isChanging: boolean;

@@ -47,7 +47,7 @@ export interface ServiceSteps<Partition> {
    */
   readonly storedNumbers: Map<NodeId, { readonly replicaId: ReplicaId; readonly count: number }>;
   readonly askingNumbers: Map<NodeId, Promise<void>>;
-  /** The write after which this node has that many numbers on its disk. */
+  /** The disk write after which this node has stored `count` build numbers. */
   storingNumbers: { readonly count: number; readonly done: Promise<void> } | undefined;
   /** What was last told to each service with builds, and logged about it, by its hash space. */
   readonly ofBuilds: Map<
@@ -122,7 +122,7 @@ export interface Versioning {
   isBeginning: boolean;
   /** Until this tick, a caller is assumed to wait for a switch. */
   awaitedUntilTick: number;
-  /** The last demand for a gated version of a built-in machine. */
+  /** The last demand for a version of a built-in machine that is switched to only on demand. */
   demand?: { readonly version: number; readonly untilTick: number };
 }
 

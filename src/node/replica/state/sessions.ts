@@ -79,7 +79,8 @@ export interface SessionTable {
   fenceTerm: Term;
   fenceIndex: LogIndex;
   /**
-   * The sessions and tickets for which that leader has appended an entry that is not applied yet.
+   * The sessions and tickets that are locked, because that leader has appended an entry for them
+   * that is not applied yet.
    */
   readonly claimed: Set<string>;
   /** The claimed sessions that had no receipt. */

@@ -180,8 +180,9 @@ export interface Retention {
   /** Checkpoints and the options allow compaction up to this index, inclusive. */
   trailingIndex: LogIndex;
   /**
-   * The log after this index is kept, at least because it is cheaper than a snapshot
-   * (`cheaper-log.ts`). Holds may keep more. Invariant: allowedIndex <= trailingIndex
+   * The actual limit of compaction. It is below `trailingIndex` if the entries between are cheaper
+   * to send than a snapshot (`cheaper-log.ts`). Holds may keep more. Invariant: allowedIndex <=
+   * trailingIndex
    */
   allowedIndex: LogIndex;
   /** About the size of the entries between these two indexes. */

@@ -27,7 +27,7 @@ export interface Turns {
    * The `count` of the last hurried turn: one that runs in a microtask, without waiting for I/O.
    */
   lastHurried: number;
-  /** The turns that were hurried since one has waited for the event loop. */
+  /** The hurried turns in a row, since the last turn that waited for the event loop. */
   hurriedCount: number;
   /** The turns that have begun. */
   count: number;

@@ -161,9 +161,10 @@ function enqueue(
 
 /**
  * Decides when a hard state is written. A new term or vote goes into the current batch. If only the
- * commit index is new, it waits for an idle disk: in a small batch, this row would cost more than
- * the entries. The exception is a commit index that covers a membership change, which must not be
- * lost.
+ * commit index is new, it waits for an idle disk: in a small batch, writing the hard state would
+ * cost more than the entries. The exception is a commit index that covers a membership change,
+ * which must not be lost.
+ * @returns the hard state to write now; undefined if it waits
  */
 function promiseOf(
   partition: Partition,

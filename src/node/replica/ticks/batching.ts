@@ -48,7 +48,10 @@ const batchBytesMax = 65_536;
 /** With a shorter election timeout, a follower that waits for a batch could count as lagging. */
 const electionMsMin = 200;
 
-/** Notes that the leader has appended one of a streak of short batches of proposals. */
+/**
+ * Called for each small append while the leader is busy. Turns batching on or off, and decides when
+ * the held entries are due to go to all followers.
+ */
 export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   if (!mayHold(replicas, partition)) return;
   partition.batching ??= newBatching();
@@ -130,8 +133,8 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
   } else if (held !== undefined) sendMessage(replicas, partition, held.message);
   const { entries, leaderCommit } = message;
   const isDue = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
-  const isWaiting = progress.state !== 'replicate' || progress.isPaused;
-  if (!isDue && !isWaiting && bytes < bytesMax) {
+  const isFollowerStalled = progress.state !== 'replicate' || progress.isPaused;
+  if (!isDue && !isFollowerStalled && bytes < bytesMax) {
     if (entries.length === 0 || batching.byMatch.indexOf(next.to) >= batching.neededCount) {
       batching.appends.set(next.to, { message, bytes });
       return true;
@@ -150,7 +153,8 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
 /** Holds the heartbeat of a read that the quickest followers will confirm. */
 export function tryHoldRound(replicas: Replicas, partition: Partition, beat: Heartbeat): boolean {
   const { batching, raft } = partition;
-  // Until a round of this tick is confirmed, all are asked. That includes the tick's own heartbeat.
+  // Hold nothing until a quorum has confirmed a round that began in this tick (`leaseFromTick`).
+  // That includes the tick's own heartbeat.
   if (batching === undefined || raft.reads.leaseFromTick !== raft.reads.leaderTicks) return false;
   const position = batching.byRound.indexOf(beat.to);
   if (position < batching.neededCount || batching.confState !== raft.confState) return false;
@@ -268,9 +272,9 @@ function sortFollowers(
 function noteMembers({ id, confState }: RaftState, batching: Batching): void {
   const { voters, votersOutgoing } = confState;
   const others = voters.filter((voter) => voter !== id);
-  const isUsual = votersOutgoing.length === 0 && others.length < voters.length;
+  const isVoterInSimpleConfig = votersOutgoing.length === 0 && others.length < voters.length;
   batching.confState = confState;
-  batching.neededCount = isUsual ? Math.floor(voters.length / 2) : others.length;
+  batching.neededCount = isVoterInSimpleConfig ? Math.floor(voters.length / 2) : others.length;
   for (const order of [batching.byMatch, batching.byRound]) order.splice(0, Infinity, ...others);
 }
 

@@ -34,7 +34,7 @@ export function queueCampaign(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * The partitions that campaign in this tick: first those of `wanted`, in which callers wait, then
+ * The partitions that campaign in this tick: first those of `urgent`, in which callers wait, then
  * those of the queue.
  */
 export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Partition> {
@@ -56,8 +56,9 @@ export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Part
 }
 
 /**
- * When a peer's request for a pre-vote has crossed this replica's own request, the replica may
- * repeat its own instead of answering. Of two replicas with equal logs, only one does so, and wins.
+ * Breaks a tie between two pre-candidates. When a peer's request for a pre-vote has crossed this
+ * replica's own request, the replica may repeat its own instead of answering. Of two replicas with
+ * equal logs, only one does so, and wins.
  * @returns whether this replica did, so that the peer's request is to be dropped
  */
 export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
@@ -68,8 +69,9 @@ export function tryOutbid(replicas: Replicas, partition: Partition, request: Req
 }
 
 /**
- * Takes the granted pre-votes out of a request to a busy disk, and delivers them now: they promise
- * nothing. Otherwise disks that finish together would let two replicas campaign together.
+ * Takes the granted pre-votes out of a storage request that waits for a busy disk, and delivers
+ * them now: a pre-vote need not be durable. Otherwise disks that finish together would let two
+ * replicas campaign together.
  */
 export function sendPreVotes(
   replicas: Replicas,

@@ -13,7 +13,7 @@ const agingFactor = 1.002;
 const agingMs = 0.001;
 /** The weight of the last sample in the average time to a commit. */
 const lastSampleWeight = 1 / 4;
-/** The quorum is far away from this round trip on. */
+/** The quorum counts as far away if the round trip takes at least this long. */
 const farMsMin = 5;
 /**
  * If the average commit takes more round trips than this, it waits for busy nodes, not for the

@@ -33,8 +33,8 @@ import { timeAppend } from './distance.ts';
 const streakMin = 4;
 const streakGapTicks = 4;
 /**
- * The notice after a larger append costs little in comparison, and lets followers apply while the
- * leader does.
+ * A larger append ends a streak. The notice after it costs little in comparison, and lets followers
+ * apply while the leader does.
  */
 const streakEntriesMax = 256;
 const heldTicksMax = 2;
@@ -202,8 +202,8 @@ export function noteReader(replicas: Replicas, partition: Partition, id: Replica
 /**
  * Sends the commit index before a leader applies entries. If one of them takes seconds, all
  * replicas then spend that time together, and none misses the others. Otherwise they would spend it
- * one after the other, with an election each time. Only a busy node takes that risk, and only once:
- * it does not after a stall, nor with entries that it has inherited.
+ * one after the other, with an election each time. Only a busy node saves this message, and not
+ * after a stall, nor for entries of an earlier term.
  *
  * @param firstTerm of the entries to apply
  * @returns whether it has sent the index

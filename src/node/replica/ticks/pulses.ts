@@ -124,7 +124,8 @@ function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
 }
 
 /**
- * Silence is counted in ticks, so that a node that stood still does not consider its peers silent.
+ * Silence is counted in ticks, so that a node whose event loop was blocked does not consider its
+ * peers silent.
  */
 function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   return (
@@ -133,7 +134,10 @@ function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   );
 }
 
-/** Tells the sleeping replicas that follow the peer or lead it. */
+/**
+ * Wakes the sleeping replicas whose leader or follower is on this peer. On a node with many
+ * partitions, a leader only drops a follower that is down from its sleep.
+ */
 function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
   const { replicaId } = exchange;
   const isSilent = !isHeard(replicas, exchange);

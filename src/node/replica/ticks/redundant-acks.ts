@@ -17,7 +17,8 @@ export function withoutRedundantAck(partition: Partition, request: StorageAppend
     partition.acknowledged = response;
     if (response.term === former?.term && response.index === former.index) repeatedAt = at;
   }
-  // A hard state that needs no sync has a new commit index.
+  // Drop the response only for a pure commit notice: nothing needs a sync, and the hard state has a
+  // new commit index, which is exactly the acknowledged index.
   if (repeatedAt === undefined || mustSync || hardState?.commitIndex !== former?.index)
     return request;
   return { ...request, responses: responses.toSpliced(repeatedAt, 1) };

@@ -87,8 +87,8 @@ export function noteCandidate(
 }
 
 /**
- * Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes
- * its leader.
+ * Every notice ends the present sleep. If it announces a new sleep that this follower cannot join,
+ * the follower says so, which wakes its leader.
  */
 export function handleNotice(
   replicas: Replicas,

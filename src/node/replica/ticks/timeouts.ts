@@ -14,11 +14,11 @@ export const timeoutLimits = {
   /** The largest multiple of the configured timeout. */
   scaleMax: 32,
   /**
-   * A stall counts for this multiple of its length. That spans several slow writes, whose times
-   * vary widely, and a round of nodes that stand still in turn.
+   * A stall is remembered for this multiple of its length. That spans several slow writes, whose
+   * times vary widely, and pauses that hit one node after another.
    */
   stallMemory: 8,
-  /** Lengthened timeouts with a working leader, after which failed elections count half. */
+  /** After this many (lengthened) timeouts with a working leader, the backoff is halved. */
   calmTimeouts: 4,
 } as const;
 
@@ -26,8 +26,8 @@ export const timeoutLimits = {
 const failureCountMax = Math.log2(timeoutLimits.scaleMax) + 1;
 
 /**
- * Called at every tick. A write is measured in ticks, so that a process that stood still does not
- * blame its disk.
+ * Called at every tick. A write is measured in ticks, so that a pause of the process does not count
+ * as a slow disk.
  * @param latenessMs by which the timer has missed this tick
  */
 export function measureStalls(replicas: Replicas, latenessMs: number): void {
@@ -67,7 +67,8 @@ export function ownTimeoutMs({ ownStalls, settings }: Replicas): number {
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
   const { raft, backoff } = partition;
-  // Nodes often stall while they start. A longer wait would protect no leader and no election.
+  // Nodes often stall while they start. Keep the timeout until the replica has seen a leader or an
+  // election: until then, a longer one would protect nothing.
   backoff.isFresh &&= raft.leader === undefined && raft.currentTerm === backoff.term;
   if (backoff.isFresh) return;
   if (backoff.term !== raft.currentTerm || !backoff.hasCommitted) reviewTerm(replicas, partition);

@@ -20,7 +20,7 @@ export interface Offering {
   readonly facts:
     | { readonly newestVersion: number; readonly offer?: Offer | undefined }
     | undefined;
-  /** What keeps the member from the feature `builds`. */
+  /** Why the member cannot use the feature `builds`, if it cannot. */
   readonly buildGate: FeatureObstacle['reason'] | undefined;
 }
 
@@ -32,14 +32,17 @@ const gated: Readonly<Record<FeatureObstacle['reason'], Obstacle>> = {
   unheard: ['down', 'may run a release of Kommander without builds; start it, or remove it'],
 };
 
-/** The first of the members whose build would be the latest version; undefined without builds. */
+/**
+ * The member that offers the newest build (the first, if several do), which is unrelated to Raft
+ * leadership; undefined without builds.
+ */
 export function leadingOf<Party extends Offering>(parties: readonly Party[]): Party | undefined {
   const newestOf = ({ facts }: Party): number => facts?.newestVersion ?? 0;
   const offering = parties.filter(({ facts }) => facts?.offer !== undefined);
   return offering.toSorted((one, other) => newestOf(other) - newestOf(one))[0];
 }
 
-/** Why the member keeps a partition from the build of `leading`. */
+/** Why the member `party` prevents a partition from switching to the build of `leading`. */
 export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | undefined {
   const { offer: leadingOffer, newestVersion: version = 0 } = leading.facts ?? {};
   const { offer, newestVersion = 0 } = party.facts ?? {};

@@ -54,7 +54,10 @@ export function reviewVersion(
   );
 }
 
-/** A partition without keys belongs to the option `stateMachine`. */
+/**
+ * What a machine is told about its builds. A partition without keys belongs to the option
+ * `stateMachine`, whose hash space is 0.
+ */
 export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
   const space = spaceHere(replicas, id) ?? 0;
   return { space, history: historyOf(replicas.cluster.map.builds, space) };
@@ -112,7 +115,8 @@ export function awaitsVersion(
 }
 
 /**
- * Whether writes wait for a last dry run. That ends with the term, as another leader may append.
+ * Whether writes are blocked for the leader's final dry run of a migration. That ends with the
+ * term, as another leader may append.
  */
 export function blocksWritesForDryRun({ versioning, raft }: Partition): boolean {
   return versioning?.heldInTerm === raft.currentTerm;

@@ -71,7 +71,10 @@ export interface SwitchPlan {
   readonly version: number;
   /** The newest version that any node has. */
   readonly newestVersion: number;
-  /** The latest version that all who count can run. Invariant: `version <= nextVersion`. */
+  /**
+   * The latest version that all relevant members (see `limitOf`) can run. Invariant:
+   * `version <= nextVersion`.
+   */
   readonly nextVersion: number;
   /** Empty if and only if the partition has `newestVersion`, or may switch to it. */
   readonly obstacles: readonly VersionObstacle[];
@@ -115,7 +118,8 @@ export function planSwitch(
     ...limits.map((limit) => limit?.[0] ?? Infinity),
   );
   const assured = survey.assuredVersions?.get(partitionId) ?? 0;
-  // The versions between a state and the members' build may be builds that nobody wants any more.
+  // With builds, switch only to the newest one or not at all: the versions in between may be builds
+  // that nobody wants any more.
   const target = leading === undefined || allowed === newestVersion ? allowed : 0;
   const nextVersion = version === 0 ? firstVersion(parties, assured) : Math.max(version, target);
   const obstacles: VersionObstacle[] = [];
@@ -127,10 +131,11 @@ export function planSwitch(
       obstacles.push({ nodeId, reason, message: `"${nodeId}" ${message}` });
     if (!hasReplica || version === 0) continue;
     const { triedVersion = 0, failure } = facts?.replica ?? {};
-    const isOpen = nextVersion > version;
-    if (isOpen && (triedVersion !== nextVersion || failure !== undefined)) untried.push(nodeId);
-    // A node that holds the version tries a later one by itself.
-    const counts = isOpen ? triedVersion === nextVersion : triedVersion > version;
+    const isSwitchPossible = nextVersion > version;
+    if (isSwitchPossible && (triedVersion !== nextVersion || failure !== undefined)) untried.push(nodeId);
+    // A failure counts even if no switch is possible: a node that pins its version (`holdVersions`)
+    // makes the dry run of a later one by itself.
+    const counts = isSwitchPossible ? triedVersion === nextVersion : triedVersion > version;
     if (counts && failure !== undefined)
       failures.push(failedDryRun({ partitionId, nodeId, version: triedVersion }, failure));
   }
@@ -217,8 +222,9 @@ function gatedLimitOf(party: Party, version: number): Limit | undefined {
 }
 
 /**
- * Every replica counts. So does every other member that has the machine, unless it is down: after
- * the switch, the partition would refuse its calls.
+ * The latest version that a member allows. Every replica limits the version. So does every other
+ * member that has the machine, unless it is down: after the switch, the partition would refuse its
+ * calls.
  */
 function limitOf(
   { facts, contact, busy, hasReplica, gate }: Party,

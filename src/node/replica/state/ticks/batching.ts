@@ -12,7 +12,7 @@ import type {
 
 /** Kept for a partition that has been busy as a leader. */
 export interface Batching {
-  /** The members that the next three fields were made for. */
+  /** The configuration for which the next three fields were computed. */
   confState: ConfState | undefined;
   /**
    * The other voters, in the order in which they are asked to store entries (`byMatch`), or to
@@ -31,7 +31,10 @@ export interface Batching {
   closeCount: number;
   /** Whether appends are being held. Invariant: if not, `appends` is empty. */
   isOn: boolean;
-  /** The end of the last batch: entries up to this index are never held. */
+  /**
+   * The end of the last batch (a flush of the held entries to all followers): entries up to this
+   * index are never held.
+   */
   dueIndex: LogIndex;
   dueAtMs: number;
   /** How long that batch took to commit; undefined until it has. */
