@@ -1,6 +1,6 @@
-// Files and directories that are named on the command line. Files are read up to a bound, in any
-// Unicode encoding, and errors say what to do. No message shows the content of a file: it may be a
-// secret.
+// Reads hand-written files, such as configuration, and checks directories that are named on the
+// command line. Files are read up to a bound, in any Unicode encoding, and errors say what to do.
+// No message shows the content of a file: it may be a secret.
 
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
 import { usageError } from '../base/usage-error.ts';
@@ -61,8 +61,8 @@ export function checkDirectory(path: string, option: string): void {
 }
 
 /**
- * Advice if a path contains characters that a shell would remove or expand, and a file of variables
- * leaves in place.
+ * Advice if a path contains characters that a shell would remove or expand, but an env file leaves
+ * in place.
  */
 function pathMistakeAdvice(path: string): string | undefined {
   if (path === '') return 'it is empty: name a path, or leave it out';

@@ -149,8 +149,8 @@ interface Member {
   readonly decoder: FrameDecoder;
   readonly requests: PendingRequests;
   /**
-   * Other nodes wanted to connect while this node had no cluster. They connect when this node sets
-   * its first peer.
+   * Other nodes tried to connect before this node had joined a cluster. They retry when this node
+   * sets its first peer.
    */
   isAwaited: boolean;
   isOpen: boolean;
@@ -295,16 +295,16 @@ function connect(member: Member, peer: Peer): void {
   const { network, context } = member;
   const target = network.members.get(peer.endpoint);
   const isCut = linkState(network, context.identity.nodeId, peer.nodeId) === 'cut';
-  const wanted = target === undefined || isCut ? undefined : target;
-  if (peer.connection?.target === wanted) return;
+  const reachableTarget = target === undefined || isCut ? undefined : target;
+  if (peer.connection?.target === reachableTarget) return;
   disconnect(member, peer);
-  if (wanted?.context.identity.clusterId === noClusterId) {
-    wanted.isAwaited = true;
+  if (reachableTarget?.context.identity.clusterId === noClusterId) {
+    reachableTarget.isAwaited = true;
     return;
   }
-  if (wanted === undefined || isRefused(member, peer, wanted)) return;
+  if (reachableTarget === undefined || isRefused(member, peer, reachableTarget)) return;
   const queues = { control: emptyQueue(), bulk: emptyQueue(), snapshot: emptyQueue() };
-  peer.connection = { target: wanted, queues, isDue: false };
+  peer.connection = { target: reachableTarget, queues, isDue: false };
   reportReachable(member, peer, true);
 }
 
@@ -320,7 +320,7 @@ function disconnect(member: Member, peer: Peer): void {
 
 function isRefused(member: Member, peer: Peer, target: Member): boolean {
   const handshake = handshakeWith(peer.nodeId, Lane.control, member.context.identity);
-  const rival = rivalOf(member, target);
+  const rival = duplicateProcessOf(member, target);
   const error =
     handshakeProblem(target.context.identity, handshake, protocolVersionMax) ??
     (rival === undefined ? undefined : copiedNodeError(handshake, rival.context.identity));
@@ -343,7 +343,7 @@ function isRefused(member: Member, peer: Peer, target: Member): boolean {
 }
 
 /** Another process with the identity of `member` that is connected to `target`. */
-function rivalOf(member: Member, target: Member): Member | undefined {
+function duplicateProcessOf(member: Member, target: Member): Member | undefined {
   const { nodeId } = member.context.identity;
   for (const other of member.network.members.values()) {
     if (other === member || other.context.identity.nodeId !== nodeId) continue;

@@ -104,12 +104,12 @@ export class NetworkServer {
     return await this.#listener.listen();
   }
 
-  /** Whether a peer is connected to this node. */
+  /** Whether the peer has inbound control and bulk connections to this node. */
   hears(peer: NodeId): boolean {
     return this.#gate.lanes.hasPeer(peer);
   }
 
-  /** Resolves when clients have their answers, or after a moment. */
+  /** Resolves when the pending RPC calls of clients are answered, or after a second. */
   answered(): Promise<void> {
     return this.#calls.answered();
   }

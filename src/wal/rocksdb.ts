@@ -120,8 +120,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
 
   /** Opens the store again. @throws DISK_FULL there is not enough space for that yet */
   async function resume(store: OpenStore, interruption: Interruption): Promise<void> {
-    // The logs are removed only after they are written to tables, which in the worst case are a
-    // little larger.
+    // On opening, RocksDB removes its write-ahead logs only after it has written them to tables,
+    // which in the worst case are a little larger.
     checkFreeSpace(Math.ceil((await directory.logBytes()) * 1.25));
     if (!interruption.isClosed) {
       interruption.isClosed = true;
@@ -181,7 +181,7 @@ async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Ent
     await store.interruption.ended;
     if (store.interruption !== undefined) throw new Error('the store was not opened again');
   }
-  const task = readBesideWrite(store, range);
+  const task = readRetryingAfterWrite(store, range);
   store.reading.add(task);
   try {
     return await task;
@@ -191,10 +191,10 @@ async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Ent
 }
 
 /**
- * If an entry seems to be missing while a batch is written, the range is read again after the
- * batch.
+ * While a batch is written, the index in memory is ahead of RocksDB, so an entry may seem to be
+ * missing. The read is then retried after the batch.
  */
-async function readBesideWrite(store: OpenStore, range: ReadRange): Promise<Entry[]> {
+async function readRetryingAfterWrite(store: OpenStore, range: ReadRange): Promise<Entry[]> {
   const { putting } = store;
   try {
     return await readNow(store, range);

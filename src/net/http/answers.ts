@@ -1,5 +1,5 @@
-// Answers of an API as data, and how they are sent. Every failure has the JSON form of
-// src/base/http-errors.ts.
+// Represents HTTP responses ("answers") as plain data, and sends them. Every failure has the JSON
+// form of src/base/http-errors.ts.
 
 import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
@@ -28,8 +28,10 @@ export interface StreamedAnswer extends AnswerHead {
 
 export type HttpAnswer = WholeAnswer | StreamedAnswer;
 
-/** With which a pipeline of Node.js ends when the other side goes, or is gone already. */
-const goneCodes: readonly unknown[] = ['ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_UNABLE_TO_PIPE'];
+/**
+ * The error codes of Node.js's `pipeline` when the client disconnects, or has disconnected already.
+ */
+const disconnectCodes: readonly unknown[] = ['ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_UNABLE_TO_PIPE'];
 /** Milliseconds for which a connection that is to be closed waits for more of a refused body. */
 const lingerMs = 5_000;
 
@@ -48,7 +50,7 @@ export function errorAnswer(error: KommanderError): WholeAnswer {
 }
 
 /**
- * Sends an answer. A client that takes nothing for `stalledMs` is disconnected: it would hold its
+ * Sends an answer. A client that reads nothing for `stalledMs` is disconnected: it would hold its
  * connection and the source of a stream.
  *
  * @throws what a stream throws before it has ended; the connection is closed then, so that the
@@ -62,7 +64,8 @@ export async function sendAnswer(
   if ('stream' in answer) {
     const source = Readable.from(answer.stream, { objectMode: false });
     hangUpWhenStalled(request, response, stalledMs);
-    // With the seven of `pipeline`, the listeners of an application's middleware look like a leak.
+    // `pipeline` adds seven listeners. With those of an application's middleware, Node.js would
+    // warn of a listener leak.
     response.setMaxListeners(0);
     try {
       if (!response.destroyed) writeHead(response, answer);
@@ -70,7 +73,7 @@ export async function sendAnswer(
     } catch (error) {
       response.destroy();
       source.destroy();
-      const isGone = goneCodes.includes(errorCodeOf(error) ?? '');
+      const isGone = disconnectCodes.includes(errorCodeOf(error) ?? '');
       if (!isGone) throw error;
     }
     return;
@@ -79,7 +82,7 @@ export async function sendAnswer(
   writeHead(response, answer);
   const body = request.method === 'HEAD' ? '' : answer.body;
   if (closesBeforeBody(response)) {
-    endInStages(response as ServerResponse, body);
+    endWithHalfClose(response as ServerResponse, body);
     return;
   }
   response.end(body);
@@ -90,7 +93,7 @@ export async function sendAnswer(
  * Closes only the sending half until the request has arrived (RFC 9112 §9.6). Node.js would close
  * both, and a client that is still sending would get a reset instead of the answer.
  */
-function endInStages(response: ServerResponse, body: string | Uint8Array): void {
+function endWithHalfClose(response: ServerResponse, body: string | Uint8Array): void {
   const { req: request } = response;
   const { socket } = request;
   response.flushHeaders();
@@ -104,7 +107,7 @@ function endInStages(response: ServerResponse, body: string | Uint8Array): void 
 
 function hangUpWhenStalled(request: HttpRequest, response: HttpResponse, stalledMs: number): void {
   response.setTimeout(stalledMs, () => {
-    // With nothing to take, it is the source that is slow.
+    // If nothing is buffered, the source is slow and not the client, so keep waiting.
     if (response.writableLength > 0) hangUp(request);
     else response.setTimeout(stalledMs);
   });
@@ -124,7 +127,8 @@ export function headersOf(answer: HttpAnswer): AnswerHeaders {
     'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',
   };
   if (body !== undefined) headers['content-length'] = Buffer.byteLength(body);
-  // What compresses a stream holds its pieces back.
+  // `no-transform` for streams: a proxy or middleware that compresses them would buffer their
+  // chunks.
   headers['cache-control'] = body === undefined ? 'no-store, no-transform' : 'no-store';
   headers['x-content-type-options'] = 'nosniff';
   return Object.assign(headers, answer.headers);

@@ -33,7 +33,7 @@ export function parsePreconditions(headers: HttpRequest['headers']): Preconditio
 }
 
 /**
- * The first one that is false, in the order of §13.2.2.
+ * The first precondition that fails, in the order of §13.2.2.
  * @param present undefined: the resource does not exist
  */
 export function falsePrecondition(
@@ -65,7 +65,8 @@ function tagsIn(name: PreconditionName, header: string): Tags {
     if (tag === undefined) return tags;
     if (weak === undefined || name === 'If-None-Match') tags.push(tag);
   }
-  // The standard would take a malformed If-None-Match as true, and the write would happen.
+  // Reject a malformed header. By the standard, a malformed If-None-Match counts as true, so the
+  // write would happen.
   throw invalidArgument(
     name.toLowerCase(),
     `${name} must be *, or entity tags in double quotes with commas between them, such as "7"`,

@@ -1,8 +1,8 @@
-// Bodies of requests, read whole: over HTTP/1.1 and HTTP/2, for the HTTP API, the JSON routes and
+// Reads request bodies into memory: over HTTP/1.1 and HTTP/2, for the HTTP API, the JSON routes and
 // the RPC calls. The size of one body and the bytes of all of them are bounded. The rest of a
-// refused body is read and discarded up to a bound, so that the client can read the answer. Pieces
-// are copied as they arrive: kept as they are, pieces of one byte would take a hundred times their
-// size.
+// refused body is read and discarded up to a bound, so that the client can read the answer. Chunks
+// are copied into one buffer as they arrive: kept separately, one-byte chunks would take a hundred
+// times their size.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { constants, type Http2ServerRequest, type Http2ServerResponse } from 'node:http2';
@@ -15,7 +15,7 @@ import type { Clock } from '../../ports/clock.ts';
 export type HttpRequest = IncomingMessage | Http2ServerRequest;
 export type HttpResponse = ServerResponse | Http2ServerResponse;
 
-/** All that guards and routes see of a request, however it has come. */
+/** All that guards and routes see of a request, regardless of how it arrived. */
 export interface RequestHead extends Pick<HttpRequest, 'method' | 'url' | 'headers'> {
   /** The connection, if there is one. */
   readonly socket: { readonly remoteAddress?: string | undefined };
@@ -79,7 +79,8 @@ export function wholeBody(
       isDone = true;
       resolve(whole.finish());
     });
-    // Every request is closed in the end, and an error is costly to make.
+    // `close` also fires for complete requests, so check `isDone` before creating an expensive
+    // error.
     const abort = (): void => {
       if (!isDone) refuse(bodyIncomplete());
     };
@@ -123,7 +124,7 @@ export async function streamedBody(
   } catch (error) {
     limits.held.bytes -= bytes;
     if (isKommanderError(error)) throw error;
-    // SvelteKit breaks a body off in this way.
+    // SvelteKit aborts a body that exceeds its own limit with an error of status 413.
     if ((Object(error) as { readonly status?: unknown }).status !== 413) throw bodyIncomplete();
     const message = `the framework has refused the body (${messageOf(error)}); the call had no effect`;
     throw new KommanderError(message, { code: 'BODY_TOO_LARGE', details: { bytesMax: bytes } });
@@ -149,7 +150,8 @@ export function jsonOf(body: Uint8Array): unknown {
  */
 export function jsonTextIn(body: Uint8Array): string {
   try {
-    // UTF-16 without a mark is valid UTF-8 as long as it has only ASCII.
+    // ASCII text in UTF-16 without a byte order mark is also valid UTF-8, so detect it by its zero
+    // bytes.
     if (body[0] !== 0 && body[1] !== 0) return utf8Text(body).replace(/^\ufeff/, '');
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
@@ -191,7 +193,10 @@ export function discardBody(request: HttpRequest, bytesMax: number): void {
   request.on('error', () => {});
 }
 
-/** Hangs up unless `part`, which is up to the client, is done within `timeoutMs`. */
+/**
+ * Disconnects the client unless `part` (a step that depends on it, such as sending the body)
+ * settles within `timeoutMs`.
+ */
 export function hangUpUnless(
   part: Promise<unknown>,
   request: HttpRequest,

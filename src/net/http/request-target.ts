@@ -21,7 +21,8 @@ export function parseTarget(url: string | undefined): RequestTarget {
   const queryAt = target.indexOf('?');
   if (queryAt === -1) return { path: target, query: undefined };
   const query = target.slice(queryAt + 1);
-  // `URLSearchParams` would replace them by another character, and a key would be another key.
+  // Reject invalid UTF-8 escapes: `URLSearchParams` would silently turn them into U+FFFD, so the
+  // request would address a different key.
   if (query.match(/(?:%[0-9A-F]{2})+/gi)?.some((bytes) => percentDecoded(bytes) === undefined))
     throw invalidArgument('query', 'the query of the request is not URL-encoded UTF-8');
   return { path: target.slice(0, queryAt), query: new URLSearchParams(query) };

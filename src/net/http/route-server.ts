@@ -1,6 +1,6 @@
 // Handles the HTTP requests of one API from their arrival to the end of their answer:
-// authentication, route, body, answer, failure. It bounds what they hold meanwhile, and ends the
-// work for clients that are gone. What the routes do is in their tables.
+// authentication, route, body, answer, failure. It limits concurrent requests and their memory, and
+// aborts the work of clients that have disconnected. What the routes do is in their tables.
 
 import type { Socket } from 'node:net';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -42,9 +42,9 @@ export interface RequestLimits {
   readonly bodyBytesDiscardedMax: number;
   /** The same for clients that are not authenticated. */
   readonly unauthenticatedBytesDiscardedMax: number;
-  /** Milliseconds in which a client takes nothing of its answer; then it is disconnected. */
+  /** A client that reads nothing of its answer for this many milliseconds is disconnected. */
   readonly stalledAnswerMs: number;
-  /** Milliseconds in which a body has to arrive. Absent: the HTTP server sees to it. */
+  /** Milliseconds in which a body has to arrive. Absent: the HTTP server's own timeout applies. */
   readonly bodyTimeoutMs?: number;
 }
 
@@ -74,13 +74,16 @@ export interface RouteContext<Caller = unknown> {
   /** Checks the credentials again, for an answer that lasts long. */
   readonly authorize: () => Caller | Promise<Caller>;
   /**
-   * Counts the parts of a request as requests. `end` follows every `begin`, also one that throws
-   * QUEUE_FULL.
+   * Counts sub-operations, such as those of a batch, against `requestsMax`. Call `end` after every
+   * `begin`, even if `begin` throws QUEUE_FULL.
    */
   readonly parts: { begin(): void; end(): void };
 }
 
-/** Node.js makes the signal when it is first asked for, which is slow. Most routes never ask. */
+/**
+ * The controller is passed instead of its signal: Node.js creates the signal on first access, which
+ * is slow, and most routes never need it.
+ */
 type ClientGone = Pick<AbortController, 'signal'>;
 
 /** A request that has no connection of its own: one on a WebSocket, or a standard `Request`. */
@@ -101,7 +104,10 @@ export interface RouteServerOptions<Route, Caller> {
    * Name of the event that reports an unexpected error: its client only hears that there was one.
    */
   readonly failureEvent: string;
-  /** Throws what the caller is answered. Nothing else of the request was looked at before. */
+  /**
+   * Authenticates the request, before anything else is parsed. An error that it throws is sent to
+   * the caller.
+   */
   readonly authorize: (request: RequestHead, readBody: ReadBody) => Caller | Promise<Caller>;
   /** Does what the route says. */
   readonly answer: (
@@ -112,7 +118,7 @@ export interface RouteServerOptions<Route, Caller> {
   readonly errorHeaders?: (error: KommanderError) => AnswerHeaders;
 }
 
-/** What is known here of a route. */
+/** The properties of a route that `RouteServer` itself uses. */
 export interface BoundedRoute {
   /** Answered even when the server has too much to do: an operator must see why. */
   readonly isForOperators?: boolean;
@@ -125,8 +131,8 @@ export interface BoundedRoute {
 export class RouteServer<Route extends BoundedRoute, Caller = void> {
   readonly #options: RouteServerOptions<Route, Caller>;
   readonly #held: HeldBodies;
-  /** Those that are not sent, or not taken, to their end. */
-  readonly #open: Map<HttpResponse, HttpRequest> = new Map();
+  /** Responses that are not yet completely sent, or not yet completely read by the client. */
+  readonly #openExchanges: Map<HttpResponse, HttpRequest> = new Map();
   /** Requests that were taken and not yet answered. */
   #requestCount = 0;
   #onIdle: () => void = () => {};
@@ -148,14 +154,15 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   }
 
   get openResponses(): Iterable<HttpResponse> {
-    return this.#open.keys();
+    return this.#openExchanges.keys();
   }
 
   /**
-   * Whether a client waits on this connection for the answer to a complete request, or takes one.
+   * Whether a client waits on this connection for the answer to a complete request, or is receiving
+   * one.
    */
   isAnswering(socket: Socket): boolean {
-    return [...this.#open].some(
+    return [...this.#openExchanges].some(
       ([response, request]) =>
         request.socket === socket && (request.complete || response.headersSent),
     );
@@ -177,11 +184,11 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
    */
   async take(request: HttpRequest, response: HttpResponse, invite?: () => void): Promise<void> {
     const clientGone = new AbortController();
-    this.#open.set(response, request);
-    // Over HTTP/1.1 a request is closed as soon as it was read; its response is when the client is
-    // gone.
+    this.#openExchanges.set(response, request);
+    // Detect a disconnect on the response: over HTTP/1.1, the request emits `close` as soon as it
+    // has been read.
     response.once('close', () => {
-      this.#open.delete(response);
+      this.#openExchanges.delete(response);
       if (!response.writableFinished) clientGone.abort();
     });
     this.#requestCount += 1;
@@ -345,8 +352,8 @@ async function answerWithoutEntityTags(
   answer: () => HttpAnswer | Promise<HttpAnswer>,
 ): Promise<HttpAnswer> {
   const isRead = method === 'GET' || method === 'HEAD';
-  // Whoever sends `*` with an action or a batch means something else than its path, so neither form
-  // passes.
+  // On a write to an action or a batch, `*` cannot mean the resource at that path. So evaluate it
+  // both as existing and as missing, which fails `If-Match: *` and `If-None-Match: *` alike.
   const failed =
     falsePrecondition(preconditions, { etag: undefined }) ??
     (isRead ? undefined : falsePrecondition(preconditions, undefined));

@@ -81,7 +81,7 @@ export class CertificateChecks implements PeerCertificates {
     return this.#readError !== undefined;
   }
 
-  /** These files are in use from now on. */
+  /** Switches to newly loaded files, and re-evaluates losses and open connections against them. */
   take(next: Inspection): void {
     const { clock } = this.#context;
     this.#readError = undefined;
@@ -100,16 +100,16 @@ export class CertificateChecks implements PeerCertificates {
 
   /** Keeps the certificate of an accepted caller while its connection is open. */
   noteCaller(socket: TLSSocket): void {
-    const shown = socket.destroyed ? undefined : socket.getPeerCertificate(true);
-    if (shown?.raw === undefined) return;
+    const presented = socket.destroyed ? undefined : socket.getPeerCertificate(true);
+    if (presented?.raw === undefined) return;
     // A peer is judged by the certificate that it would show next, and not by the one of this
     // connection, so its certificate is not kept.
-    if (!this.#context.isForClients && nodeNames.test(shown.subjectaltname ?? '')) return;
-    const { fingerprint256: key } = shown;
+    if (!this.#context.isForClients && nodeNames.test(presented.subjectaltname ?? '')) return;
+    const { fingerprint256: key } = presented;
     let caller = this.#callers.get(key);
     if (caller === undefined) {
       if (this.#callers.size >= checkLimits.callersMax) return;
-      const chain = chainOf(shown);
+      const chain = chainOf(presented);
       caller = { chain, verdict: this.#judge(chain), socketCount: 0 };
       this.#callers.set(key, caller);
     }
@@ -158,7 +158,10 @@ export class CertificateChecks implements PeerCertificates {
     };
   }
 
-  /** The chain as PEM. It is not the file's text, because the file may also hold the key. */
+  /**
+   * The chain that this node presents, as PEM. It is not the file's text, because the file may also
+   * hold the key.
+   */
   shownChain(): string {
     return this.#current.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
   }
@@ -266,9 +269,9 @@ function refusal(kind: CertificateProblem['kind'], text: string): CertificateVer
 }
 
 /** The chain ends at a root, which Node.js makes its own issuer. */
-function chainOf(shown: DetailedPeerCertificate): Chain {
-  const chain: [X509Certificate, ...X509Certificate[]] = [new X509Certificate(shown.raw)];
-  for (let last = shown; chain.length < checkLimits.chainLengthMax; ) {
+function chainOf(presented: DetailedPeerCertificate): Chain {
+  const chain: [X509Certificate, ...X509Certificate[]] = [new X509Certificate(presented.raw)];
+  for (let last = presented; chain.length < checkLimits.chainLengthMax; ) {
     const signer: DetailedPeerCertificate | undefined = last.issuerCertificate;
     if (signer === undefined || signer === last) break;
     chain.push(new X509Certificate(signer.raw));

@@ -34,7 +34,9 @@ export interface WatchedFiles extends TlsFiles {
 export interface TlsContents {
   /** This node's own certificate. */
   readonly certificate: X509Certificate;
-  /** `chain` and `authorities`, parsed. */
+  /**
+   * `shown` is the parsed `chain`, which this node presents; `trusted` is the parsed `authorities`.
+   */
   readonly shown: Chain;
   readonly trusted: readonly X509Certificate[];
   /** PEM of the certificate and the intermediate ones. */

@@ -13,7 +13,7 @@ import { certificatesIn, type TlsContents, type WatchedFiles } from './contents.
 import { gapText, type SignerPath, signerPath } from './signers.ts';
 import { tryHandshake } from './test-handshake.ts';
 
-/** Whom a certificate is shown to. */
+/** Who the certificate is presented to. */
 export interface Audience {
   /** `tls`: callers have no certificate. `mtls`: they have one. */
   readonly mode: 'tls' | 'mtls';
@@ -24,7 +24,7 @@ export interface Audience {
 export interface Inspection {
   readonly files: WatchedFiles;
   readonly contents: TlsContents;
-  /** Undefined if the other side goes by the key alone. */
+  /** The certification path of the certificate. Undefined if peers check only its pinned key. */
   readonly path: SignerPath | undefined;
   /** The file with the CAs of `path`. */
   readonly caFile: string | undefined;
@@ -45,8 +45,8 @@ export async function inspect(
     if (other.isTrusted) path = other;
     if (other.isTrusted || caFile === undefined) caFile = files.nodesCaFile;
   }
-  const isCalling = mode === 'mtls' && !isForClients;
-  const failure = await tryHandshake(contents, { signers: path.certificates, isCalling });
+  const isAlsoClient = mode === 'mtls' && !isForClients;
+  const failure = await tryHandshake(contents, { signers: path.certificates, isCalling: isAlsoClient });
   const usageProblem = failure && {
     kind: 'usage' as const,
     text: `TLS refuses ${files.certificateFile} as the certificate of a ${failure.role}: ${failure.reason}`,
@@ -64,7 +64,7 @@ async function authoritiesIn(caFile: string): Promise<readonly X509Certificate[]
   }
 }
 
-/** What `next` lacks, and `former` had. */
+/** The regressions from `former` to `next`: a lost path to a trusted CA, or lost host names. */
 export function lossesOf(
   { former, next }: Readonly<Record<'former' | 'next', Inspection>>,
   { isForClients = false }: Audience,
@@ -99,8 +99,8 @@ function isPublic({ contents }: Inspection, nowMs: number): boolean {
 }
 
 /**
- * Whether a certificate has no known signer, although its predecessor had one, and was not issued
- * directly by the root of the predecessor's chain.
+ * Whether intermediates were probably left out of the new file: the old certificate had a known
+ * signer, the new one has none, and its issuer is not the root of the old chain.
  */
 function hasLostIntermediates(former: SignerPath, { certificates }: SignerPath): boolean {
   const [own, signer] = certificates;

@@ -251,7 +251,7 @@ export class TlsMaterial {
     this.#review();
     const stamp = await stampOf(this.#files);
     if (stamp !== this.#stamp) {
-      // The files may be incomplete, and half a list of CAs looks like a whole one.
+      // Wait until the files stop changing: a half-written list of CAs would look valid.
       this.#stamp = stamp;
       this.#isRead = false;
       return;
@@ -302,7 +302,10 @@ export class TlsMaterial {
     follower.listener(state);
   }
 
-  /** Pins need to list only the others' keys, but a node that joins may ask at its own address. */
+  /**
+   * Adds this node's own key to the pins. The option need not list it, but a joining node may
+   * connect to its own address.
+   */
   #pinOwnKey(): void {
     const listed = pinnedKeys(this.#files);
     if (listed === undefined || this.#owner === undefined) return;

@@ -1,5 +1,6 @@
-// Finds who has signed a certificate, up to a root. A handshake decides whom to accept; this only
-// tells in advance which certificates the handshake will depend on, and whether one is missing.
+// Builds the certification path of a certificate, up to a root. A handshake decides whom to accept;
+// this only tells in advance which certificates the handshake will depend on, and whether one is
+// missing.
 
 import type { X509Certificate } from 'node:crypto';
 
@@ -20,8 +21,8 @@ export interface SignerPath {
 }
 
 /**
- * Like OpenSSL, prefers a CA to an intermediate of the chain, and of several copies of an
- * CA takes one that is valid.
+ * Like OpenSSL, prefers a CA to an intermediate of the chain, and of several copies of a CA takes
+ * one that is valid.
  */
 export function signerPath(
   chain: Chain,
@@ -29,9 +30,9 @@ export function signerPath(
   nowMs: number,
 ): SignerPath {
   const paths: SignerPath[] = [];
-  const open: Chain[] = [[chain[0]]];
+  const pendingPaths: Chain[] = [[chain[0]]];
   let signatureCount = 0;
-  for (let path = open.pop(); path !== undefined; path = open.pop()) {
+  for (let path = pendingPaths.pop(); path !== undefined; path = pendingPaths.pop()) {
     const last = path.at(-1) as X509Certificate;
     const isTrusted =
       last.issuer === last.subject && authorities.some((each) => isSame(each, last));
@@ -46,9 +47,9 @@ export function signerPath(
     }
     signatureCount += signers.length;
     if (signers.length === 0) paths.push({ certificates: path, isTrusted });
-    for (const signer of signers) open.push([...path, signer]);
+    for (const signer of signers) pendingPaths.push([...path, signer]);
   }
-  const isBegun = ({ certificates }: SignerPath): number =>
+  const hasValidityStarted = ({ certificates }: SignerPath): number =>
     Number(certificates.every((each) => each.validFromDate.getTime() <= nowMs));
   // The certificate itself is left out: it is in every path, and its expiry could hide which of its
   // signers lasts longer.
@@ -56,7 +57,7 @@ export function signerPath(
     Math.min(Number.MAX_SAFE_INTEGER, ...certificates.slice(1).map(endMsOf));
   return paths.sort(
     (a, b) =>
-      Number(b.isTrusted) - Number(a.isTrusted) || isBegun(b) - isBegun(a) || endOf(b) - endOf(a),
+      Number(b.isTrusted) - Number(a.isTrusted) || hasValidityStarted(b) - hasValidityStarted(a) || endOf(b) - endOf(a),
   )[0] as SignerPath;
 }
 
@@ -66,10 +67,10 @@ export function gapText(
   authorities: readonly X509Certificate[],
 ): string {
   const { issuer } = certificates.at(-1) as X509Certificate;
-  const isNamesake = (each: X509Certificate): boolean =>
+  const hasSameNameOtherKey = (each: X509Certificate): boolean =>
     each.subject === issuer && !(certificates.at(-1) as X509Certificate).verify(each.publicKey);
   const text = `the certificate of its signer ${nameText(issuer)} is missing`;
-  return authorities.some(isNamesake)
+  return authorities.some(hasSameNameOtherKey)
     ? `${text}; the CA of that name in the file has another key`
     : text;
 }

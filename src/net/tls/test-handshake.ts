@@ -1,5 +1,5 @@
-// Tries a certificate in a handshake with itself, in memory. So OpenSSL judges what only it knows
-// in full: the uses of the key, and the constraints of the CAs.
+// Tries a certificate in a handshake with itself, in memory. This lets OpenSSL check what only it
+// fully implements: key usage and CA constraints.
 
 import type { X509Certificate } from 'node:crypto';
 import { duplexPair } from 'node:stream';
@@ -11,7 +11,7 @@ import { type TlsContents, tlsVersions } from './contents.ts';
  * server rejects every chain whose root it lacks, and a port need not know the root of its own
  * chain.
  */
-const otherCodes = [
+const ignoredCodes = [
   'CERT_HAS_EXPIRED',
   'CERT_NOT_YET_VALID',
   'UNABLE_TO_GET_ISSUER_CERT',
@@ -63,5 +63,5 @@ export async function tryHandshake(
 
 function failureAt(socket: TLSSocket, role: TrialFailure['role']): TrialFailure | undefined {
   const reason = String(socket.authorizationError);
-  return socket.authorized || otherCodes.includes(reason) ? undefined : { role, reason };
+  return socket.authorized || ignoredCodes.includes(reason) ? undefined : { role, reason };
 }

@@ -1,6 +1,6 @@
 // How a failure looks to a gRPC client: the status of each error code, and trailers that every
 // client library can read. The table is exhaustive, so that a new code does not compile without a
-// status. Client libraries may repeat a call that ended with UNAVAILABLE, so this status is given
+// status. Client libraries may retry a call that ended with UNAVAILABLE, so this status is given
 // only where nothing can have been written.
 
 import { Code, ConnectError } from '@connectrpc/connect';

@@ -5,7 +5,7 @@
 import type { HttpRequest, HttpResponse } from '../../net/index.ts';
 import type { ClientCalls, ClientCallsContext, ClientCallsOptions } from './client-calls.ts';
 
-/** What every call of gRPC, gRPC-web and Connect has: the full name of a service, and a method. */
+/** The path of every gRPC, gRPC-web and Connect call: the full name of a service, and a method. */
 const callPath = /^\/[^/?]+\.[^/?]+\/[^/?]+(?:\?|$)/;
 
 export interface LoadedCalls {

@@ -1,6 +1,6 @@
 // Decides whether a program may call this node: by the transport's security, and by the hook
 // `authenticate` of the application. Routes and services reach the node only through the
-// `PermittedCalls` that the gate returns, so none of them can forget to ask.
+// `PermittedCalls` that the gate returns, so none of them can skip authorization.
 
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -12,9 +12,12 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { tlsSocketOf } from '../security/security.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 
-/** Milliseconds in which a function of the application has to decide. */
+/**
+ * Timeout in milliseconds for the application's `authenticate` hook, and for the authorizer that it
+ * returns.
+ */
 export const hookMsMax = 5_000;
-/** Decisions that are awaited at one time; a further call ends with QUEUE_FULL. */
+/** Limit of concurrent hook calls; a further call ends with QUEUE_FULL. */
 export const hooksMax = 1_024;
 
 /** What one caller can ask of the node. Each call may throw PERMISSION_DENIED. */
@@ -59,11 +62,12 @@ export function callerGate(node: GateNode): Admit {
   const decide = hookRunner(node);
   return async (request, body) => {
     const { method = '', url: path = '', headers } = request;
-    // The secret would let a program act as a node, so the hook takes the place of a signature.
+    // A client that had the shared secret could impersonate a node. So if there is a hook, clients
+    // need not sign: the hook alone authenticates unsigned requests.
     const isLeftToHook = authenticate !== undefined && !('kommander-signature' in headers);
     const signatures = isLeftToHook ? undefined : node.security.requests;
-    // Any page can make a browser send a POST, with its client certificate or its cookies. Only a
-    // signature shows that the user intended the call.
+    // CSRF protection: any web page can make a browser send a POST, with its client certificate or
+    // its cookies. Only a signature shows that the user intended the call.
     if (signatures === undefined && headers.origin !== undefined) {
       throw new KommanderError('web pages may not call this port; nothing was done', {
         code: 'PERMISSION_DENIED',
@@ -120,7 +124,10 @@ export function permittedCalls(
   };
 }
 
-/** Runs functions of the application within the bounds. Their errors go to the log alone. */
+/**
+ * Runs the application's hooks with a timeout and a concurrency limit. Their errors are logged, and
+ * never sent to the caller.
+ */
 function hookRunner({ context: { clock, observer }, refusals }: GateNode) {
   let awaitedCount = 0;
   return async <Verdict>(code: RefusalCode, hook: () => Verdict): Promise<Awaited<Verdict>> => {

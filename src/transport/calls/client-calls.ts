@@ -1,7 +1,7 @@
 // Serves the RPC calls of clients, through the RPC library: gRPC, gRPC-web and Connect, as protobuf
 // or JSON, over HTTP/2 and HTTP/1.1. They share the port with the traffic between nodes. This file
-// bounds what clients can make a node hold, and authorizes calls before anything of a request is
-// parsed. What the calls do is in the services.
+// limits the calls and the memory that clients can tie up, and authorizes calls before anything of
+// a request is parsed. What the calls do is in the services.
 
 import {
   type ConnectRouter,
@@ -47,7 +47,7 @@ export interface CallLimits {
   readonly callsMax: number;
   /** The limit for streams (health watches, reflection), which last as long as the client wants. */
   readonly streamsMax: number;
-  /** Bytes of requests that are held, all together. */
+  /** Limit of the total size of the request bodies in memory. */
   readonly bodyBytesHeldMax: number;
   /**
    * Milliseconds in which a client has to send its request, and to take the answer; then the client
@@ -164,7 +164,8 @@ function routerOf(context: ClientCallsContext): ConnectRouter {
     acceptCompression: [],
     readMaxBytes: dataRequestBytesMax(context),
     maxTimeoutMs: deadlineMsMax,
-    // They would take two bytes each, and a hundred times that in memory.
+    // Discard unknown fields: one can take two bytes on the wire, but a hundred times that in
+    // memory.
     binaryOptions: { readUnknownFields: false },
     interceptors: [withCallErrors(context.observer)],
   });
@@ -186,7 +187,7 @@ function withCallErrors(observer: Observer): Interceptor {
   };
 }
 
-/** Data of the application takes a third more in JSON. */
+/** In JSON, application data is base64, which is a third larger. */
 function dataRequestBytesMax({ calls }: ClientCallsContext): number {
   return Math.ceil((calls.entryBytesMax * 4) / 3) + plainRequestBytesMax;
 }
@@ -205,8 +206,8 @@ async function answerCall(state: CallsState, call: PendingRequest): Promise<void
   const contextValues = createContextValues();
   const admitted = admittedBody(state, { ...call, contextValues }, body);
   const answering = handler({ ...universalRequest, contextValues, body: admitted });
-  // The node may work for a client that is gone, and a client may still be there when the node is
-  // done.
+  // The call counts against the limits until the handler has finished and the response is closed.
+  // Either may come first.
   void Promise.allSettled([body, answering, responseClosed]).then(([read]) => {
     state.callCount -= 1;
     if (read.status === 'fulfilled') held.bytes -= read.value.byteLength;

@@ -27,6 +27,7 @@ interface NodeRoute extends BoundedRoute {
 }
 
 interface NodeRequest {
+  /** The value of the path parameter, such as `{partition}`. */
   readonly captured: string;
   readonly body: Uint8Array;
   readonly signal: AbortSignal;
@@ -59,7 +60,10 @@ export interface NodeRouteContext {
   readonly admit: Admit;
 }
 
-/** Answers every request that is for no other part of the port. */
+/**
+ * The port's fallback handler: answers every request that is neither traffic between nodes nor an
+ * RPC call.
+ */
 export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRoute, PermittedCalls> {
   const { clock, observer, admit } = context;
   return new RouteServer<NodeRoute, PermittedCalls>({
@@ -129,10 +133,10 @@ function leave(calls: PermittedCalls, { body, signal }: NodeRequest): Promise<st
 async function change(
   calls: PermittedCalls,
   partitionId: PartitionId,
-  wanted: MembershipChange,
+  membershipChange: MembershipChange,
   signal: AbortSignal,
 ): Promise<string> {
-  const changed = await calls.changeMembership({ partitionId, changes: [wanted], signal });
+  const changed = await calls.changeMembership({ partitionId, changes: [membershipChange], signal });
   const { index, term, voters, learners } = changed;
   return JSON.stringify({ partitionId, index, term, voters, learners });
 }

@@ -19,7 +19,7 @@ import {
 } from '../generated/kommander/v1/client_pb.ts';
 import type { PermittedCalls } from './caller-gate.ts';
 
-/** Where the handler of a call finds what its caller may ask. */
+/** The context key under which a handler finds the calls that its caller is authorized to make. */
 export const permittedKey: ContextKey<PermittedCalls | undefined> = {
   id: Symbol('permitted calls'),
   defaultValue: undefined,
@@ -86,7 +86,7 @@ export async function statusOf(context: HandlerContext): Promise<{ statusJson: s
   return { statusJson: await callsOf(context).statusJson() };
 }
 
-/** An enum of protobuf holds any number. */
+/** A protobuf enum field can hold any number, so unknown values are rejected here. */
 function consistencyOf({ consistency }: NodeReadRequest): ReadCall['consistency'] {
   switch (consistency) {
     case ReadConsistency.UNSPECIFIED:

@@ -26,7 +26,7 @@ export type Settle = (outcome: NodeAnswer | KommanderError) => void;
 export class PendingRequests {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
-  readonly #open: Map<Settle, Endpoint> = new Map();
+  readonly #pending: Map<Settle, Endpoint> = new Map();
   #isClosed = false;
 
   constructor(clock: Clock, timeoutMs: number) {
@@ -47,13 +47,13 @@ export class PendingRequests {
   ): Promise<NodeAnswer> {
     checkRequest(endpoint, request);
     if (this.#isClosed) throw transportClosedError(endpoint);
-    if (this.#open.size >= pendingRequestsMax)
+    if (this.#pending.size >= pendingRequestsMax)
       throw noAnswerError(endpoint, `${pendingRequestsMax} other requests are waiting`);
     const { promise, resolve: settle } = Promise.withResolvers<NodeAnswer | KommanderError>();
     const deadline = setDeadline(this.#clock, this.#timeoutMs, () =>
       settle(noAnswerError(endpoint, `${this.#timeoutMs} ms have passed`)),
     );
-    this.#open.set(settle, endpoint);
+    this.#pending.set(settle, endpoint);
     try {
       send(settle);
       const outcome = await promise;
@@ -61,14 +61,14 @@ export class PendingRequests {
       return outcome;
     } finally {
       deadline.cancel();
-      this.#open.delete(settle);
+      this.#pending.delete(settle);
     }
   }
 
   /** Ends all requests, and refuses new ones. */
   close(): void {
     this.#isClosed = true;
-    for (const [settle, endpoint] of this.#open) settle(transportClosedError(endpoint));
+    for (const [settle, endpoint] of this.#pending) settle(transportClosedError(endpoint));
   }
 }
 
@@ -109,7 +109,7 @@ export function transportClosedError(endpoint: Endpoint): KommanderError {
   return noAnswerError(endpoint, 'the transport of this node is closed');
 }
 
-/** The error for a node that takes no requests. */
+/** The error for a node whose release is too old to support direct requests. */
 export function earlierVersionError(who: string): KommanderError {
   return new KommanderError(`${who} runs an earlier version, which no node can join: upgrade it`, {
     code: 'PROTOCOL_VERSION',

@@ -50,7 +50,7 @@ import {
 /** Codes with which Node.js says that one side did not accept the other's certificate. */
 const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_PURPOSE/;
 /** Codes with which Node.js says that no connection was made. */
-const unreachedCodes = /^E(?:CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
+const connectFailureCodes = /^E(?:CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
 
 /** What a node needs to ask. It needs neither a port of its own nor a cluster. */
 interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessions'> {
@@ -193,7 +193,7 @@ function post(
     stream.on('error', reject).on('close', closed);
     stream.on('response', (headers) =>
       readWholeBody(stream, mayHold, (body) => {
-        // A stream that is cut off ends too.
+        // A truncated stream also emits `end`, so check the length.
         if (body.byteLength < Number(headers['content-length'])) closed();
         else resolve({ status: Number(headers[':status']), headers, body });
       }),
@@ -214,7 +214,7 @@ function toTransportError(endpoint: Endpoint, error: Error): KommanderError {
   }
   if (isKommanderError(error) && code !== 'MALFORMED_MESSAGE') return error;
   const plain = noAnswerError(endpoint, reason);
-  if (unreachedCodes.test(code)) return plain;
+  if (connectFailureCodes.test(code)) return plain;
   return withNotes(noAnswerError(endpoint, `${reason}; ${portAdvice}`), {
     ofWrongPort: plain.message,
   });

@@ -49,7 +49,10 @@ interface DirectRequestContext {
 /** Handles the requests of nodes that ask. */
 export class DirectHandler {
   readonly #gate: PeerGate;
-  /** Undefined once the connection has had its one direct request. */
+  /**
+   * By connection: what the introduction (the first of its two HTTP requests) has established. Set
+   * to undefined once the connection has used its one direct request.
+   */
   readonly #introduced: WeakMap<Http2Session, Omit<RequestTranscript, 'digest'> | undefined> =
     new WeakMap();
   #answeringCount = 0;
@@ -114,7 +117,8 @@ export class DirectHandler {
     }
     this.#answeringCount += 1;
     let answering = Promise.resolve();
-    // The node goes on working on the request of a caller that has left.
+    // The node keeps working after the caller disconnects, so free the slot only when that work is
+    // done.
     stream.once('close', () => {
       void answering.then(() => {
         this.#answeringCount -= 1;

@@ -20,8 +20,8 @@ export const introduceRoute = '/v1/raft/introduce';
 export const askRoute = '/v1/raft/ask';
 
 /**
- * Every response of these routes has this header, which tells a node that knows the routes from any
- * other server.
+ * Every response of these routes has this header, which distinguishes a node that supports direct
+ * requests from any other server.
  */
 export const nodeIdHeader = 'kommander-node-id';
 export const digestHeader = 'kommander-digest';

@@ -1,7 +1,8 @@
 // Packs the heartbeats of many partitions into a "run": one item (message) of a frame (the batch
-// that is sent to a peer), with a row per heartbeat. Since protocol 2. A node with thousands of
-// idle partitions sends little else, and packed columns take a few bytes per heartbeat instead of a
-// whole message. Only consecutive heartbeats are combined, so that the order of messages is kept.
+// that is sent to a peer), with a row per heartbeat. Added in wire protocol version 2. A node with
+// thousands of idle partitions sends little else, and packed columns take a few bytes per heartbeat
+// instead of a whole message. Only consecutive heartbeats are combined, so that the order of
+// messages is kept.
 
 import { assert } from '../../base/assert.ts';
 import { ByteWriter, MalformedBytesError, writeVarint } from '../../base/bytes.ts';
@@ -23,7 +24,7 @@ const rowBytesUsual = 8;
  */
 const headBytesMax = 256;
 
-/** Fields of `HeartbeatRun`. */
+/** Protobuf field numbers of `HeartbeatRun`. `steps` holds the delta-encoded partition ids. */
 const runPart = { from: 1, to: 2, steps: 3, terms: 4, commits: 5, rounds: 6 } as const;
 
 type HeartbeatItem = RaftItem & { readonly message: Heartbeat | HeartbeatResponse };

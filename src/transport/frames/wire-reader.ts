@@ -79,15 +79,14 @@ export class WireReader {
 /** This many elements of a message may be as short as the format allows. */
 const shortElementsMax = 65_536;
 /**
- * Every further element must take this many bytes, as each entry with a type, each item and each
- * acceptance does.
+ * Every further element must take this many bytes, as all real ones do: typed entries, frame items,
+ * and acceptances of the bootstrap record.
  */
 const elementBytesMin = 8;
 
 /**
- * Checks the number of elements in a message. In memory each takes many times the two bytes that it
- * needs at least on the wire, and the memory for a peer's message must stay in proportion to its
- * size.
+ * Limits the number of elements in a message, so that the memory for decoding it stays proportional
+ * to its size. An element can take just two bytes on the wire, but many times that in memory.
  *
  * @throws MalformedBytesError
  */
@@ -151,8 +150,8 @@ const fieldMax = 15;
 export class FieldReader {
   readonly #reader: WireReader = new WireReader();
   /**
-   * This is not a typed array, because V8 would box the values of one, and with them every term and
-   * index of every core.
+   * Not a typed array: V8 would box the numbers read from one, and they become the terms and
+   * indexes of every Raft core.
    */
   readonly #numbers: (number | undefined)[] = Array.from({ length: fieldMax + 1 });
   /** Bit n is set if field n was present and a number. */
@@ -210,7 +209,8 @@ export class FieldReader {
   }
 
   /**
-   * Replaces the fields by those of the message in the last value, without an object for it.
+   * Descends into the nested message in `field` (its last value): this reader then holds that
+   * message's fields. Allocates no object.
    *
    * @returns false if there is none
    * @throws MalformedBytesError

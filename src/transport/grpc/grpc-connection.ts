@@ -16,7 +16,10 @@ import {
 import { StreamSender } from '../stream/stream-sender.ts';
 
 export interface GrpcEvents extends ConnectionEvents {
-  /** The peer takes plain sockets too. Called before any other answer of the peer is read. */
+  /**
+   * The peer advertises that it also accepts plain sockets (socket/socket-or-grpc.ts). Called
+   * before any other answer of the peer is read.
+   */
   offered?(offer: string): void;
 }
 

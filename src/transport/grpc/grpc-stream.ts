@@ -92,8 +92,8 @@ function countStream(
     streamCounts.set(session, count);
     return count;
   };
-  // A peer's connection is never closed for being idle or to free some space, so it must not stay
-  // open without frames.
+  // A peer's connection is exempt from the idle timeout and from eviction, so close it when its
+  // last stream ends.
   stream.on('close', () => {
     if (change(-1) === 0) session.close();
   });

@@ -24,7 +24,10 @@ export class AcceptLimiter {
   /** By address; the one whose turn is next comes first. No list is empty. */
   readonly #waiting: Map<string, WaitingConnection[]> = new Map();
   #waitingCount = 0;
-  /** How many may be accepted now. Invariant: 0 <= allowance <= perSecondMax. */
+  /**
+   * Token bucket: how many connections may be accepted now. Invariant: 0 <= allowance <=
+   * perSecondMax.
+   */
   #allowance: number;
   #countedMs: number;
   #timer: Timer | undefined;

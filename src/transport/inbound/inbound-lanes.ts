@@ -1,7 +1,7 @@
 // Tracks the inbound connections of peers, one per peer and lane (traffic class: control, bulk or
 // snapshot). A newer connection of the same process replaces the older one, which may still deliver
 // what is in flight. When a second process connects with the identity of a connected one, the older
-// one is asked whether it is alive.
+// one is pinged: if it answers, the new one is refused.
 
 import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
@@ -84,8 +84,8 @@ export class InboundLanes {
   }
 
   /**
-   * Removes a closed lane. Idempotent. The lane that it had replaced is valid again: its peer may
-   * not know of the new one.
+   * Removes a closed lane. Idempotent. If it had replaced an older lane that is still open, that
+   * one becomes current again: the peer may never have learned that the new one was accepted.
    */
   remove(lane: InboundLane): void {
     const key = keyOf(lane.handshake);

@@ -29,7 +29,7 @@ const http2Beginning = Buffer.from('PRI');
  */
 const acceptsPerSecondMax = { cleartext: 1_000, encrypted: 250 } as const;
 /** Timeout of an HTTP/1.1 request, in multiples of `connectTimeoutMs`: 30 s by default. */
-const requestTimeouts = 15;
+const requestTimeoutFactor = 15;
 
 export interface Listener {
   /** Emits HTTP/2 sessions and streams. */
@@ -56,12 +56,13 @@ export function openListener(node: NetworkNode): Listener {
   });
   const http1 = createHttpServer({
     headersTimeout: settings.connectTimeoutMs,
-    requestTimeout: requestTimeouts * settings.connectTimeoutMs,
+    requestTimeout: requestTimeoutFactor * settings.connectTimeoutMs,
     connectionsCheckingInterval: Math.min(1_000, settings.connectTimeoutMs),
     maxHeaderSize: 16_384,
     keepAliveTimeout: idleTurnsMax * settings.keepAliveMs,
   });
-  // The event starts the timeouts of the server, which never listens itself.
+  // This server is handed its connections and never listens. Emit the event anyway, because it
+  // starts Node.js's timeout checks.
   http1.emit('listening');
   const { tls } = node.security;
   const encrypted = tls && openTlsServer(node, tls, { http1, http2 });
@@ -106,7 +107,8 @@ export function remoteEndpoint(socket: Socket | undefined): Endpoint | undefined
 type HttpServers = Pick<Listener, 'http1' | 'http2'>;
 
 /**
- * Both ends of a TCP connection. They are the same for the sockets of TLS and HTTP/2 on top of it.
+ * Identifies a TCP connection by its addresses, which the TLS and HTTP/2 sockets on top of it
+ * share.
  */
 type ConnectionKey = string;
 

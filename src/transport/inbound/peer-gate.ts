@@ -20,7 +20,10 @@ export interface PeerGateOptions {
   readonly onHandshake: (peer: NodeId) => void;
   /** Called when a connection turns out to be a peer's. */
   readonly keep: (link: Link) => void;
-  /** See `offerHeader`; undefined if the node takes no plain sockets. */
+  /**
+   * The random token with which gRPC responses advertise plain sockets (`offerHeader`); undefined
+   * if the node takes no plain sockets.
+   */
   readonly socketOffer: string | undefined;
 }
 
@@ -51,7 +54,7 @@ export class PeerGate {
     return this.#isClosed;
   }
 
-  /** Admits and receives nothing any more. */
+  /** Stops admitting peers and delivering frames. */
   close(): void {
     this.#isClosed = true;
   }
@@ -92,7 +95,10 @@ export class PeerGate {
     this.#options.onHandshake(lane.handshake.nodeId);
   }
 
-  /** Prepares the session of an admitted peer for its frames, and for pauses of any length. */
+  /**
+   * Prepares the session of an admitted peer for frames: widens flow control, and exempts it from
+   * the idle timeout.
+   */
   keepSession(session: Http2Session): void {
     widenFlowControl(session, this.node.settings);
     this.node.sessions.keep(session);
@@ -118,7 +124,7 @@ export class PeerGate {
     context.receive(peer, lane, frame);
   }
 
-  /** A part of a frame has arrived, so the link is slow at worst. */
+  /** Notes that part of a frame has arrived: the link may be slow, but it is alive. */
   noteReceiving(link: Link, { nodeId: peer, lane }: Handshake): void {
     this.node.sessions.noteReceiving(link);
     this.node.context.receiving?.(peer, lane);
@@ -166,7 +172,7 @@ export class PeerGate {
     return session !== undefined && this.#closing.has(session);
   }
 
-  /** Closes a connection after a timeout. */
+  /** Destroys a connection that has timed out, and counts it. */
   drop(link: Link): void {
     if (link.destroyed) return;
     this.node.counters.connectionsDropped += 1;

@@ -1,6 +1,5 @@
 // The calling side of a handshake: what it proves when there is a shared secret, and which answers
-// it accepts. Without a secret the peer's identity is as good as its certificate, or not checked at
-// all.
+// it accepts. Without a secret, only the peer's TLS certificate authenticates it, if there is one.
 
 import { assert } from '../../base/assert.ts';
 import { isErrorCode, KommanderError, UntypedKommanderError } from '../../base/errors.ts';

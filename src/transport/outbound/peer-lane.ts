@@ -1,7 +1,7 @@
 // Maintains the outbound connection of one lane (traffic class: control, bulk or snapshot) to one
-// peer. It connects, does the handshake, and reconnects with growing pauses until it is closed.
-// When the node's credentials change, a new connection replaces the present one without a gap. A
-// connection sends the frames, which are batches of messages (socket/socket-connection.ts,
+// peer. It connects, does the handshake, and reconnects with exponential backoff until it is
+// closed. When the node's credentials change, a new connection replaces the present one without a
+// gap. A connection sends the frames, which are batches of messages (socket/socket-connection.ts,
 // grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
@@ -191,8 +191,9 @@ export class PeerLane {
   }
 
   /**
-   * Replaces a connection that is to be closed. A young connection is kept until it is lost: if the
-   * peer asks this of every connection, the node would reconnect without end.
+   * Replaces a connection that the peer has asked to close. One that is younger than `backoffMsMax`
+   * is kept until it is lost: if the peer asked this of every connection, the node would reconnect
+   * in a tight loop.
    */
   #replace(attempt: ConnectAttempt): void {
     const { context, settings } = this.#node;
@@ -201,7 +202,7 @@ export class PeerLane {
     if (attempt === this.#current && ageMs >= settings.backoffMsMax) this.renew();
   }
 
-  /** Checks the peer, as the peer has checked us. */
+  /** Validates the cluster, node id and protocol version in the peer's answer. */
   #mismatch({ clusterId, nodeId, protocolVersion }: AcceptedHandshake): KommanderError | undefined {
     const expected = this.#node.context.identity.clusterId;
     const { peer } = this.#options.target;

@@ -31,7 +31,7 @@ const addressTimeoutFraction = 1 / 4;
 /**
  * Begins to connect. Check `certificateProblem` before anything is sent.
  *
- * @param protocol what the TLS handshake asks for
+ * @param protocol the ALPN protocol of the TLS handshake
  */
 export function openPeerSocket(
   { settings, security: { tls } }: Pick<NetworkNode, 'settings' | 'security'>,

@@ -1,7 +1,7 @@
 // The handshake over REST as JSON: the first request of a connection, and its answers. The values
 // and their limits are those of the handshake over gRPC (`readHandshake`). This is not the JSON
-// mapping of Protocol Buffers: the releases require numbers where that mapping has strings, and
-// hexadecimal digits where it has base64.
+// mapping of Protocol Buffers: existing Kommander releases expect numbers where that mapping has
+// strings, and hexadecimal digits where it has base64.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type ErrorDetails, isErrorDetails } from '../../base/errors.ts';

@@ -41,9 +41,9 @@ export class RestLane implements InboundLane {
   readonly secret: Secret | undefined;
   readonly #gate: PeerGate;
   readonly #key: Uint8Array | undefined;
-  /** Requests that arrived before an earlier one, by number. */
-  readonly #early: Map<number, ReceivedRequest> = new Map();
-  #next = 0;
+  /** Reorder buffer: complete requests that wait for their predecessors, by sequence number. */
+  readonly #reorderBuffer: Map<number, ReceivedRequest> = new Map();
+  #nextSequence = 0;
   /** The size of the bodies that are not delivered yet. */
   #heldBytes = 0;
   /** Nothing is delivered any more. */
@@ -68,7 +68,7 @@ export class RestLane implements InboundLane {
 
   end(): void {
     this.#isStopped = true;
-    this.#early.clear();
+    this.#reorderBuffer.clear();
     this.link.destroy();
     this.#gate.lanes.remove(this);
   }
@@ -77,14 +77,14 @@ export class RestLane implements InboundLane {
   take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     if (this.#isStopped) return stream.close(http2Constants.NGHTTP2_REFUSED_STREAM);
     const sequence = sequenceOf(headers);
-    const isDue = sequence >= this.#next && sequence < this.#next + requestsUnderWayMax;
-    if (!isDue || this.#early.has(sequence))
+    const isInWindow = sequence >= this.#nextSequence && sequence < this.#nextSequence + requestsUnderWayMax;
+    if (!isInWindow || this.#reorderBuffer.has(sequence))
       return this.#fail(stream, malformed('kommander-sequence is missing, or not the next number'));
     const bytesMax = bodyBytesMax(this.#gate.node.settings.frameBytesMax);
     const mayHold = (chunkBytes: number, bytes: number): boolean => {
       if (this.#isStopped) return false;
       this.#heldBytes += chunkBytes;
-      // Only a further chunk shows that the body takes time to arrive.
+      // From the second chunk on, report progress, so that a slow body counts as a sign of life.
       if (bytes > chunkBytes) this.#gate.noteReceiving(this.link, this.handshake);
       if (bytes <= bytesMax && this.#heldBytes <= bytesMax + bytesUnderWayMax) return true;
       this.#fail(stream, malformed('the unanswered requests exceed their size limit'));
@@ -93,7 +93,7 @@ export class RestLane implements InboundLane {
     const onBody = (body: Uint8Array): void => {
       const request = { sequence, route: String(headers[':path']), body };
       const signature = String(headers['kommander-signature'] ?? '');
-      this.#early.set(sequence, { stream, request, signature });
+      this.#reorderBuffer.set(sequence, { stream, request, signature });
       this.#deliverDue();
     };
     readWholeBody(stream, mayHold, onBody);
@@ -101,10 +101,10 @@ export class RestLane implements InboundLane {
 
   #deliverDue(): void {
     for (;;) {
-      const due = this.#early.get(this.#next);
+      const due = this.#reorderBuffer.get(this.#nextSequence);
       if (due === undefined || this.#isStopped) return;
-      this.#early.delete(this.#next);
-      this.#next += 1;
+      this.#reorderBuffer.delete(this.#nextSequence);
+      this.#nextSequence += 1;
       this.#heldBytes -= due.request.body.byteLength;
       this.#deliver(due);
     }
@@ -127,7 +127,7 @@ export class RestLane implements InboundLane {
   #fail(stream: ServerHttp2Stream, error: KommanderError): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
-    this.#early.clear();
+    this.#reorderBuffer.clear();
     this.#gate.countMalformed(this.handshake.nodeId, error.message);
     const status = error.code === 'NOT_AUTHENTICATED' ? 401 : 400;
     this.#gate.closeAfter(stream);

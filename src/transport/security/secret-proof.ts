@@ -1,7 +1,7 @@
 // Proofs with a shared secret, as pure functions: those of caller and server in a handshake, and
 // the key that signs the frames. Each is an HMAC-SHA256 over a list of fields with their lengths.
 // The first field names the purpose, so no proof can be used for another one, and no field can be
-// taken for part of the next.
+// mistaken for part of the next.
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { ByteWriter, utf8Bytes } from '../../base/bytes.ts';

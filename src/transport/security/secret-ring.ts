@@ -268,7 +268,8 @@ export function problemOfSecrets(secrets: readonly string[]): string | undefined
 function keysOf(texts: readonly string[]): LoadedSecrets {
   const secrets = [...new Set(texts.map((text) => text.trim()))];
   const shortAt = secrets.findIndex((secret) => secret.length < secretCharsMin);
-  // For example the text of a whole file, from which other nodes would read several secrets.
+  // Reject a secret with a line break or a leading `#`. It may be the text of a whole file, from
+  // which other nodes would read several secrets.
   const noLineAt = secrets.findIndex((secret) => /^#|[\r\n]/.test(secret));
   if (secrets.length === 0) return problem('it holds no secret');
   if (secrets.length > secretsMax)

@@ -1,6 +1,6 @@
 // Signatures of client calls with a shared secret: three headers that cover method, path, called
-// node and body. A signature is valid for one call within a minute. The node remembers the nonces
-// of valid calls, and refuses further calls when it cannot store more nonces.
+// node and body. A signature is valid for one call within a minute. To prevent replays, the node
+// remembers the nonces of valid calls, and refuses further calls when it cannot store more nonces.
 
 import { hash } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';
@@ -17,7 +17,7 @@ export const requestWindowMs = 60_000;
 /** Nonces remembered by a node: enough for 4,300 calls per second, in at most 20 MB. */
 const noncesMaxDefault = 262_144;
 /**
- * Beyond this number, the two spans of forgotten calls that are nearest to each other become one.
+ * Limit of the time spans in `#forgotten`. Beyond it, the two closest spans are merged.
  */
 const forgottenSpansMax = 4;
 
@@ -73,12 +73,15 @@ export class RequestChecker {
   /** Nonces by the second of their signature, which is signed too. */
   readonly #nonces: Map<number, Set<string>> = new Map();
   #nonceCount = 0;
-  /** Calls that were signed earlier may have been answered by a previous process. */
+  /**
+   * When this checker started. Calls signed before then are refused, because a previous process may
+   * have accepted them already.
+   */
   readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
   /**
-   * The spans of time, ascending, in which the forgotten calls were signed. They matter if the
-   * clock is set back. One span would not do: after the clock was ahead, that span would cover the
-   * present.
+   * The ranges of signing times whose nonces were evicted, ascending. If the clock is set back,
+   * those calls could be replayed, so these times are refused. A single range would not do: after
+   * the clock had been ahead, it would cover the present.
    */
   readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
 
@@ -118,11 +121,11 @@ export class RequestChecker {
     }
     const { method, path, body } = request;
     const fields = signedFields({ method, path, body, nodeId: this.#nodeId, timeMs, nonce });
-    const isRight = this.#ring
+    const isSignatureValid = this.#ring
       .current()
       .some((secret) => isSameProof(proofOf(secret, fields), signature));
     // Only valid calls are remembered, so that others cannot fill the memory.
-    if (!isRight) {
+    if (!isSignatureValid) {
       return notAuthentic(
         'signature',
         `the call is not signed with a secret of node ${this.#nodeId}, or not for it`,

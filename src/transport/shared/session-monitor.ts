@@ -26,7 +26,10 @@ export const idleTurnsMax = 60;
  * that its bytes arrive.
  */
 const receivingPayload: Buffer = Buffer.from('receives');
-/** The PINGs that may wait for their answers meanwhile: one for each turn. */
+/**
+ * Limit of outstanding PINGs per session. One is added in each turn while a slow frame delays the
+ * answers.
+ */
 export const outstandingPingsMax = 1_000;
 /** Milliseconds that sessions have to close when the transport closes. */
 const closeGraceMsMax = 1_000;
@@ -102,7 +105,7 @@ export class SessionMonitor {
     if (watched !== undefined) watched.isReceiving = true;
   }
 
-  /** Marks the inbound session of a peer, which may be idle for any time. */
+  /** Exempts the inbound session of a peer from the idle timeout. */
   keep(session: Http2Session): void {
     const watched = this.#sessions.get(session);
     if (watched !== undefined) watched.idleTurns = Number.NEGATIVE_INFINITY;
@@ -162,8 +165,8 @@ export class SessionMonitor {
       return;
     }
     watched.listen?.();
-    // After a pause, timers run before input is read: the answers may be there, and get one more
-    // turn.
+    // After a stall of this process, timers run before input is read. The answers may be waiting
+    // unread, so allow one more turn.
     if (watched.unansweredCount >= unansweredMax + Number(isLate)) {
       session.destroy(withNotes(new Error(unansweredMessage), { isUnanswered: true }));
       return;

@@ -22,7 +22,7 @@ import { isForSocket, socketHeaders } from './socket-wire.ts';
 
 /**
  * The part of `connectTimeoutMs` within which the request must be answered. The rest is for gRPC,
- * if a proxy keeps silent about what it does not understand.
+ * in case a proxy never answers the CONNECT request.
  */
 const answerTimeoutFraction = 1 / 4;
 
@@ -40,13 +40,15 @@ export function connectSocket(
   const { context, settings, security, sessions } = node;
   const sender = new StreamSender(node, target, events);
   const socket = openPeerSocket(node, target, 'http/1.1');
+  // In order: TCP connects, the TLS handshake and CONNECT are under way, the peer has taken the
+  // socket, closed. Only a loss in `asking` counts as declined.
   let stage: 'connecting' | 'asking' | 'taken' | 'over' = 'connecting';
   let deadline: Timer | undefined;
 
   socket.on('connect', () => {
     stage = 'asking';
   });
-  socket.on(security.tls === undefined ? 'connect' : 'secureConnect', ask);
+  socket.on(security.tls === undefined ? 'connect' : 'secureConnect', sendConnectRequest);
   destroyWhenSecretRemoved(node, socket);
   socket.on('error', fail);
   socket.on('close', () =>
@@ -61,7 +63,7 @@ export function connectSocket(
     close,
   };
 
-  function ask(): void {
+  function sendConnectRequest(): void {
     const problem = certificateProblem(node, socket, target.peer);
     if (problem !== undefined) return fail(problem);
     const answerMs = settings.connectTimeoutMs * answerTimeoutFraction;

@@ -110,8 +110,9 @@ export class SocketLink implements Link {
    *
    * A socket passes what it has read to its own `push`, which leads to the event `data` through a
    * dozen functions and a callback in the next tick. Their purpose is to buffer, and nothing needs
-   * buffering here. So `push` is replaced, once nothing is buffered that a chunk could overtake.
-   * The option `onread` would do the same, but a server cannot give it to the sockets it accepts.
+   * buffering here. So `push` is replaced, but only once the socket's buffer is empty, to keep the
+   * chunks in order. The option `onread` would do the same, but a server cannot give it to the
+   * sockets it accepts.
    */
   readInto(take: (chunk: Uint8Array) => void): void {
     const { socket } = this;

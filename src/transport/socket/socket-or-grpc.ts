@@ -1,8 +1,8 @@
 // Chooses between a plain socket and gRPC, for one lane (a traffic class with its own connection to
 // a peer). The socket is tried first. If it is declined, the same attempt continues over gRPC, and
-// later attempts begin with gRPC. A node that takes plain sockets says so when it answers over
-// gRPC, and that offer is tried once for each start of that node. If the socket is declined again,
-// a proxy stands between the nodes.
+// later attempts begin with gRPC. A node that takes plain sockets advertises this in its gRPC
+// response with an "offer", a token that changes when the node restarts. Each new offer causes one
+// more try with a socket. If the socket is declined again, a proxy stands between the nodes.
 //
 // The choice is made before a connection is ready, so it never changes the order of frames.
 
@@ -43,7 +43,10 @@ interface ChoosingLane {
 
 function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
   const { node, target, choice } = lane;
-  /** One attempt tries one offer, since behind a load balancer every answer could have another. */
+  /**
+   * At most one offer is tried per attempt: behind a load balancer, every answer could carry a
+   * different one.
+   */
   let hasTriedOffer = false;
   let connection = choice.declinedFor === undefined ? overSocket() : overGrpc();
   return { finish: () => connection.finish(), close: () => connection.close() };

@@ -24,7 +24,8 @@ export function isForSocket(headers: IncomingHttpHeaders): boolean {
 }
 
 /**
- * The flags of the empty messages that gRPC lacks: a PING, its answer, and the notice that frames
- * are arriving. That notice stands in for the answer while a PING waits behind those frames.
+ * Signals are empty messages that only plain sockets have. Their flags mean: a PING, its answer,
+ * and the notice that frames are arriving. That notice stands in for the answer while a PING waits
+ * behind those frames.
  */
 export const signalFlags = { ping: 2, pong: 3, receiving: 4 } as const;

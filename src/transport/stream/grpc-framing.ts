@@ -40,8 +40,9 @@ export const prefixBytes = 5;
  */
 const partialBytesMin = 1_114_112;
 /**
- * Read buffers are freed only for messages of this size. Once any buffer of a process was freed, V8
- * checks for that at every access to a typed array.
+ * Read buffers are freed early (`read-buffer.ts`) only for messages of at least this size. Freeing
+ * has a cost: once any buffer in the process has been detached, V8 checks for that at every access
+ * to a typed array.
  */
 const freeingBytesMin = 262_144;
 /** Characters of a cluster id in a handshake. */
@@ -70,8 +71,8 @@ export interface SplitterOptions {
   /** Frees the chunks of large messages; the caller must not keep chunks then. */
   readonly read?: ReadBuffer;
   /**
-   * Gets the flags of each empty message that has some, and may throw MALFORMED_MESSAGE. Without
-   * it, no message may have flags.
+   * Handles a signal (an empty message with non-zero flags, such as a PING), and may throw
+   * MALFORMED_MESSAGE. Without it, no message may have flags.
    */
   readonly takeSignal?: ((flags: number) => void) | undefined;
 }

@@ -9,7 +9,10 @@ const headerBytes = 9;
 /** The buffer that the latest chunks of a stream are views of. */
 export class ReadBuffer {
   #buffer: ArrayBufferLike | undefined;
-  /** The end of the last chunk; undefined if somebody may have a view of the buffer. */
+  /**
+   * The offset up to which the buffer has been copied; undefined if a view of it may still be in
+   * use, so that it must not be freed.
+   */
   #copiedEnd: number | undefined;
 
   /**
@@ -27,7 +30,7 @@ export class ReadBuffer {
     this.#copiedEnd = isNext ? byteOffset + byteLength : undefined;
   }
 
-  /** A view of the latest chunk was passed on. */
+  /** Keeps the buffer from being freed, because a view of the latest chunk was passed on. */
   keep(): void {
     this.#copiedEnd = undefined;
   }
@@ -39,7 +42,7 @@ export class ReadBuffer {
     try {
       buffer.transfer(0);
     } catch (error) {
-      // Another runtime may not let go of its buffers.
+      // Another runtime may not allow its buffers to be detached.
       if (!(error instanceof TypeError)) throw error;
     }
   }

@@ -29,7 +29,7 @@ import { ReadBuffer } from './read-buffer.ts';
 /** Bytes of a frame with a proof and nothing else. */
 const proofMessageBytesMax = 64;
 
-/** What carries the bytes of the stream. */
+/** The underlying connection: a gRPC stream or a plain socket. */
 export interface ReceivingCarrier {
   readonly link: Link;
   readonly stream: Duplex;

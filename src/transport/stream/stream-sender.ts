@@ -15,7 +15,7 @@ import { SendQueue } from './send-queue.ts';
 /** Bytes of one event of the response. */
 const eventBytesMax = 65_536;
 
-/** What carries the bytes of the stream. */
+/** The underlying connection: a gRPC stream or a plain socket. */
 export interface SendingCarrier {
   readonly link: Link;
   readonly stream: Writable;

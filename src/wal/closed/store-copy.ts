@@ -43,7 +43,7 @@ interface Copy {
 /**
  * Writes all `items` to `wal`, which is open and empty. They are durable when this resolves.
  *
- * @throws WAL_CORRUPT something is damaged: a copy would look intact
+ * @throws WAL_CORRUPT the source is damaged; copying it would hide the damage
  */
 export async function copyStore(items: AsyncIterable<StoreItem>, wal: Wal): Promise<void> {
   const copy: Copy = {
@@ -99,7 +99,7 @@ async function takeRun(
   if (copy.entryBytes >= batchBytesMax) await flush(copy);
 }
 
-/** Lets the log begin after the removed entries. */
+/** If the source log was compacted, resets the new log to start at the compaction mark. */
 async function begin(copy: Copy, partition: PendingPartition): Promise<void> {
   partition.isBegun = true;
   const { mark, base } = partition;

@@ -194,8 +194,8 @@ function takeRun(
 }
 
 /**
- * The log continues at `firstIndex`. Entries before that index which no damage explains are
- * missing.
+ * Called when the next readable run starts at `firstIndex`, which bounds the pending damage.
+ * Reports that damage, and reports any other gap before that index as missing entries.
  */
 function settlePending(
   survey: OngoingSurvey,
@@ -226,8 +226,8 @@ function noteMissingEntries(
 }
 
 /**
- * Completes a partition after its last run. The last damaged places reach as far as they say
- * themselves, or to an unknown end.
+ * Completes a partition after its last run. No later run bounds the damage that is still pending,
+ * so it keeps its own `lastIndex`, which may be unknown.
  */
 function finish(survey: OngoingSurvey, partition: PartitionSurvey): void {
   const { partitionId, base, compactedIndex, pending } = partition;

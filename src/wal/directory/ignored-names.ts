@@ -46,8 +46,8 @@ const ignoredPattern = /^(?:\.trash-\d+|\.nfs[\da-f]+|\.fuse_hidden[\da-f]+|\._.
 export const ownFolderNames: readonly string[] = ['state', 'snapshots', 'evidence'];
 
 /**
- * The names in a directory that are not ignored, without the node's own folders that have no such
- * name in them. If there are none, the directory counts as empty.
+ * The names in a directory, except ignored names and those of the node's own folders that are empty
+ * (or hold only ignored names). If there are none, the directory counts as empty.
  */
 export async function dataNamesIn(path: string): Promise<string[]> {
   const names: string[] = [];
@@ -58,7 +58,10 @@ export async function dataNamesIn(path: string): Promise<string[]> {
   return names;
 }
 
-/** What cannot be listed may be anything, such as a link to a volume that is not mounted. */
+/**
+ * A folder that cannot be listed counts as not empty: it may be a link to a volume that is not
+ * mounted.
+ */
 function isEmptyFolder(path: string): Promise<boolean> {
   return readdir(path).then(
     (names) => names.every(isIgnored),

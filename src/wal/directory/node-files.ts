@@ -1,5 +1,5 @@
-// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes
-// and syncs a single file.
+// Implements `Files` for a real directory: locking, listing, renaming and removing. `node-file.ts`
+// reads, writes and syncs a single file.
 
 import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -85,7 +85,8 @@ function filesIn(
   }
   return {
     names,
-    // Others, such as NFS, may find the disk full only in a sync, whose failure is final.
+    // Sparse files are used only on ext4 and XFS. Other file systems, such as NFS, may report a
+    // full disk only at the sync, and a failed sync is fatal.
     allowsHoles: isDirectDisk,
     async list() {
       const found: FileEntry[] = [];
@@ -105,7 +106,8 @@ function filesIn(
     rename: (from, to) => rename(join(path, from), join(path, to)),
     async remove(name) {
       const file = join(path, name);
-      // On a busy node, every call of the thread pool waits for a whole turn of the event loop.
+      // Check synchronously whether the file exists: on a busy node, every call of the thread pool
+      // waits for a whole turn of the event loop.
       if (fs.lstatSync(file, { throwIfNoEntry: false }) !== undefined)
         await rm(file, { force: true });
     },

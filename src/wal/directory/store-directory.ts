@@ -52,7 +52,8 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
   try {
     // If the working directory was removed, Node.js would try forever. This call fails instead.
     const firstMade = await mkdir(resolve(path), { recursive: true, mode: 0o700 });
-    // A Node.js that forbids every sync is found out before a file is written.
+    // Node.js's permission model may forbid all syncs. Try one now, to fail before any file is
+    // written.
     if ('permission' in process) await syncDirectory(path);
     if (await holdsStore(path, format)) return;
     await writeMark(path, markOf(format));
@@ -207,8 +208,8 @@ const shownNamesMax = 3;
 const searchedNamesMax = 64;
 
 /**
- * The error for a directory one level above stores, such as the root of a volume. The advice to
- * choose an empty directory would lead away from the data.
+ * The error for a directory one level above stores, such as the root of a volume. The usual advice,
+ * to choose an empty directory, would mislead a user whose data is in a subfolder.
  */
 async function storesBelowError(path: string): Promise<KommanderError | undefined> {
   // This only improves the message of an error, so what cannot be read counts as no store.
@@ -278,7 +279,7 @@ async function syncParents(path: string, firstMade: string): Promise<void> {
 export async function syncDirectory(path: string): Promise<void> {
   // Windows cannot open directories. NTFS journals their changes.
   if (process.platform === 'win32') return;
-  // The permission model lets only a handle sync.
+  // Node.js's permission model allows syncs only through a `FileHandle`.
   if ('permission' in process) return syncFile(path);
   // Only the sync waits for the disk, so only the sync runs in the thread pool.
   const fd = openSync(path, 'r');

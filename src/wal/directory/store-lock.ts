@@ -1,8 +1,9 @@
-// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite takes
-// one. The operating system drops that lock when the process ends in any way, and the lock also
-// works between containers that share a directory. But a process also loses such a lock when it
-// closes any descriptor of the file, for example after copying it. So the owner checks its lock and
-// takes it again, and meanwhile a second lock keeps others out (`lock-socket.ts`).
+// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite is used
+// to lock the file `LOCK`. The operating system drops that lock when the process ends in any way,
+// and the lock also works between containers that share a directory. But a process also loses such
+// a lock when it closes any descriptor of the file, for example after copying it. So the owner
+// checks its lock and takes it again, and meanwhile a second lock keeps others out
+// (`lock-socket.ts`).
 
 import { existsSync, statSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +22,10 @@ const busyCode = 5;
 const fullCode = 13;
 /** The file stays empty and needs no journal, so that this works on a full disk. */
 const takeLock = 'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE';
-/** Where the system does not tell whether the lock is still held, it is taken again this often. */
+/**
+ * If the operating system cannot report whether the lock is still held, it is reacquired at this
+ * interval.
+ */
 const renewalMs = 1_000;
 
 export interface StoreLock {
@@ -46,8 +50,8 @@ export interface WriterLock extends StoreLock {
 export async function lockStore(path: string): Promise<WriterLock> {
   const { DatabaseSync } = await importSqlite();
   const file = join(path, lockName);
-  // The socket is taken first, so that a process which is refused does not take a dropped lock from
-  // under its owner.
+  // The socket is taken first, so that a second process is refused before it can steal a file lock
+  // that the owner has accidentally dropped.
   const freeSocket = await tryTakeSocket(path);
   if (freeSocket === undefined) throw openElsewhere(path, undefined);
   let database: DatabaseSync | undefined;
@@ -90,8 +94,8 @@ function heldLock(database: DatabaseSync, file: string, freeSocket: () => void):
 }
 
 /**
- * Sets the time of the file, so that an owner which has lost the lock unknowingly sees that another
- * process was here.
+ * Updates the file's modification time. A previous owner that lost its lock unknowingly can then
+ * detect that another process has opened the store.
  * @returns the new time of the file
  */
 function touch(file: string): bigint {

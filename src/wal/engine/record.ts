@@ -53,7 +53,7 @@ export function encodeBatchMark(mark: BatchMark): Uint8Array {
   writer.uint53(mark.syncedBatch);
   writer.text(mark.identity);
   assert(writer.length <= batchMarkBytesMax, 'the name of a store is short');
-  return sealRecord(writer.finish());
+  return withChecksum(writer.finish());
 }
 
 /** @throws MalformedBytesError */
@@ -83,7 +83,7 @@ export function encodeHardState(hardState: HardState): Uint8Array {
   writeUint53(bytes, headerBytes, term);
   writeUint53(bytes, headerBytes + 8, commitIndex);
   writeVarint(bytes, headerBytes + 16, votedFor);
-  return sealRecord(bytes);
+  return withChecksum(bytes);
 }
 
 /** @throws MalformedBytesError */
@@ -111,7 +111,7 @@ export function encodeBase(base: LogBase): Uint8Array {
   writeReplicas(writer, confState.learnersNext);
   writer.uint8((confState.autoLeave ? 1 : 0) | (base.data === undefined ? 0 : 2));
   if (base.data !== undefined) writer.raw(base.data);
-  return sealRecord(writer.finish());
+  return withChecksum(writer.finish());
 }
 
 /**
@@ -141,7 +141,7 @@ export function encodeCompactionMark(mark: CompactionMark): Uint8Array {
   const writer = openRecord(RecordKind.compaction);
   writer.uint53(mark.index);
   writer.uint53(mark.term);
-  return sealRecord(writer.finish());
+  return withChecksum(writer.finish());
 }
 
 /** @throws MalformedBytesError */
@@ -156,7 +156,7 @@ export function decodeCompactionMark(bytes: Uint8Array): CompactionMark {
 export function encodeMeta(value: Uint8Array): Uint8Array {
   const bytes = blankRecord(RecordKind.meta, value.byteLength);
   bytes.set(value, headerBytes);
-  return sealRecord(bytes);
+  return withChecksum(bytes);
 }
 
 /** @throws MalformedBytesError */
@@ -175,7 +175,10 @@ function openRecord(kind: RecordKind, capacity = 40): ByteWriter {
   return writer;
 }
 
-/** For the frequent records: a writer and its view cost more than all the rest. */
+/**
+ * Allocates a record without a `ByteWriter`. For frequent records, creating one would cost more
+ * than the encoding itself.
+ */
 function blankRecord(kind: RecordKind, bodyBytes: number): Uint8Array {
   const bytes = new Uint8Array(headerBytes + bodyBytes);
   bytes[0] = formatVersion;
@@ -183,7 +186,7 @@ function blankRecord(kind: RecordKind, bodyBytes: number): Uint8Array {
   return bytes;
 }
 
-function sealRecord(bytes: Uint8Array): Uint8Array {
+function withChecksum(bytes: Uint8Array): Uint8Array {
   writeUint32(bytes, 4, checksum(bytes, headerBytes, bytes.byteLength));
   return bytes;
 }

@@ -1,14 +1,14 @@
 // The in-memory index of a partition's stored runs. A run is a sequence of contiguous entries of
 // one term, stored as one record. An engine uses the index to read, truncate and compact a log. All
-// engines use this index. RocksDB finds a run by its first index; the other engines add the numbers
-// that they need to find a run. A run ends where the next one begins, and the last one at the
-// partition's last index.
+// engines use this index. RocksDB finds a run by its first index; the other engines add columns for
+// its location, such as segment and offset. A run ends where the next one begins, and the last one
+// at the partition's last index.
 
 import { assert } from '../../base/assert.ts';
 import type { StoredPartition } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
-/** One run. `Place` names the numbers that say where the engine stores it. */
+/** One run. `Place` names the numeric fields that say where the engine stores it. */
 export type IndexedRun<Place extends string = never> = {
   readonly [Column in 'firstIndex' | Place]: number;
 };
@@ -16,8 +16,8 @@ export type IndexedRun<Place extends string = never> = {
 export interface RunIndex<Place extends string = never> {
   readonly names: readonly ('firstIndex' | Place)[];
   /**
-   * One list for each number of a run, in the order of the log. A number takes eight bytes this
-   * way, and several times as many in an object.
+   * Columnar layout: one array per field of a run, in log order. A value takes eight bytes this
+   * way, and several times as many in an object per run.
    */
   readonly columns: { [Column in 'firstIndex' | Place]: number[] };
   /** Position of the oldest run. The runs at earlier positions are removed. */
@@ -37,8 +37,8 @@ export interface IndexedPartition<Place extends string = never> {
 type Positions = Pick<RunIndex, 'columns' | 'head'>;
 
 /**
- * Removed runs are cut from the lists when they outnumber both this limit and the runs that are
- * left.
+ * Removing the oldest runs only advances `head`. They are cut from the arrays when they outnumber
+ * both this limit and the runs that are left.
  */
 const removedCountMax = 1_024;
 /**

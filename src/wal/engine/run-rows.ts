@@ -58,8 +58,8 @@ export function planRuns<Place extends string>(
   if (first !== undefined) {
     // If the write replaces all entries above the mark, a run that begins below the mark is deleted
     // too.
-    const isWhole = first.index === before.compactedIndex + 1;
-    for (const run of removeFrom(runs, isWhole ? 0 : first.index)) rows.delete(run);
+    const replacesAllEntries = first.index === before.compactedIndex + 1;
+    for (const run of removeFrom(runs, replacesAllEntries ? 0 : first.index)) rows.delete(run);
     let firstIndex = first.index;
     for (const run of encodeRuns(write.entries)) {
       addRun(runs, rows.put(firstIndex, run));
@@ -68,7 +68,7 @@ export function planRuns<Place extends string>(
     assert(firstIndex === after.lastIndex + 1, 'the runs hold all entries');
   }
   const { compactedIndex: index, compactedTerm: term, lastIndex } = after;
-  // A log that is reset to its own beginning may have another term there.
+  // Compare the term too: a log can be reset to the same compacted index with a different term.
   if (index === before.compactedIndex && term === before.compactedTerm) return undefined;
   for (const run of removeThrough(runs, { throughIndex: index, lastIndex })) rows.delete(run);
   return encodeCompactionMark({ index, term });

@@ -1,5 +1,6 @@
-// What all engines with files have in common: a store is opened once, has one write at a time and
-// reads beside it, stays WAL_FAILED after a failure, and finishes earlier calls before it closes.
+// Wraps a storage engine as a `Wal`, and adds the life cycle that all file-based engines share. A
+// store is opened once, allows one write at a time with concurrent reads, stays WAL_FAILED after a
+// failure, and finishes pending calls before it closes.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -22,7 +23,7 @@ import { isOutOfSpace, storeFailure } from '../files/files.ts';
 import { diskSpaceAt } from '../files/free-bytes.ts';
 import { afterBatch } from './stored-partition.ts';
 
-/** Events of a store between two calls. */
+/** Events that a store raises in the background, outside of any call. */
 export interface StoreEvents extends WalEvents {
   /** Makes the store WAL_FAILED. */
   failed(cause: unknown): void;
@@ -72,11 +73,14 @@ export interface StoreEngine<Store> {
   close(store: Store, isHealthy: boolean): Promise<void>;
 }
 
-/** How long an idle store may be without a lock that its process has dropped (`store-lock.ts`). */
+/**
+ * Interval at which the file lock is checked, since the process can drop it by accident
+ * (`store-lock.ts`).
+ */
 const lockCheckMs = 100;
 /**
- * No process can open a store in this time. So for a write that follows another at once, the lock
- * is checked only at the end.
+ * No other process can open a store this quickly. So a write that follows another within this time
+ * checks the lock only afterwards, not before.
  */
 const lockTrustMs = 1;
 
@@ -190,22 +194,22 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   }
 
   async function closeStore(): Promise<void> {
-    const before = opening;
-    await Promise.allSettled([before]);
+    const awaitedOpening = opening;
+    await Promise.allSettled([awaitedOpening]);
     // The earlier `open` has failed. Another `open` may already be running and must not be
     // disturbed.
-    if (opening !== before) return;
-    const last = must(store, 'what was opened is there');
+    if (opening !== awaitedOpening) return;
+    const closingStore = must(store, 'what was opened is there');
     store = undefined;
     clearInterval(lockTimer);
     try {
-      engine.unblockReads?.(last);
+      engine.unblockReads?.(closingStore);
       writeEnd = isWriting ? Promise.withResolvers() : undefined;
       await Promise.allSettled([writeEnd?.promise, ...reading]);
       writeEnd = undefined;
-      // Closing writes too.
-      checkLock(last);
-      await engine.close(last, failure === undefined);
+      // Check the lock once more, because closing writes to the store.
+      checkLock(closingStore);
+      await engine.close(closingStore, failure === undefined);
     } catch (error) {
       throw isKommanderError(error) ? error : fail(error);
     } finally {

@@ -10,7 +10,7 @@ import { diskFiguresAt } from './free-bytes.ts';
 
 /** A multiple of the sector size of all usual disks. */
 export const blockBytes = 4_096;
-/** Bytes of one system call. */
+/** The most bytes that one system call writes. */
 export const directBytesMax = 4_194_304;
 
 /** ext4 and XFS. They keep cached reads coherent with direct writes; not every file system does. */

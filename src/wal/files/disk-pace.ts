@@ -1,14 +1,16 @@
-// Decides on which thread the calls on a store's files run. The thread pool costs 0.06 to 0.1 ms
-// per call, half the time of a sync on a good disk, and on a busy node a whole turn of the event
-// loop. So short calls run on the calling thread. When the disk becomes slow, the calls move to the
-// pool, so that the node can report the slow disk and transfer leadership.
+// Decides whether a store's file system calls block the calling thread or run in the thread pool.
+// The thread pool costs 0.06 to 0.1 ms per call, half the time of a sync on a good disk, and on a
+// busy node a whole turn of the event loop. So short calls run on the calling thread. When the disk
+// becomes slow, the calls move to the pool, so that the node can report the slow disk and transfer
+// leadership.
 //
 // A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync.
 
 /**
- * Syncs run in the thread pool if even the quick ones among the recent take longer than the first
- * limit, or their average exceeds the second. The average alone would keep a good disk in the pool,
- * because it includes the waits for a core, and in the pool those for the event loop too.
+ * Syncs move to the thread pool if even the fastest recent ones (`quickMs`) exceed the first limit,
+ * or if the average exceeds the second. A strict limit on the average alone would keep a good disk
+ * in the pool, because measured times include waiting for a CPU core and, in the pool, for the
+ * event loop.
  */
 const quickMsMax = 1;
 const averageMsMax = 4;
@@ -21,7 +23,7 @@ const turnMsMax = 2;
 export interface DiskPace {
   /** The average of recent short syncs, each with the direct writes before it. */
   averageMs: number;
-  /** Rises as the average does, but falls at once. */
+  /** Estimates the fastest recent sync: rises slowly like the average, but drops at once. */
   quickMs: number;
   /**
    * The time for which calls have blocked the calling thread: in total, and in this turn of the

@@ -1,4 +1,5 @@
-// Erases the remains of a write in a file that may have holes, on a disk that may be full.
+// Zeroes what an incomplete write has left in a file. Works even if the file is sparse and the disk
+// is full.
 
 import { blockBytes, blockStart } from './direct-writes.ts';
 import type { StoredFile } from './files.ts';

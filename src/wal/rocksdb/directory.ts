@@ -1,6 +1,6 @@
 // What the RocksDB engine does with its directory besides using the library: it locks it and keeps
-// copies of the logs, which prove what must have survived. This is an interface so that the
-// simulator can replace the disk.
+// copies of RocksDB's write-ahead logs, which show whether recovery has lost a synced batch
+// (`recovery.ts`). This is an interface so that the simulator can replace the disk.
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -41,7 +41,10 @@ export interface RocksDbDirectory {
   unreadableEnd?(): Promise<UnreadableEnd | undefined>;
   /** Keeps copies of the logs of the closed store. Returns the names of the new copies. */
   keepLogsAside(): Promise<readonly string[]>;
-  /** Removes the copies that one call of `keepLogsAside` made, because the store is in use. */
+  /**
+   * Removes the copies that one call of `keepLogsAside` made. For when the store turns out to be
+   * open elsewhere.
+   */
   dropKeptLogs(names: readonly string[]): Promise<void>;
   /** The highest batch of the store that the copies prove to have been synced, or 0. */
   provenBatch(identity: string): Promise<number>;
@@ -72,8 +75,8 @@ export function fileDirectory(path: string): RocksDbDirectory {
   return {
     async claim() {
       await claimStoreDirectory(path, rocksdbFormat);
-      // RocksDB would create a new store, and remove the tables of the old one when it is opened
-      // the next time.
+      // Without `CURRENT`, RocksDB would create a new store, and remove the tables of the old one
+      // when it is opened the next time.
       if (lacksCurrentFile(await readdir(path)))
         throw corrupt('the file is missing, but the tables and logs of its store are there', {
           file: 'CURRENT',

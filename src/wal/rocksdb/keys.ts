@@ -1,13 +1,15 @@
 // The keys of the RocksDB log store. A run holds contiguous entries of one term; the base is the
-// point from which a log is replayed; the compaction mark is its last removed index. Integers are
-// big-endian, so that the runs of a partition are in order, after all records:
+// point from which a log is replayed; the compaction mark is its last removed index. Every batch
+// overwrites the batch mark with its own number and that of the last synced batch, so that
+// `recovery.ts` can detect lost batches. The first byte sorts runs after all other keys, and
+// integers are big-endian, so that runs sort by partition and index:
 //
 //   0 + "kommander"      mark of the last batch  3 + partition u32                       base
 //   1 + name             metadata of the node    4 + partition u32                       compaction mark
 //   2 + partition u32    hard state              5 + partition u32 + first index u64     run
 //
-// Frequent keys come from the pool of `Buffer`: native code needs them outside the heap, where each
-// allocation is expensive.
+// Frequently built keys are allocated from the `Buffer` pool: native code needs them outside the
+// heap, where each allocation is expensive.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';

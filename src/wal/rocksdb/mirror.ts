@@ -10,7 +10,7 @@ import { asideName } from './recovery.ts';
 
 const tableEnding = /\.(?:sst|blob)$/;
 /** The files that RocksDB reads besides its tables. */
-const copied = /^(?:CURRENT|IDENTITY|MANIFEST-\d+|OPTIONS-\d+|\d+\.log)$/;
+const copiedNamePattern = /^(?:CURRENT|IDENTITY|MANIFEST-\d+|OPTIONS-\d+|\d+\.log)$/;
 
 export interface RocksDbMirror {
   readonly path: string;
@@ -29,7 +29,7 @@ export async function mirrorStore(source: string): Promise<RocksDbMirror> {
     for (const name of names) {
       const from = resolve(source, name);
       if (tableEnding.test(name)) await linkOrCopy(from, join(path, name));
-      else if (copied.test(name)) await copy(from, join(path, name));
+      else if (copiedNamePattern.test(name)) await copy(from, join(path, name));
     }
     if (names.includes(asideName)) await mirrorLogsAside(source, path);
     return {
@@ -51,7 +51,7 @@ async function mirrorLogsAside(source: string, path: string): Promise<void> {
     await linkOrCopy(resolve(source, asideName, name), join(path, asideName, name));
 }
 
-/** A hard link would change the link count of the original. */
+/** Uses a symbolic link, because a hard link would change the link count of the original. */
 async function linkOrCopy(from: string, to: string): Promise<void> {
   try {
     await symlink(from, to);

@@ -1,8 +1,8 @@
 // Reads a closed RocksDB store and continues past any damage (`store-reader.ts`). Entries are
 // stored as runs: one row holds contiguous entries of one term. This reader exists because the
-// engine refuses to open a store with one damaged record. A mirror of the directory is read row by
-// row. If RocksDB refuses a block of a table, the reader searches for the next key that can be
-// read. After damage in the middle of a log, the rest of that log is lost.
+// engine refuses to open a store with one damaged record. A temporary copy of the directory
+// (`mirror.ts`) is read row by row. If RocksDB refuses a block of a table, the reader searches for
+// the next key that can be read. After damage in the middle of a log, the rest of that log is lost.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -108,7 +108,7 @@ interface Scope {
 async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<StoreItem> {
   const { only } = scope;
   /** The partitions that have records, in ascending order like their keys. */
-  const known = new Set<PartitionId>();
+  const partitionIds = new Set<PartitionId>();
   let lastBatch = 0;
   for await (const step of stepsIn(handle, { from: keysFrom, end: runKey(0, 0) })) {
     if (step.kind === 'gap') {
@@ -121,7 +121,7 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
       continue;
     }
     const partitionId = item.kind === 'damage' ? item.damage.partitionId : partitionOf(item);
-    if (partitionId !== undefined) known.add(partitionId);
+    if (partitionId !== undefined) partitionIds.add(partitionId);
     if (only === undefined || partitionId === undefined || partitionId === only) yield item;
   }
   const proven = await provingLog(scope.path, handle.identity);
@@ -129,7 +129,7 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
     const what = `acknowledged batches ${lastBatch + 1} … ${proven.batchNumber} are lost: the log is damaged in the middle`;
     yield damageItem(what, { file: proven.file });
   }
-  const ids = [...known].filter((id) => only === undefined || id === only).sort((a, b) => a - b);
+  const ids = [...partitionIds].filter((id) => only === undefined || id === only).sort((a, b) => a - b);
   yield* runsOf(handle, only, ids);
 }
 
@@ -227,8 +227,8 @@ function* lostBetween(
     yield damageItem(what, { ...damage, partitionId, index });
   }
   if (to === undefined) return;
-  // What was lost before this row may not have mattered, but a node does not read past the region
-  // either.
+  // The region may have held no needed entries of this partition. Report damage anyway, because a
+  // node could not read past the region either.
   const index = to.partitionId === from?.partitionId ? from.nextIndex : undefined;
   const lastIndex = Math.max(index ?? 0, to.nextIndex - 1);
   yield damageItem(what, { ...damage, partitionId: to.partitionId, index, lastIndex });

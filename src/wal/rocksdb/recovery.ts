@@ -1,9 +1,9 @@
-// Checks that RocksDB has recovered every acknowledged batch. RocksDB recovers its log up to the
-// first damaged record and then removes the log. RocksDB does not say whether the damage was a torn
-// write at the end, which was never acknowledged, or in the middle. So copies of the logs are kept
-// while RocksDB opens. Each batch has a mark with the number of the last batch that was synced
-// before it. If a mark in the copies names a later batch than the recovered one, acknowledged
-// batches are lost.
+// Checks that RocksDB has recovered every acknowledged batch. RocksDB replays its write-ahead log
+// ("log" in this file) up to the first damaged record and then removes the log. RocksDB does not
+// say whether the damage was a torn write at the end, which was never acknowledged, or in the
+// middle. So copies of the logs are kept while RocksDB opens. Each batch has a mark with the number
+// of the last batch that was synced before it. If a mark in the copies names a later batch than the
+// recovered one, acknowledged batches are lost.
 
 import { createReadStream } from 'node:fs';
 import { copyFile, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
@@ -66,16 +66,19 @@ export async function keepLogsAside(path: string): Promise<string[]> {
   const aside = join(path, asideName);
   await mkdir(aside, { recursive: true, mode: 0o700 });
   const kept = new Set(await readdir(aside));
-  const made: string[] = [];
+  const newCopies: string[] = [];
   for (const name of logs) {
     if (kept.has(name)) continue;
     await linkOrCopy(join(path, name), join(aside, name));
-    made.push(name);
+    newCopies.push(name);
   }
-  return made;
+  return newCopies;
 }
 
-/** Removes the copies that one call of `keepLogsAside` made, because the store is in use. */
+/**
+ * Removes the copies that one call of `keepLogsAside` made. For when the store turns out to be open
+ * elsewhere.
+ */
 export async function dropKeptLogs(path: string, names: readonly string[]): Promise<void> {
   for (const name of names) await rm(join(path, asideName, name), { force: true });
 }

@@ -23,7 +23,7 @@ const reserveBytesMax = 96 * mebibyte;
  */
 const leftBytes = mebibyte;
 
-/** How much an open may write for logs of this size. */
+/** How much RocksDB may write when it opens with write-ahead logs of this size. */
 export function bytesToOpen(logByteLength: number): number {
   // In the worst case, tables are a little larger than the logs they are made from.
   return Math.ceil(logByteLength * 1.25) + openBytes;

@@ -78,8 +78,9 @@ async function tryRead<Result>(
 
 /**
  * The first readable key after the unreadable key `from`, or undefined if there is none before
- * `end`. If several unreadable blocks are close to each other, a readable one between them may be
- * skipped. The skipped block then counts as lost.
+ * `end`. Treats keys as integers, and searches with doubling steps and then by bisection. If
+ * several unreadable blocks are close to each other, a readable one between them may be skipped.
+ * The skipped block then counts as lost.
  */
 async function nextReadable(
   handle: RocksDbHandle,
@@ -87,22 +88,22 @@ async function nextReadable(
   end: Uint8Array,
 ): Promise<Uint8Array | undefined> {
   const last = positionOf(end);
-  let bad = positionOf(from);
-  let good: bigint | undefined;
-  for (let step = 1n; good === undefined; step *= 2n) {
-    const tried = bad + step;
+  let unreadable = positionOf(from);
+  let readable: bigint | undefined;
+  for (let step = 1n; readable === undefined; step *= 2n) {
+    const tried = unreadable + step;
     if (tried >= last) {
       if (!(await isReadable(handle, last - 1n, end))) return undefined;
-      good = last - 1n;
-    } else if (await isReadable(handle, tried, end)) good = tried;
-    else bad = tried;
+      readable = last - 1n;
+    } else if (await isReadable(handle, tried, end)) readable = tried;
+    else unreadable = tried;
   }
-  while (good - bad > 1n) {
-    const middle: bigint = (good + bad) / 2n;
-    if (await isReadable(handle, middle, end)) good = middle;
-    else bad = middle;
+  while (readable - unreadable > 1n) {
+    const middle: bigint = (readable + unreadable) / 2n;
+    if (await isReadable(handle, middle, end)) readable = middle;
+    else unreadable = middle;
   }
-  return keyAt(good);
+  return keyAt(readable);
 }
 
 async function isReadable(

@@ -1,6 +1,6 @@
 // The state of an open RocksDB store, and how the store is opened and closed. Opening checks that
-// RocksDB has recovered every acknowledged batch (`recovery.ts`). While the logs grow, disk space
-// is reserved for the next open (`reserve.ts`).
+// RocksDB has recovered every acknowledged batch (`recovery.ts`). While RocksDB's write-ahead logs
+// grow, disk space is reserved for the next open (`reserve.ts`).
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { readmissionAdvice } from '../../base/wording.ts';
@@ -130,9 +130,9 @@ export async function closeStore(store: OpenStore, isHealthy: boolean): Promise<
 }
 
 /**
- * Writes a mark which says that the last batch was synced. Without the mark, damage to that batch
- * would look like a torn write. The mark itself needs no sync: if the mark is lost, the store looks
- * like one whose process was killed.
+ * On close, writes one more batch mark (`keys.ts`), which says that the last batch was synced.
+ * Without the mark, damage to that batch would look like a torn write. The mark itself needs no
+ * sync: if the mark is lost, the store looks like one whose process was killed.
  */
 async function proveLastBatch(store: OpenStore): Promise<void> {
   const { handle, lastBatch, syncedBatch } = store;

@@ -8,7 +8,7 @@ import type { LogIndex } from '../../raft/types.ts';
 import type { PartitionScan } from '../engine/partition-scan.ts';
 
 export const tailLimits = {
-  /** Smaller stores keep nothing. */
+  /** Stores with fewer partitions cache nothing. */
   partitionsMin: 256,
   tailBytesMax: 65_536,
   totalBytesMax: 16_777_216,
@@ -54,8 +54,8 @@ export function keepRun(
 }
 
 /**
- * Drops all tails if the batch has entries: only entries can replace what was kept, and they show
- * that the start is over.
+ * Drops all tails if the batch has entries: new entries may overwrite cached ones, and they show
+ * that the node has finished starting.
  */
 export function dropTails({ kept }: Tails, { writes }: WalBatch): void {
   if (kept.size > 0 && writes.some(({ entries }) => entries.length > 0)) kept.clear();

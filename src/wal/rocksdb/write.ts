@@ -21,8 +21,8 @@ import { batchMark, indexOf } from './store.ts';
 import { dropTails } from './tails.ts';
 
 /**
- * Once the index in memory is changed, every failure is final, because the index may differ from
- * the store.
+ * Writes one batch. Once the index in memory is changed, every failure is final, because the index
+ * may differ from the store.
  */
 export async function putBatch(
   store: OpenStore,
@@ -61,8 +61,8 @@ export async function putBatch(
 }
 
 /**
- * RocksDB refuses this batch and all later ones. The index in memory is read again from the store,
- * so that reads work.
+ * After DISK_FULL, RocksDB refuses this batch and all later ones. The index in memory already
+ * includes the refused batch, so it is rebuilt from the store to keep reads working.
  */
 async function interrupt(store: OpenStore, batchNumber: number): Promise<void> {
   try {

@@ -48,7 +48,7 @@ interface Move {
 }
 
 export interface Cleaner {
-  /** The segment that is being emptied: the oldest one. */
+  /** The segment whose live records are being moved out: always the oldest one. */
   victim: Segment | undefined;
   /**
    * What was live in the victim at the beginning and has not been read yet. In reverse order: the

@@ -9,7 +9,9 @@ import { isOutOfSpace, type StoredFile } from '../files/files.ts';
 import type { SegmentStore } from './store.ts';
 import { syncProofOffset } from './sync-proof.ts';
 
-/** Batches are long from this average size on; in small segments, from a 128th of one. */
+/**
+ * Batches count as long if their average size reaches this, or 1/128 of a segment if that is less.
+ */
 const longBytesMax = 131_072;
 
 function longBytesOf({ segmentBytes }: SegmentStore): number {
@@ -51,7 +53,9 @@ export function fillAhead(
   return file.write([new Uint8Array(store.filledOffset - from)], from);
 }
 
-/** Whether a write failed only because the disk had no block for a hole. */
+/**
+ * Whether a write failed only because the disk was too full to allocate a block of a sparse file.
+ */
 export function isHoleRefused({ files }: SegmentStore, error: unknown): boolean {
   return isOutOfSpace(error) && files.allowsHoles?.() === true;
 }

@@ -110,9 +110,9 @@ function withMoved(
   let at = 0;
   for (const run of moved) {
     for (; at < runs.length; at++) {
-      const kept = runs[at] as MergedRun;
-      if (kept.firstIndex >= run.firstIndex) break;
-      merged.push(kept);
+      const existing = runs[at] as MergedRun;
+      if (existing.firstIndex >= run.firstIndex) break;
+      merged.push(existing);
     }
     if (runs[at]?.firstIndex === run.firstIndex) at += 1;
     merged.push(mergedRun(run, segmentNumber));
@@ -143,10 +143,10 @@ export function finishMerge(
  * The index after the run's last entry that was not replaced; 0 if no entry above the compaction
  * mark is left.
  *
- * Entries are replaced from the next run's first index on. If the next run was compacted, it may be
- * gone while a copy of this run still exists, with its replaced entries. The term of such a copy is
- * below the term of the compaction mark, which is impossible for a run that continues above the
- * mark.
+ * Normally the next run shows which entries were replaced: all from its first index on. But that
+ * run may have been compacted and removed, while the cleaner's copy of this run still contains the
+ * replaced entries. The term reveals this case: a run that starts at or below the compaction mark
+ * with a lower term than the mark's cannot validly continue above it.
  */
 export function liveEnd(
   run: MergedRun,

@@ -8,7 +8,10 @@ export function segmentNumberOf(name: string): number | undefined {
 /** The file of a segment that is no longer needed, kept to be used again. */
 export const spareName = 'spare';
 
-/** A short, allocated file that becomes the next segment if a full disk refuses holes. */
+/**
+ * A short, preallocated file that becomes the next segment if the disk is too full to write to a
+ * sparse one.
+ */
 export const reserveName = 'spare.reserve';
 
 /** Number of the first segment of a new store. */

@@ -1,8 +1,8 @@
 // Reads the segments of a store when it is opened: the summary of each from its footer if that is
 // intact, and otherwise from its records. `merge.ts` puts the summaries together. A torn write at
-// the end is removed; damage before the end is WAL_CORRUPT. Two things are written here: zeros over
-// a torn write, so that no later `open` can mistake it for new records, and once more the batches
-// that are not known to be synced.
+// the end is removed; damage before the end is WAL_CORRUPT. Opening also writes. It zeroes a torn
+// write, so that no later `open` can mistake it for new records, and it rewrites the batches that
+// are not known to be synced.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
@@ -104,16 +104,16 @@ async function readSegments(
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
   const segments: FoundSegment[] = [];
   let before: ChainEnd = { crc: undefined, batch: undefined };
-  let broken: ChainBreak | undefined;
+  let firstBreak: ChainBreak | undefined;
   const tornRemains: Remains[] = [];
   let empty: FoundStore['prepared'];
   let torn: FoundStore['torn'];
   let unsynced: Unsynced | undefined;
-  const surplus: ListedSegment[] = [];
+  const extraEmptySegments: ListedSegment[] = [];
   for (const segment of listed) {
     const file = await files.open(segment.name, { create: false });
     try {
-      const sealed = broken === undefined ? await readSealed(file, segment, before) : undefined;
+      const sealed = firstBreak === undefined ? await readSealed(file, segment, before) : undefined;
       if (sealed !== undefined) {
         merge(sealed);
         unsynced = undefined;
@@ -122,7 +122,7 @@ async function readSegments(
         continue;
       }
       const bytes = await file.read({ position: 0, byteLength: segment.byteLength });
-      const scanned = broken === undefined ? scanSegment(bytes, { ...segment, before }) : undefined;
+      const scanned = firstBreak === undefined ? scanSegment(bytes, { ...segment, before }) : undefined;
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
@@ -135,16 +135,16 @@ async function readSegments(
         empty = { number: segment.number, byteLength: segment.byteLength };
         // A segment without records is always the last one. For the oldest segment, no earlier one
         // could show that records are missing.
-        broken ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
+        firstBreak ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
       } else {
-        surplus.push(segment);
+        extraEmptySegments.push(segment);
       }
       const known = { number: segment.number, lastBatch: before.batch };
       const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
-      const breakPoint = broken ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
+      const breakPoint = firstBreak ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
       if (syncedBatch >= breakPoint.batch) throw await damageAt(files, breakPoint);
       if (endOffset > offset) {
-        broken = breakPoint;
+        firstBreak = breakPoint;
         tornRemains.push({ name: segment.name, from: offset, end: endOffset });
       }
       if (endOffset > offset || beginsRecord(bytes, offset, before.crc))
@@ -157,7 +157,7 @@ async function readSegments(
   for (const remains of tornRemains) await overwriteWithZeros(files, remains);
   if (unsynced !== undefined) await writeAgain(files, unsynced);
   // The newest file is removed first, so that there is never a gap.
-  for (const { name } of surplus.reverse()) {
+  for (const { name } of extraEmptySegments.reverse()) {
     await files.remove(name);
     await files.syncNames();
   }
@@ -224,7 +224,7 @@ interface Unsynced {
 
 /**
  * Makes the last batches durable. A sync alone is not enough: after a failed sync, Linux keeps the
- * pages that it could not write, and calls them clean.
+ * pages that it could not write, and marks them as clean.
  */
 function writeAgain(files: Files, { name, from, bytes }: Unsynced): Promise<void> {
   return withFile(files, name, async (file) => {
@@ -236,7 +236,7 @@ function writeAgain(files: Files, { name, from, bytes }: Unsynced): Promise<void
 /**
  * The part of a record's header that says which segment it belongs to and which record it follows.
  */
-const joinBytes = { from: 8, end: 20 } as const;
+const chainFieldBytes = { from: 8, end: 20 } as const;
 
 /**
  * Reads the segment from its footer, if that is intact and the first record follows the previous
@@ -253,8 +253,8 @@ async function readSealed(
   const trailer = readTrailer(await file.read({ position, byteLength: trailerBytes }), number);
   if (trailer === undefined || trailer.offset + trailer.byteLength > position) return undefined;
   const head = new ByteReader(
-    await file.read({ position: 0, byteLength: joinBytes.end }),
-    joinBytes.from,
+    await file.read({ position: 0, byteLength: chainFieldBytes.end }),
+    chainFieldBytes.from,
   );
   const isOfSegment = head.uint32() === number;
   head.skip(4);

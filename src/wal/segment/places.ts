@@ -32,7 +32,7 @@ export interface PlacedMetadata {
 }
 
 export interface SegmentPartition extends IndexedPartition<RunLocation> {
-  /** The batch that has set `stored`; 0 if none has since `open`. */
+  /** The number of the batch that last updated `stored`; 0 if there was none since `open`. */
   storedBatch: number;
   /** Numbers of the segments with the newest records. */
   hardStateAt: number | undefined;

@@ -87,8 +87,8 @@ async function mergedStore(path: string): Promise<MergedStore> {
     if (after === undefined) break;
     join = after;
   }
-  // These are the rules of `open`: a footer is followed by another file, and if older files are
-  // gone, there are records.
+  // Detect missing files as `open` does: a segment with a footer must have a successor, and if the
+  // first segments were removed, the remaining ones must hold records.
   if (isSealed) store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
   const hasNothing = store.partitions.size + store.metadata.size + store.damages.length === 0;
   if (hasNothing && oldest > firstNumber)
@@ -150,8 +150,8 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
     const broken = { offset, lastBatch: join.batch };
     const isSealedEnd = broken.offset === end && end < bytes.byteLength;
     const next = nextRecord(records, broken.offset, number);
-    if (isSealedEnd || (next === undefined && (await isFollowed(walk, join)))) break;
-    if (!(await isProven(walk, records, broken))) {
+    if (isSealedEnd || (next === undefined && (await isContinuedByNextSegment(walk, join)))) break;
+    if (!(await wasBatchSynced(walk, records, broken))) {
       isEnd = true;
       break;
     }
@@ -189,7 +189,7 @@ function nextRecord(bytes: Uint8Array, offset: number, number: number): number |
  * Whether the next segment continues this one, which had no space for another record or a footer. A
  * segment without records is always the last one.
  */
-async function isFollowed(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
+async function isContinuedByNextSegment(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
   for await (const { number, bytes } of walk.later()) {
     const first = tryReadRecord(bytes, 0, number);
     return first !== undefined && join.crc !== undefined && first.previousCrc === join.crc;
@@ -198,7 +198,7 @@ async function isFollowed(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
 }
 
 /** Whether a later record says that the batch was synced, so that it was acknowledged. */
-async function isProven(
+async function wasBatchSynced(
   walk: SegmentWalk,
   records: Uint8Array,
   { offset, lastBatch }: { readonly offset: number; readonly lastBatch: number | undefined },

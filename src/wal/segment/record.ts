@@ -56,11 +56,12 @@ export interface StreamRecord {
   /** For a base: it removes all stored entries. */
   readonly dropsLog?: boolean;
   /**
-   * For a run: it is an exact copy of a run in an older segment, and replaces it. It also contains
-   * the entries that were replaced at the end of that run. They stay replaced.
+   * For a run: the cleaner has copied it unchanged from an older segment, and the copy supersedes
+   * the original. If a later run had overwritten the original's last entries, the copy contains
+   * them too, but they remain invalid.
    */
   readonly isMoved?: boolean;
-  /** For metadata: what the body says. */
+  /** For metadata: the body in decoded form. */
   readonly metadata?: Metadata;
 }
 
@@ -149,7 +150,7 @@ export function encodeBatchRecords(
     const record = records[i] as StreamRecord;
     const { body } = record;
     writeHeader(staging, at, { record, place, previousCrc: crc, isLast: i === records.length - 1 });
-    crc = sealHeader(staging, at, record);
+    crc = writeChecksum(staging, at, record);
     bodyOffsets.push(byteLength + recordHeaderBytes);
     byteLength += recordBytes(body.byteLength);
     at += recordHeaderBytes;
@@ -191,7 +192,7 @@ function writeHeader(
   writeUint53(target, at + 32, place.syncedBatch);
 }
 
-function sealHeader(target: Uint8Array, at: number, { kind, body }: StreamRecord): number {
+function writeChecksum(target: Uint8Array, at: number, { kind, body }: StreamRecord): number {
   const coveredBytes = kind === StreamKind.run ? runHeaderBytes : body.byteLength;
   const crc = checksum(body, 0, coveredBytes, checksum(target, at + 4, at + recordHeaderBytes));
   writeUint32(target, at, crc);

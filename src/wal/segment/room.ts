@@ -1,8 +1,9 @@
 // Manages the disk space of a segment store: prepares the next file, seals the last one with a
-// footer, and retires the oldest. Files are allocated before records go into them, unless batches
-// are long (`holes.ts`). Some allocated space is kept for what a node needs to start and vote on a
-// full disk (`reserve.ts`): the end of the last segment, and a file of its own in case that end is
-// a hole.
+// footer, and retires the oldest. Files are preallocated, or left sparse if batches are long
+// (`holes.ts`). A node must be able to start and vote on a full disk (`reserve.ts`), so some
+// allocated space is held in reserve: the end of the last segment, and a separate reserve file in
+// case that end is sparse. A new file is built as a draft and then renamed. The spare is the file
+// of a retired segment, kept for reuse.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -32,7 +33,7 @@ const zerosBytesMax = 2_097_152;
  * whole chunk.
  */
 const zerosBytesMin = 65_536;
-/** A new store starts sooner with a short file. */
+/** Size limit of the first segment: a new store starts sooner with a short file. */
 const firstBytesMax = 4_194_304;
 /** The reserve is an eighth of a segment, up to this size. */
 const reserveBytesMax = 2_097_152;
@@ -91,8 +92,8 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
  * segment is the reserve.
  */
 export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: SpaceNeed): boolean {
-  const keptBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
-  return roomBytes + keptBytes <= leftBytesOf(store);
+  const reservedBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
+  return roomBytes + reservedBytes <= leftBytesOf(store);
 }
 
 /**
@@ -105,13 +106,14 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   const { segmentBytes } = store;
   if (need.roomBytes <= leftBytesOf(store)) return prepare(store, segmentBytes);
   const last = store.segments.at(-1);
-  const fresh = emptySummary();
-  const neededBytes = need.roomBytes + footerBytesLikely(fresh);
+  const nextSummary = emptySummary();
+  const neededBytes = need.roomBytes + footerBytesLikely(nextSummary);
   const usualBytes = last === undefined ? Math.min(segmentBytes, firstBytesMax) : segmentBytes;
   try {
     await prepare(store, Math.max(usualBytes, neededBytes + reserveBytesOf(store)));
   } catch (error) {
-    // After a crash, the reserve file may have the next segment's name already.
+    // On a full disk, an essential batch may use the reserve file as a short next segment. After a
+    // crash, that file may have been renamed already, and is then `store.prepared`.
     const shortBytes = store.prepared?.byteLength ?? store.reserveBytes ?? 0;
     const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
     if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;
@@ -119,7 +121,7 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   }
   if (last !== undefined && !store.isSealed) await seal(store, last);
   const next = must(store.prepared, 'it was prepared');
-  next.summary = fresh;
+  next.summary = nextSummary;
   store.prepared = undefined;
   store.segments.push(next);
   store.totalBytes += next.byteLength;
@@ -193,7 +195,8 @@ async function useReserveAsNextFile(store: SegmentStore): Promise<void> {
  */
 async function createNextFile(store: SegmentStore, byteLength: number): Promise<void> {
   const { files, prepared } = store;
-  // The first segment has no holes. Any other may have some, even one that is reused.
+  // The first segment is never sparse. Any other may be, even a reused one, so the reserve file
+  // must exist first.
   const mayHaveHoles = store.segments.length > 0 && files.allowsHoles?.() === true;
   if (mayHaveHoles && store.reserveBytes === undefined) await makeReserve(store);
   const isRecycled = byteLength === store.segmentBytes && store.hasSpare;
@@ -208,7 +211,7 @@ async function createNextFile(store: SegmentStore, byteLength: number): Promise<
 }
 
 async function makeReserve(store: SegmentStore): Promise<void> {
-  // On a full disk, only the spare file can give the space.
+  // Delete the spare file first: on a full disk, that is the only way to get space for the reserve.
   await store.files.remove(spareName);
   store.hasSpare = false;
   const byteLength = reserveBytesOf(store);
@@ -301,10 +304,10 @@ export function retireOldest(store: SegmentStore): Promise<void> {
       });
     }
     await closeFile(store, oldest);
-    const isKept = oldest.byteLength === store.segmentBytes && !store.hasSpare;
-    if (isKept) await store.files.rename(segmentName(oldest.number), spareName);
+    const becomesSpare = oldest.byteLength === store.segmentBytes && !store.hasSpare;
+    if (becomesSpare) await store.files.rename(segmentName(oldest.number), spareName);
     else await store.files.remove(segmentName(oldest.number));
-    store.hasSpare ||= isKept;
+    store.hasSpare ||= becomesSpare;
     // The removal must be durable before a newer segment is removed: a gap would look like a lost
     // file, and replaced entries would come back.
     await store.files.syncNames();

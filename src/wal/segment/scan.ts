@@ -30,8 +30,8 @@ export interface ScannedSegment extends SegmentEnd {
 }
 
 /**
- * What a segment must follow. `crc` is undefined for the oldest one, because the segment before it
- * is gone.
+ * The checksum and batch number of the previous record, which a segment's first record must
+ * continue. `crc` is undefined for the oldest one, because the segment before it is gone.
  */
 export interface ChainEnd {
   readonly crc: number | undefined;
@@ -143,9 +143,10 @@ export function leftoversIn(
   fromOffset: number,
   { number, lastBatch }: { readonly number: number; readonly lastBatch: number | undefined },
 ): Leftovers {
-  // The data of an entry is never at the start of a file.
+  // A record at offset 0 can be trusted, because entry data is never at the start of a file.
   const knownBatch = tryReadRecord(bytes, 0, number)?.batchNumber ?? lastBatch;
-  // This many batches fit into five files of this size.
+  // A generous bound on how far a real batch number can be from the known one: as many batches as
+  // fit into five files of this size.
   const batchesMax = bytes.byteLength / recordAlignment;
   let syncedBatch = 0;
   let endOffset = fromOffset;

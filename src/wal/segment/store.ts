@@ -1,8 +1,10 @@
 // The state of an open segment store, and access to its files. Segments form a queue: records are
 // added to the last one, and the first one is removed once nothing in it is needed. They are never
 // removed out of order, because what a segment says (entries replaced, a log dropped) applies to
-// all older ones. Only the copy of a run (a record with contiguous entries of one term) may outlive
-// the run that replaced its end: see `liveEnd` in `merge.ts`.
+// all older ones. There is one exception. The cleaner copies a run (a record with contiguous
+// entries of one term) to the last segment whole, even if a later run has overwritten its last
+// entries. That later run may then be removed before the copy. `liveEnd` in `merge.ts` keeps the
+// overwritten entries from coming back.
 
 import { must } from '../../base/assert.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -15,7 +17,7 @@ import { emptyPlacedRuns } from './places.ts';
 import type { SegmentSummary } from './summary.ts';
 import type { SyncProof } from './sync-proof.ts';
 
-/** How many sealed segments stay open for reading. */
+/** How many sealed segments (full, and closed with a footer) stay open for reading. */
 const openFilesMax = 64;
 
 export interface Segment {
@@ -48,15 +50,27 @@ export interface SegmentStore {
   /** The sums of `byteLength` and `liveBytes` over `segments`. */
   totalBytes: number;
   liveBytes: number;
-  /** Whether there is a spare file of `segmentBytes`. */
+  /**
+   * Whether there is a spare file of `segmentBytes`: the file of a removed segment, kept for reuse
+   * so that the next segment need not be allocated.
+   */
   hasSpare: boolean;
-  /** The size of the reserve file, if there is one. */
+  /**
+   * The size of the reserve file, if there is one: a short, preallocated file that becomes the next
+   * segment on a full disk, so that the node can still start and vote.
+   */
   reserveBytes: number | undefined;
   /** Where the next record begins in the last segment. */
   endOffset: number;
-  /** If the last segment has holes: the end of the zeros that were written ahead of its records. */
+  /**
+   * If the last segment is a sparse file: the end of the zeros that were written ahead of its
+   * records.
+   */
   filledOffset: number;
-  /** Whether the last segment takes no more batches, because a full disk has refused its holes. */
+  /**
+   * Whether the last segment takes no more batches, because it is a sparse file and a write to it
+   * failed on a full disk (ENOSPC).
+   */
   isExhausted: boolean;
   /** The average size of recent batches. */
   batchBytes: number;
@@ -69,11 +83,12 @@ export interface SegmentStore {
   lastBatch: number;
   /** Invariant: syncedBatch <= lastBatch */
   syncedBatch: number;
+  /** Tracks the extra record that tells recovery which batches were synced (`sync-proof.ts`). */
   syncProof: SyncProof;
-  /** The next segment, ready for use. */
+  /** The next segment, whose file is created in advance so that no write waits for it. */
   prepared: Segment | undefined;
   preparing: Promise<void> | undefined;
-  /** Changes of the directory, one after another. */
+  /** A promise chain that serializes the creation, renaming and removal of files. */
   directoryChanges: Promise<void>;
   /** Segments with an open file, the least recently used first. */
   readonly openFiles: Set<Segment>;
@@ -104,7 +119,8 @@ export function newStore(
     batchBytes: 0,
     staging: new Uint8Array(options.segmentBytes >>> 4),
     lastCrc: last?.lastCrc ?? 0,
-    // `leftoversIn` tells the records of this store from other data by their numbers.
+    // A new store numbers its batches from a secret random number. So recovery (`leftoversIn` in
+    // `scan.ts`) can distinguish real records from entry data that only looks like a record.
     lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
     syncedBatch: last?.lastBatch ?? 0,
     syncProof: { unprovenBatch: last?.lastBatch, isWritten: true },
@@ -144,8 +160,8 @@ export function segmentOf(
   byteLength: number,
   summary: SegmentSummary | undefined,
 ): Segment {
-  const idle = { readerCount: 0, idle: undefined, file: undefined };
-  return { number, byteLength, liveBytes: 0, summary, ...idle };
+  const unopened = { readerCount: 0, idle: undefined, file: undefined };
+  return { number, byteLength, liveBytes: 0, summary, ...unopened };
 }
 
 export function nextNumber(store: SegmentStore): number {
@@ -175,7 +191,7 @@ export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void 
 
 /** The segment's file. Opens it if necessary. */
 export function fileOf(store: SegmentStore, segment: Segment): Promise<StoredFile> {
-  // The last segment is never closed, so its place in the order does not matter.
+  // The last segment is never closed, so its position in the LRU order does not matter.
   if (segment !== store.segments.at(-1)) store.openFiles.delete(segment);
   store.openFiles.add(segment);
   segment.file ??= store.files.open(segmentName(segment.number), {

@@ -52,7 +52,9 @@ export interface SummaryBase {
 export interface PartitionSummary {
   hardState: HardState | undefined;
   base: SummaryBase | undefined;
-  /** The base that removed the log, with everything that older segments have of it. */
+  /**
+   * Index and term of a base that discarded the whole log, including its entries in older segments.
+   */
   dropped: CompactionMark | undefined;
   compaction: CompactionMark | undefined;
   /** First index from which entries of older segments were replaced; 0 if none were. */
@@ -70,7 +72,7 @@ export interface SegmentSummary {
   runCount: number;
 }
 
-/** What the records of the next segment must follow. */
+/** The last checksum and batch number of a segment, which the next segment must continue. */
 export interface SegmentEnd {
   readonly lastCrc: number;
   readonly lastBatch: number;
@@ -184,7 +186,7 @@ export function firstRunPositionFrom(runs: readonly SummaryRun[], index: LogInde
 }
 
 export const trailerBytes = 32;
-const trailerSealedBytes = 28;
+const trailerChecksummedBytes = 28;
 
 /** Space to leave for the footer and the trailer. A larger footer is not written. */
 export function footerBytesLikely(summary: SegmentSummary): number {
@@ -221,7 +223,7 @@ export function encodeFooter(
   writeUint32(trailer, 12, crc32(body));
   writeUint32(trailer, 16, location.lastCrc);
   writeUint53(trailer, 20, location.lastBatch);
-  writeUint32(trailer, trailerSealedBytes, crc32(trailer.subarray(0, trailerSealedBytes)));
+  writeUint32(trailer, trailerChecksummedBytes, crc32(trailer.subarray(0, trailerChecksummedBytes)));
   return { body, trailer };
 }
 
@@ -239,9 +241,9 @@ export function readTrailer(
   const number = reader.uint32();
   const crc = reader.uint32();
   const lastCrc = reader.uint32();
-  const sealed = crc32(trailer.subarray(0, trailerSealedBytes));
+  const trailerCrc = crc32(trailer.subarray(0, trailerChecksummedBytes));
   reader.skip(8);
-  if (reader.uint32() !== sealed || number !== segmentNumber) return undefined;
+  if (reader.uint32() !== trailerCrc || number !== segmentNumber) return undefined;
   const lastBatch = tryReadUint53(trailer, 20);
   return lastBatch === undefined ? undefined : { offset, byteLength, crc, lastCrc, lastBatch };
 }

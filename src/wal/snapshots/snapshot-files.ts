@@ -37,8 +37,8 @@ import {
 export const finishedSuffix = '.snapshot';
 const draftSuffix = '.draft';
 /**
- * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an
- * unfinished snapshot, and a sync of the log may have to wait until they are written.
+ * Bytes between two syncs while a snapshot is written. A power loss can destroy this many bytes of
+ * an unfinished snapshot, and a sync of the log may have to wait until they are written.
  */
 const unsyncedBytesMax = 8_388_608;
 /** Files up to this size are read with one call when they are opened. */
@@ -47,8 +47,8 @@ const loadedBytesMax = 65_536;
 type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
 
 /**
- * The snapshots in `files`, which contain nothing else. The directory is claimed with the first
- * use.
+ * The snapshots in `files`, which contain nothing else. The directory is claimed (`Files.claim`) on
+ * first use.
  *
  * @param checkRoom throws DISK_FULL if there is no space for so many more bytes
  */
@@ -92,7 +92,7 @@ export function fileSnapshots(
         if (file === undefined) return undefined;
         let whole: SnapshotFacts | undefined;
         try {
-          const found = await wholeBlocks(file);
+          const found = await intactPrefix(file);
           if (found !== undefined) await writeEndAgain({ files, name, file }, found.byteLength);
           whole = found;
         } finally {
@@ -109,7 +109,7 @@ export function fileSnapshots(
         if (opened === undefined) throw damaged(name, 'it is missing');
         const file = opened.byteLength <= loadedBytesMax ? await loadIntoMemory(opened) : opened;
         try {
-          await checkWhole(name, file, expected);
+          await checkComplete(name, file, expected);
         } catch (error) {
           await file.close();
           throw error;
@@ -274,7 +274,10 @@ async function syncDraft({ files, name, file }: DraftFile): Promise<void> {
   }
 }
 
-/** Stores what the last writer of a draft may not have synced, or whose sync has failed. */
+/**
+ * Rewrites and syncs the end of a resumed draft (an unfinished file). Its previous writer may not
+ * have synced those blocks, or the sync may have failed.
+ */
 async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void> {
   const { file } = draft;
   const end = blockPosition(byteLength / blockBytes);
@@ -288,7 +291,7 @@ async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void
  * Size and checksum of the intact part of an unfinished file. Undefined if not even its head is
  * intact.
  */
-async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined> {
+async function intactPrefix(file: StoredFile): Promise<SnapshotFacts | undefined> {
   const head = await file.read({ position: 0, byteLength: headBytes });
   if (!isHead(head)) return undefined;
   let checksum = 0;
@@ -303,7 +306,7 @@ async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined>
   }
 }
 
-async function checkWhole(name: string, file: ReadFile, expected: SnapshotFacts): Promise<void> {
+async function checkComplete(name: string, file: ReadFile, expected: SnapshotFacts): Promise<void> {
   const wholeBytes = fileBytes(expected.byteLength);
   if (file.byteLength !== wholeBytes) {
     throw damaged(name, `it has ${file.byteLength} bytes, expected ${wholeBytes}`);

@@ -1,8 +1,9 @@
-// Opens the database of a closed SQLite store without changing its directory. If there is a
-// journal, because the node was killed, SQLite would create a shared-memory file, and on close
-// would move the journal to the tables and remove it. So the files are copied to a temporary
-// directory first. A store that was closed properly has no journal: SQLite opens it in place, as an
-// `immutable` database. With a journal that mode must not be used, because it ignores the journal.
+// Opens the database of a closed SQLite store without changing its directory. If there is a journal
+// (SQLite's write-ahead log), because the node was killed, SQLite would create a shared-memory
+// file, and on close would move the journal to the tables and remove it. So the files are copied to
+// a temporary directory first. A store that was closed properly has no journal: SQLite opens it in
+// place, as an `immutable` database. With a journal that mode must not be used, because it ignores
+// the journal.
 
 import { constants, copyFile, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

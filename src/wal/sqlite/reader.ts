@@ -207,8 +207,8 @@ function* logItems(
       lastIndex = Math.max(lastIndex, (item.entries.at(-1) as Entry).index);
       continue;
     }
-    // The next run tells how far a damaged one reaches. For the last run, the row of the partition
-    // tells.
+    // A damaged run normally ends where the next one begins. The last run has no successor, so use
+    // the last index from the partition's row.
     const isLast = position === rowIds.length - 1;
     const reach = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
     yield { kind: 'damage', damage: { ...item.damage, lastIndex: reach } };

@@ -1,9 +1,10 @@
-// Checks that SQLite has recovered every acknowledged batch. SQLite recovers its journal up to the
-// first damaged frame and does not say whether that was a torn write at the end, which was never
-// acknowledged, or damage in the middle. Every transaction writes the batch mark to the journal. If
-// a mark there names a later synced batch than the recovered one, acknowledged batches are lost.
-// The journal is searched before anything is written and before the store is closed, because both
-// would change the journal.
+// Checks that SQLite has recovered every acknowledged batch. SQLite replays its journal
+// (write-ahead log) up to the first damaged frame and does not say whether that was a torn write at
+// the end, which was never acknowledged, or damage in the middle. Every transaction writes the
+// batch mark (its own batch number and that of the last synced batch) to the journal. If a mark
+// there names a later synced batch than the recovered one, acknowledged batches are lost. The
+// journal is searched before anything is written and before the store is closed, because both would
+// change the journal.
 
 import {
   closeSync,
@@ -27,7 +28,10 @@ import { journalName } from './store.ts';
 export const keptJournalName: string = `${journalName}.damaged`;
 
 const chunkBytes = 4_194_304;
-/** Size of the record's header and two batch numbers. */
+/**
+ * Marks are found by searching for the store's identity. This many bytes precede it: the record's
+ * header and two batch numbers.
+ */
 const bytesBeforeIdentity = 24;
 
 /**

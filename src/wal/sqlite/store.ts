@@ -285,7 +285,7 @@ function diskFullError(path: string, cause: unknown): KommanderError {
 }
 
 /**
- * Whether a read fails in this way only if the database is damaged, provided that the statement is
+ * Whether this error of a read means that the database is damaged, assuming that the statement is
  * correct.
  */
 export function isDamagedDatabase(cause: unknown): boolean {
@@ -300,8 +300,8 @@ function resultCodeOf(cause: unknown): number | undefined {
 }
 
 /**
- * SQLite treats an empty database as a new one and removes its journal. A new database has no
- * journal.
+ * A journal next to an empty or missing database means damage. Check that first, because SQLite
+ * would treat the database as new and delete the journal.
  */
 function checkFiles(path: string): void {
   const databaseBytes = byteLengthOf(join(path, databaseName));
