@@ -147,9 +147,9 @@ export function addingFields(
 }
 
 /**
- * The definition with the present source in place of the newest frozen version. Its migration
- * is still that of the frozen version, because a migration in the source may be meant for the next
- * version.
+ * The draft: a definition that runs the present source in place of the newest frozen version. Its
+ * migration is still that of the frozen version, because a migration in the source may be meant for
+ * the next version.
  */
 export function draftOf(written: AnyDefinition, frozen: AnyDefinition): AnyDefinition {
   const { version, previous, migrate, migrateTimer, _code } = frozen;

@@ -37,8 +37,8 @@ const downName = /(?:^|\.)(?:down|undo|rollback)\.(?:.*\.)?sql$|^U\d[\d._]*__/i;
 const downEnding = /[-_](?:down|undo|rollback|revert)\.sql$/i;
 
 /**
- * Compares the folder with the migrations that are frozen. Those stay what they are, whatever the
- * rules would say of their files today.
+ * Compares the folder with the migrations that are frozen. A frozen migration stays valid even if
+ * today's rules would reject its file.
  *
  * @throws the errors of the file system, and of a journal that is damaged or lacks a file
  */

@@ -9,7 +9,7 @@ export interface UpSection {
   readonly problem?: string;
 }
 
-/** A comment to the end of its line, or else what hides comments, or one other character. */
+/** A line comment; or a block comment or quoted text, in which `--` is none; or one character. */
 const sqlToken = /(--[^\n]*)|\/\*.*?(?:\*\/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\S/gs;
 
 /** dbmate, goose and sql-migrate, which allow options after the word, and then Play. */
@@ -24,7 +24,7 @@ const doubtfulMarker =
 
 export function upSectionOf(text: string): UpSection {
   const sections: string[] = [];
-  /** Undefined within a down section. */
+  /** Where the current up section begins; undefined within a down section. */
   let start: number | undefined = 0;
   let depth = 0;
   let doubtful: string | undefined;

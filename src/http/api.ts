@@ -53,8 +53,8 @@ export interface HttpApiOptions<Given = unknown> {
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
   /**
-   * What a WebSocket may carry. Absent: all requests, but only streams where a proxy or middleware
-   * may be what checks the callers.
+   * What a WebSocket may carry. Absent: all requests; but only streams if a proxy or middleware may
+   * be authenticating the callers, since it does not see the requests inside a socket.
    */
   readonly webSocket?: SocketMode | undefined;
   /** Read at every request until a node is attached. */
@@ -77,7 +77,7 @@ export interface HttpApi<Given = unknown> {
   followCertificates(listener: (state: CertificateState) => void): void;
   /**
    * Answers a request that the application's own server has received. Never rejects.
-   * @param isDirect no code of that server has seen the request
+   * @param isDirect the request has passed through no middleware of that server
    */
   readonly take: (
     request: IncomingMessage,

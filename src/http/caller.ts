@@ -86,13 +86,16 @@ export function limitedCaller(
   return caller;
 }
 
-/** The caller with an id, which has idempotency keys of its own too. */
+/** Gives the caller an id, and scopes its idempotency keys to that id. */
 export function namedCaller(caller: Caller, id: string | undefined): Caller {
   if (id === undefined) return caller;
   return { ...caller, id, scoped: (own, key) => digestOf([['id', id], caller.scoped(own, key)]) };
 }
 
-/** It has no keys but those of its service. @param refusal as for `limitedCaller` */
+/**
+ * The caller with a signed token. It reaches only keys of the one service that the token names.
+ * @param refusal as for `limitedCaller`
+ */
 export function signedCaller(claims: Claims, refusal: (problem: string) => KommanderError): Caller {
   const { service, sub, read = [], write = [] } = claims;
   return {
@@ -121,7 +124,9 @@ function covers(granted: string, keys: Keys): boolean {
   return end.startsWith(granted) || end === endOf(granted);
 }
 
-/** The first text after all that have the prefix, where UTF-8 and UTF-16 agree on it. */
+/**
+ * The exclusive upper bound of a prefix; undefined if UTF-8 and UTF-16 may order it differently.
+ */
 function endOf(prefix: string): string | undefined {
   const last = prefix.charCodeAt(prefix.length - 1);
   return last < 0xd7ff ? prefix.slice(0, -1) + String.fromCharCode(last + 1) : undefined;

@@ -20,7 +20,7 @@ interface FetchHandlerOptions {
   readonly sharing: Sharing;
   /** The port asks for credentials, or the user has said that it need not. */
   readonly isGuarded: boolean;
-  /** Milliseconds in which a caller takes nothing of a stream; then the stream is broken off. */
+  /** A stream is aborted when its caller has read nothing for this many milliseconds. */
   readonly stalledMs: number;
   readonly clock: Clock;
   readonly take: (request: CarriedRequest) => Promise<void>;
@@ -114,7 +114,7 @@ export class FetchHandler {
     }
     const isEndless = headers.get('content-type') === 'text/event-stream';
     const isRefused = isEndless && this.#streams.isStopping;
-    // The source frees what it holds only when it is read, so it is read even then.
+    // The stream frees its resources only when it is read, so begin it even if no body is sent.
     if (isBodiless || isRefused) clientGone.abort();
     const { body, sent } = this.#streams.begin(answer.stream, { clientGone, isEndless });
     if (isRefused) respond(closingResponse());

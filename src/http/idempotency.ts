@@ -80,8 +80,9 @@ export function idempotentWriteOptions(
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
-  // A key of the client's own is no older than its call, and so is still remembered. A key of the
-  // application may have been near its end when the call began.
+  // A key that our client has generated is no older than its call, so it is still remembered. A key
+  // that the application has chosen may have been about to expire when the call began, so its age
+  // counts.
   const waitedMs = idempotencyKey.startsWith(clientKeyPrefix) ? 0 : (ageMs ?? 0);
   const _beganMs = (node.clock ?? systemClock).monotonicMs() - waitedMs;
   return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs };
@@ -103,7 +104,10 @@ function keyIn(header: string): string {
   );
 }
 
-/** Each step has a cached response of its own, so that concurrent retries agree on all of them. */
+/**
+ * For a request that makes several writes: derives an idempotency key for each step, so that each
+ * has its own cached response and concurrent retries agree on all of them.
+ */
 export function stepOptions(options: WriteOptions, step: number): WriteOptions {
   if (options.idempotencyKey === undefined) return options;
   const hash = createHash('sha256').update(options.idempotencyKey).digest('base64url');

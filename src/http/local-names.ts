@@ -10,10 +10,11 @@ import type { Clock } from '../ports/clock.ts';
 
 /** Milliseconds after which the names are read again, when a request needs them. */
 const freshMs = 1_000;
-/** Bytes at the start of the hosts file that are read. Lists of advertisers have megabytes. */
+/** Bytes at the start of the hosts file that are read. Ad blocklists can be megabytes long. */
 export const hostsBytesMax = 65_536;
 /**
- * A file that gives more public names than this to loopback blocks them, and does not trust them.
+ * A hosts file that maps more public names than this to loopback is a blocklist, so those names are
+ * not trusted.
  */
 export const publicNamesMax = 32;
 /** Names that nobody can register: those without a dot, and those under reserved domains. */

@@ -26,7 +26,7 @@ export class MountedAnswers {
     const server = serverOf(socket);
     if (server?.listening) this.#listened.add(server);
     if (server === undefined || !this.#listened.has(server) || response.destroyed) return;
-    if (!server.listening) leave(response);
+    if (!server.listening) releaseConnection(response);
     this.#open.set(response, server);
     response.once('close', () => {
       this.#open.delete(response);
@@ -40,13 +40,13 @@ export class MountedAnswers {
   }
 
   #sweep(): void {
-    for (const [response, server] of this.#open) if (!server.listening) leave(response);
+    for (const [response, server] of this.#open) if (!server.listening) releaseConnection(response);
     this.#timer =
       this.#open.size === 0 ? undefined : systemClock.setTimer(sweepMs, () => this.#sweep());
   }
 }
 
-function leave(response: ServerResponse): void {
+function releaseConnection(response: ServerResponse): void {
   const { req: request, headersSent } = response;
   if (!headersSent && request.httpVersionMajor === 1) response.setHeader('connection', 'close');
   if (response.getHeader('content-type') === 'text/event-stream') hangUp(request);

@@ -1,7 +1,7 @@
 // Streams the response bodies of the `fetch` handler (standard `Request` and `Response`), with
-// backpressure. A source is read only as fast as its caller takes it. A framework that is told to
-// stop waits for its open responses, and we cannot see its server as `mounted-answers.ts` does. So
-// streams of events end at the same signal, and their clients go on elsewhere.
+// backpressure. A source is read only as fast as its caller takes it. At shutdown, a framework
+// waits for its open responses, and we cannot watch its server as `mounted-answers.ts` does. So
+// event streams end on SIGINT or SIGTERM, and their clients reconnect to another node.
 
 import process from 'node:process';
 import type { Clock } from '../ports/clock.ts';
@@ -40,10 +40,10 @@ export class ResponseStreams {
   ): { readonly body: ReadableStream<Uint8Array>; readonly sent: Promise<void> } {
     const { clientGone, isEndless } = sending;
     const body = new Body(clientGone);
-    const cut = (): void => body.end(isEndless ? undefined : new Error('the answer is not whole'));
-    const pour = async (): Promise<void> => {
+    const endEarly = (): void => body.end(isEndless ? undefined : new Error('the answer is not whole'));
+    const pump = async (): Promise<void> => {
       for await (const piece of source) {
-        if (clientGone.signal.aborted) return cut();
+        if (clientGone.signal.aborted) return endEarly();
         const timer = this.#clock.setTimer(this.#stalledMs, () => {
           body.end(new Error('the caller takes nothing of the answer'));
           clientGone.abort();
@@ -55,8 +55,8 @@ export class ResponseStreams {
     };
     if (isEndless) this.#listen();
     this.#open.add(sending);
-    clientGone.signal.addEventListener('abort', cut);
-    const sent = pour()
+    clientGone.signal.addEventListener('abort', endEarly);
+    const sent = pump()
       .catch((error: unknown) => {
         body.end(new Error('the answer is not whole'));
         if (!clientGone.signal.aborted) throw error;
@@ -73,14 +73,15 @@ export class ResponseStreams {
   #listen(): void {
     if (this.#isListening) return;
     this.#isListening = true;
-    // The listener is gone before the others run, because some count the listeners.
+    // Prepended and one-time, so that it is removed before other listeners run: some of those
+    // decide whether to exit by counting the listeners.
     for (const signal of stopSignals) process.prependOnceListener(signal, this.#onSignal);
   }
 
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     this.#isStopping = true;
     for (const { clientGone, isEndless } of this.#open) if (isEndless) clientGone.abort();
-    // Without our listener, the signal would have ended the process.
+    // If ours was the only listener, it has suppressed the default exit, so raise the signal again.
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
 }

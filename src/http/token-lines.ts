@@ -58,7 +58,7 @@ export interface TokenLines {
  */
 export function parseTokens(text: string, origin: string): TokenLines {
   const written: Grant[] = [];
-  const enclosed: Grant[] = [];
+  const probablyMeant: Grant[] = [];
   const warnings: string[] = [];
   for (const [at, line] of text.split(/\r\n?|\n/).entries()) {
     const whole = line.replace(/(?:^|\s)#.*/s, '').trim();
@@ -69,11 +69,11 @@ export function parseTokens(text: string, origin: string): TokenLines {
     const mistake = likelyMistakeIn(grant.token);
     if (mistake === undefined) continue;
     warnings.push(`${origin}, line ${at + 1}: ${mistake.advice}`);
-    if (mistake.meant !== undefined) enclosed.push({ ...grant, token: mistake.meant });
+    if (mistake.meant !== undefined) probablyMeant.push({ ...grant, token: mistake.meant });
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
-  checkPrefixedTokens([...written, ...enclosed], origin);
-  const others = enclosed.filter(({ token }) => written.every((each) => each.token !== token));
+  checkPrefixedTokens([...written, ...probablyMeant], origin);
+  const others = probablyMeant.filter(({ token }) => written.every((each) => each.token !== token));
   return { grants: [...written, ...others], warnings };
 }
 
@@ -121,7 +121,10 @@ function prefixesOf(limits: readonly string[], refusal: (problem: string) => Err
   };
 }
 
-/** No release reads a file with prefixes, so there a line that would defeat them can be refused. */
+/**
+ * Refuses lines that would defeat a token's prefixes or id. Earlier releases cannot read a file
+ * with those at all, so being strict here breaks no existing file.
+ */
 function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
   const prefixed = grants.filter(
     ({ access, id }) => typeof access === 'object' || id !== undefined,

@@ -15,7 +15,10 @@ function isSupported(version: string): boolean {
   return major > majorMin || (major === majorMin && minor >= minorMin);
 }
 
-/** The other copy runs in this process, which keeps its id, signals and limits for a supervisor. */
+/**
+ * Runs the project's own copy of the package, if there is one. It runs in this process, so that a
+ * supervisor keeps the same process id, signals and limits.
+ */
 async function tryHandOver(): Promise<boolean> {
   const { copyToRun } = await import('./project-copy.ts');
   const copy = copyToRun(process.argv.slice(2), process.env);

@@ -27,7 +27,7 @@ export interface Linker {
   readonly codecs: Codecs;
 }
 
-/** What a version's number means, with the migrations that its state has had. */
+/** A numbered version, with all migrations that have been applied to its state. */
 export interface VersionHistory {
   readonly version: NumberedBuild;
   readonly migrations: readonly KnownMigration[];
@@ -41,44 +41,51 @@ function aliasOf(id: string): number {
   return aliasMin + Number.parseInt(id.slice(0, 12), 16);
 }
 
-/** The definition of a version. It has neither a migration nor a `previous`, unless it is first. */
+/**
+ * The definition of a version. It has neither a migration nor a `previous`, unless it is the
+ * service's first build, which may follow hand-written versions.
+ */
 export function definitionOf(
   linker: Linker,
   loaded: LoadedBuild,
-  meaning: VersionHistory,
+  history: VersionHistory,
 ): AnyDefinition {
   const { build, written, locate } = loaded;
-  const { version } = meaning;
+  const { version } = history;
   const id = version.isFirst ? undefined : idOf(version);
   const previous = version.isFirst ? earlierChain(written.previous, linker.codecs) : undefined;
   return {
     ...withCodecs(written, linker.codecs),
     ...(previous === undefined && { migrate: undefined, migrateTimer: undefined }),
     previous,
-    initial: initialOf(linker, loaded, meaning),
+    initial: initialOf(linker, loaded, history),
     version: version.number,
     _code: { id, alias: aliasOf(build.id), locate },
   } as AnyDefinition;
 }
 
-/** The state is that of the build, unless the cluster has run other files, or in another order. */
+/**
+ * The option `initial` of a version. It is the build's own, unless the cluster has run other SQL
+ * files or run them in another order. Then the tables are made from the files as the cluster has
+ * run them.
+ */
 function initialOf(
   linker: Linker,
   { build, written }: LoadedBuild,
-  meaning: VersionHistory,
+  history: VersionHistory,
 ): Initial {
-  const schema = schemaOf(build.migrations, meaning.migrations);
+  const schema = schemaOf(build.migrations, history.migrations);
   const isOwn = schema === sqlOfFiles(filesOf(build.migrations));
   if (!build.hasFolder || (isOwn && written.initial !== undefined))
     return written.initial as Initial;
-  const own = keysOf(written.initial);
-  const others = meaning.version.keys.map(({ table, column }) => [table, column] as const);
-  return tablesOf(linker, schema, own && { ...Object.fromEntries(others), ...own });
+  const ownKeys = keysOf(written.initial);
+  const otherKeys = history.version.keys.map(({ table, column }) => [table, column] as const);
+  return tablesOf(linker, schema, ownKeys && { ...Object.fromEntries(otherKeys), ...ownKeys });
 }
 
-function schemaOf(own: readonly BuildMigration[], run: readonly KnownMigration[]): string {
-  const texts = new Map(own.map(({ name, sql }) => [name, sql]));
-  return sqlOfFiles(filesOf(run.map(({ name, sql }) => ({ name, sql: texts.get(name) ?? sql }))));
+function schemaOf(buildMigrations: readonly BuildMigration[], appliedMigrations: readonly KnownMigration[]): string {
+  const sqlByName = new Map(buildMigrations.map(({ name, sql }) => [name, sql]));
+  return sqlOfFiles(filesOf(appliedMigrations.map(({ name, sql }) => ({ name, sql: sqlByName.get(name) ?? sql }))));
 }
 
 function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
@@ -92,10 +99,11 @@ function keysOf(initial: object | undefined): Keys | undefined {
 }
 
 /**
- * Compares a build with the tables to which other builds' migrations have led.
+ * Checks that a build can work on tables that other builds' migrations have changed, as after a
+ * rollback. ("Foreign" means "of other builds" here, not SQL foreign keys.)
  *
  * @param last the definition of the version before
- * @returns the keys of the tables that the build does not know
+ * @returns the routing key column of each table that the build does not know
  * @throws why the build cannot work on those tables
  */
 export function foreignKeysOf(
@@ -107,19 +115,19 @@ export function foreignKeysOf(
   const ownSchema = sqlOfFiles(filesOf(build.migrations));
   if (!build.hasFolder || schema === ownSchema) return [];
   const storageFor = (sql: string) => storageOf({ initial: tablesOf(linker, sql) });
-  const present = storageFor(schema);
-  // The bundle may have the migrations themselves, as its `schema`.
+  const presentStorage = storageFor(schema);
+  // The bundle may embed the SQL files as its `schema`. Those lines are not code, so skip them.
   const code = build.text.split('\n').filter((line) => !hasFiles(line));
-  const misfit = present && storageFor(ownSchema)?.misfitWith?.(present, code.join('\n'));
+  const misfit = presentStorage && storageFor(ownSchema)?.misfitWith?.(presentStorage, code.join('\n'));
   if (misfit !== undefined) throw new Error(misfit);
-  const own = keysOf(written.initial);
-  if (own === undefined) return [];
+  const ownKeys = keysOf(written.initial);
+  if (ownKeys === undefined) return [];
   return Object.entries(keysOf(given.last()?.initial) ?? {}).flatMap(([table, column]) =>
-    present?.tables?.includes(table) && !Object.hasOwn(own, table) ? { table, column } : [],
+    presentStorage?.tables?.includes(table) && !Object.hasOwn(ownKeys, table) ? { table, column } : [],
   );
 }
 
-/** A migration that a step runs. */
+/** A migration that an upgrade step runs: an SQL file, or the `migrate` of the build `code`. */
 export type DueMigration =
   | { readonly name: string; readonly sql: string }
   | { readonly code: LoadedBuild; readonly before: LoadedBuild | undefined };
@@ -161,7 +169,10 @@ export function stepOf(
   return define({ ...to, previous, migrate, migrateTimer }).definition;
 }
 
-/** `defineMachine` refuses these too, but in the words of versions by hand. */
+/**
+ * `defineMachine` refuses these too, but its message is written for hand-written versions, not for
+ * builds.
+ */
 function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefined {
   if (canSplit(from) && !canSplit(to)) return storageOf(to) ? 'keys' : 'keyed or split';
   return (['name', 'authorize'] as const).find((name) => from[name] && !to[name]);
@@ -169,7 +180,10 @@ function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefine
 
 type Migrate = (state: object) => object | void;
 
-/** It stays a string if it can, because only SQL as text runs without blocking the event loop. */
+/**
+ * Joins the migrations into one: an SQL string if possible, because only SQL as text runs without
+ * blocking the event loop.
+ */
 function sqliteMigration(due: readonly DueMigration[]): AnyDefinition['migrate'] {
   const steps = due.flatMap((each) =>
     'sql' in each ? sqlOfFiles([each]) : (migrateOf(each.code) ?? []),
@@ -182,13 +196,16 @@ function sqliteMigration(due: readonly DueMigration[]): AnyDefinition['migrate']
   };
 }
 
-/** Each `migrate` finds the fields that its predecessor had, even if that was never deployed. */
+/**
+ * Chains the migrations of an in-memory state. Each `migrate` sees the fields of the build before
+ * it, even if that build was never deployed.
+ */
 function memoryMigration(
   from: AnyDefinition,
   to: AnyDefinition,
   due: readonly DueMigration[],
 ): Migrate | undefined {
-  const stops = due.flatMap((each) =>
+  const intermediates = due.flatMap((each) =>
     'sql' in each
       ? []
       : [
@@ -196,10 +213,10 @@ function memoryMigration(
           { ...each.code.written, migrate: migrateOf(each.code) },
         ],
   );
-  const way = [from, ...stops, { ...to, migrate: undefined }] as AnyDefinition[];
-  const steps = way
+  const definitions = [from, ...intermediates, { ...to, migrate: undefined }] as AnyDefinition[];
+  const steps = definitions
     .slice(1)
-    .flatMap((each, at) => addingFields(each, way[at] as AnyDefinition) ?? []);
+    .flatMap((each, at) => addingFields(each, definitions[at] as AnyDefinition) ?? []);
   if (steps.length === 0) return undefined;
   return (first) =>
     (steps as Migrate[]).reduce<object>((state, step) => step(state) ?? state, first);

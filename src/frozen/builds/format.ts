@@ -29,7 +29,10 @@ export interface Build {
   readonly text: string;
 }
 
-/** A file of SQL, or else the options `migrate` and `migrateTimer` of a definition. */
+/**
+ * One migration: an SQL file if it has `sql`, and otherwise the options `migrate` and
+ * `migrateTimer` of a definition.
+ */
 export interface BuildMigration {
   readonly name: string;
   readonly hash: string;
@@ -74,7 +77,7 @@ export function buildsIn(file: BuildsFile): Map<string, Build> {
   return new Map(builds.map((build) => [build.id, build]));
 }
 
-/** Covers all that decides what a replica computes. */
+/** The checksum covers every field that affects what a replica computes. */
 export function checksumOf(build: Omit<Build, 'checksum'>): string {
   const { id, version, hasFolder, migrations, text } = build;
   return exactHash(`${JSON.stringify([id, version, hasFolder, migrations])}${text}`);

@@ -51,7 +51,7 @@ export class Library {
     return isIntact ? carried : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
   }
 
-  /** A build that is used is kept, since the next image may not carry it. */
+  /** Runs a build's bundle, and stores the build, because the next image may not contain it. */
   load(id: string): LoadedBuild | undefined {
     if (this.#loaded.has(id)) return this.#loaded.get(id);
     const build = this.find(id);
@@ -70,12 +70,12 @@ export class Library {
     this.#store?.keep(build);
   }
 
-  /** As `keep`, for a build that the node has for now in any case. */
+  /** A best-effort `keep`, for a build that the node can use for now even if it is not stored. */
   tryKeep(id: string): void {
     try {
       if (this.#store?.has(id) === false) this.keep(id);
     } catch {
-      // The node reports a disk that fails, and the lack of this build if it comes to that.
+      // A failing disk is reported elsewhere, and so is a missing build once it is needed.
     }
   }
 

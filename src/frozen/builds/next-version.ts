@@ -48,7 +48,8 @@ export interface ProposalBasis {
 }
 
 /**
- * @returns the proposal, without `keys` and with any `since`; undefined if it needs the last build
+ * @returns the proposal, with placeholders for `keys` and `since`; undefined if it needs SQL from
+ * the last build, and this node lacks that build
  * @throws Error the SQL that only other builds have is too long
  */
 export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | undefined {
@@ -56,7 +57,8 @@ export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | 
   const known = history?.migrations ?? [];
   const buildMigrations = new Set(build.migrations.map(({ name }) => name));
   const changed: KnownMigration[] = [];
-  // Each migration of the history has its SQL there, or else is in the last build.
+  // If this build lacks an applied migration, the history must keep that migration's SQL from now
+  // on. Where the history does not have the SQL yet, take it from the last build.
   for (const each of known.filter(
     ({ name, sql }) => !buildMigrations.has(name) && sql === undefined,
   )) {

@@ -33,9 +33,9 @@ export interface Setting {
   readonly image: Image;
   readonly library: Library;
   readonly linker: Linker;
-  /** Gives a definition of the node's own build what it takes from the source. */
+  /** Adds to the definition of the node's own build the parts that come from the live source. */
   readonly withSource: (frozen: AnyDefinition) => AnyDefinition;
-  /** The versions that were made so far, by all that their numbers mean. */
+  /** A cache of versions, keyed by everything that defines one: number, build, keys, migrations. */
   readonly made: Map<string, Version>;
 }
 
@@ -82,7 +82,8 @@ export class Numbering {
       this.lastBuild === ownBuild.id && cancelledFor(ownBuild, history).length === 0;
     this.candidate = isNumbered ? undefined : this.#candidateOf();
     this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
-    // A new cluster has no state, and `freeze` has compared the build with the one before it.
+    // Check that the last version can be upgraded to the candidate. A new cluster skips this: it
+    // has no state, and `freeze` has compared the build with the one before it.
     if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild())
       return;
     const step = this.#step(last.number, this.newest.number);
@@ -107,7 +108,8 @@ export class Numbering {
   }
 
   /**
-   * A partition goes straight to its target, past the builds that it has missed.
+   * The upgrade steps from one version to another. Base versions are stepped through one by one;
+   * after those, a single step skips all builds that the partition has missed.
    * @throws why it cannot
    */
   between(from: number, to: number): Version[] {
@@ -160,7 +162,7 @@ export class Numbering {
     return made.get(key);
   }
 
-  /** What the cluster has recorded as its first build goes before what the folder says. */
+  /** The first build that the cluster has recorded takes precedence over the one in the folder. */
   #baseOf(recorded: NumberedBuild | undefined): BaseVersions | undefined {
     const { image, library } = this.#setting;
     const leadsTo = (number: number): boolean =>
@@ -200,7 +202,8 @@ export class Numbering {
     const { history, lastNumber } = this;
     const { build } = image.own;
     const cancelled = cancelledFor(build, history);
-    // It serves the node's own calls with their schemas, but no partition ever gets it.
+    // The fallback if the build cannot be proposed. It supplies the schemas for the node's own
+    // calls, but no partition ever switches to it.
     const unproposed = {
       version: { ...plainVersion(build, lastNumber + 1), cancelled },
       migrations: build.migrations.map(knownOf),
@@ -209,15 +212,15 @@ export class Numbering {
     if (refusal !== undefined) return { meaning: unproposed, refusal };
     try {
       const lastBuild = () => library.find(this.lastBuild);
-      const found = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
-      const all = [...(history?.migrations ?? []), ...(found?.migrations ?? [])];
+      const draft = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
+      const all = [...(history?.migrations ?? []), ...(draft?.migrations ?? [])];
       const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
-      const isForeign = migrations.length > build.migrations.length;
-      if (found === undefined || (isForeign && !this.#hasLastBuild()))
+      const hasForeignMigrations = migrations.length > build.migrations.length;
+      if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild()))
         return { meaning: unproposed };
       const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
       const keys = foreignKeysOf(linker, image.own, { migrations, last });
-      const proposal = { ...found, version: { ...found.version, keys } };
+      const proposal = { ...draft, version: { ...draft.version, keys } };
       const meaning = { version: proposal.version, migrations };
       this.#versionOf(meaning);
       return { meaning, proposal };
@@ -250,14 +253,14 @@ export class Numbering {
     const isDescribed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
     if (former === undefined || target === undefined || meaning === undefined || !isDescribed)
       throw new Error(`this node lacks a build of the versions ${from} to ${to}`);
-    const done = new Set(
+    const appliedNames = new Set(
       this.#isInBase(from)
         ? this.base?.migrationNames
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
     const ownBuild = this.#loaded(meaning.version.build);
     const dueMigrations = meaning.migrations.flatMap(({ name, sql: known }): DueMigration[] => {
-      if (done.has(name)) return [];
+      if (appliedNames.has(name)) return [];
       const {
         sql = known,
         build,
@@ -269,8 +272,8 @@ export class Numbering {
     });
     const ends = { from: former.definition, to: target.definition, own: ownBuild };
     const definition = stepOf(this.#setting.linker, ends, dueMigrations);
-    const passed = this.history?.versions.filter(({ number }) => number > from && number < to);
-    const cancelled = [...(passed ?? []), meaning.version].flatMap((each) => each.cancelled);
+    const skippedVersions = this.history?.versions.filter(({ number }) => number > from && number < to);
+    const cancelled = [...(skippedVersions ?? []), meaning.version].flatMap((each) => each.cancelled);
     return { ...target, definition, former, ...(cancelled.length > 0 && { cancelled }) };
   }
 

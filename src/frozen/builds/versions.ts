@@ -21,11 +21,11 @@ export class BuildVersions implements Versions, Builds {
   #numbering: Numbering;
   /** The id of the service's hash space, once the node has reported it. */
   #space: number | undefined;
-  /** The version that was last asked for, besides the newest. */
+  /** Caches the last version that `at` has returned, other than the newest. */
   #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
   #isOwnBuildStored = false;
   #storeFailure: string | undefined;
-  /** What is derived from the numbering, once it was asked for. */
+  /** Lazily cached values that are derived from the numbering. */
   #derived: { all?: readonly Version[]; oldest?: Versions['oldest']; ids?: string[] } = {};
 
   /**
@@ -89,13 +89,13 @@ export class BuildVersions implements Versions, Builds {
     return all;
   }
 
-  /** No partition is in an earlier version. */
+  /** The oldest version that a partition may still be in. */
   get #since(): number {
     return this.#numbering.history?.versions.at(-1)?.since ?? 1;
   }
 
   at(number: number): Version | undefined {
-    // Every entry and every query asks.
+    // Hot path: this is called for every entry and every query.
     return number === this.newest.number ? this.newest : this.#cachedVersionAt(number);
   }
 

@@ -15,7 +15,10 @@ import type { Service } from './services.ts';
 export interface Order extends Service {
   /** Default: the folder that the service has had so far. */
   readonly migrationsFolder?: string | undefined;
-  /** The migration that may change or go; or a `serial`, for all that were frozen since. */
+  /**
+   * The value of `--replace`: the name of a frozen migration that may change or be removed, or a
+   * build's `serial`, which stands for all migrations frozen with that build or later.
+   */
   readonly replaced?: string | number | undefined;
 }
 
@@ -27,7 +30,7 @@ export interface FreezeBaseline extends Inheritance {
   readonly currents: readonly Build[];
   /** Whether the new build stands for the code that a cluster may have run before it was frozen. */
   readonly isFirst: boolean;
-  /** From the folder of builds. */
+  /** Relative to the folder of builds. */
   readonly migrationsFolder: string | undefined;
   /** The frozen migrations, with the files as they are now. */
   readonly migrations: readonly BuildMigration[];
@@ -84,7 +87,10 @@ function currentsOf({ heads, builds }: FolderContents): Build[] {
   return heads.flatMap(({ current }) => builds.get(current) ?? []);
 }
 
-/** A numbered version would run its own file first, so it goes with that file. */
+/**
+ * Validates `--replace`. In a folder of release 0.5.0, a migration's name becomes the number of its
+ * version: that version would still run the old file, so it must be replaced too.
+ */
 function replacedOf(
   { name, replaced }: Order,
   known: {

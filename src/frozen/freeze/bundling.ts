@@ -49,7 +49,10 @@ const forbiddenConstructs: Readonly<Record<string, string>> = {
   'unsupported-require-call': 'requires a module whose name is computed',
 };
 
-/** The same for the application's own modules alone: esbuild does not warn of packages. */
+/**
+ * More forbidden constructs, checked only in the application's own modules: esbuild does not warn
+ * of packages.
+ */
 const forbiddenInOwnModules: Readonly<Record<string, string>> = {
   'direct-eval': 'calls eval, which would not find its variables in a bundle',
   'ignored-bare-import':

@@ -29,7 +29,7 @@ export function carried(
 ): Contents {
   const present = new Map(builds).set(build.id, build);
   const others = head.earlier.filter((id) => id !== build.id && present.has(id));
-  // A build that was asked for stays until the next edit at least.
+  // Trim the list only for a new build, so that one added with `--keep` stays until the next edit.
   const isNew = heads.length !== 1 || heads[0]?.current !== build.id;
   const earlier = [...new Set(others)].slice(0, isNew ? earlierMax : undefined);
   return withBuilds(service, { record, head: { ...head, earlier }, builds: present });
@@ -59,7 +59,7 @@ export interface Needs {
   readonly builds: readonly string[];
 }
 
-/** The folder with exactly what a cluster needs, as far as its history has that. */
+/** The folder with exactly the builds that a cluster needs, as far as it or Git still has them. */
 export function pruned(service: Service, contents: Contents, needs: Needs): Contents {
   const { record, head, builds } = contents;
   const versions = record?.versions.filter(

@@ -93,16 +93,19 @@ function checkBundles(folder: string, { versions }: VersionsRecord): void {
   }
 }
 
-/** What a folder has. It has neither a record nor a head if its service was never frozen. */
+/**
+ * What a folder contains. A head is the line of `builds.json` that names the current build. There
+ * is neither a record nor a head if its service was never frozen.
+ */
 export interface FolderContents {
   /** The numbered versions of release 0.5.0. */
   readonly record: VersionsRecord | undefined;
-  /** Several after a merge. */
+  /** Normally one; several after a Git merge. */
   readonly heads: readonly Head[];
   readonly builds: ReadonlyMap<string, Build>;
 }
 
-/** What a folder is to have. It stays without a head until the source differs from its record. */
+/** What is to be written. A folder of release 0.5.0 gets no head until its source changes. */
 export interface Contents extends Omit<FolderContents, 'heads'> {
   readonly head: Head | undefined;
 }

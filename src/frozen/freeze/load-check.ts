@@ -87,7 +87,8 @@ export async function checkDefinition(
 }
 
 /**
- * Opens the new build as a node would whose cluster runs what the folder has had before.
+ * Simulates the deployment: opens the new build on a node whose cluster runs the folder's previous
+ * build.
  * @throws INVALID_ARGUMENT
  */
 export async function tryBuild(
@@ -103,7 +104,8 @@ export async function tryBuild(
   const first = isFirst ? current : undefined;
   try {
     const image = imageOf(folder, { current, first }, createRequire(order.module));
-    // A cluster that has run a replaced migration is not what the build is meant for.
+    // Skipped with `--replace`: the build is not meant for a cluster that has run the old
+    // migration.
     for (const before of order.replaced === undefined ? currents : []) {
       const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
       const migrations = before.migrations.map(knownOf);
@@ -169,7 +171,7 @@ function wordsOf(step: unknown): string {
     : String(step);
 }
 
-/** Without the calls that keep the names of functions and classes. Bundles of 0.5.0 lack them. */
+/** Strips the `__name(…)` calls of esbuild's `keepNames`, which bundles of 0.5.0 lack. */
 export function withoutNaming(source: string): string {
   const statement =
     /static \{\s*__name\d*\(this, "[^"]*"\);\s*\}|^ *__name\d*\([\w$]+, "[^"]*"\);$/gm;

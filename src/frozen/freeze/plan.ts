@@ -146,7 +146,10 @@ interface BundledSource {
   readonly bundle: Bundle;
 }
 
-/** The folder as it is, but with the lines to which comments and layout have moved the code. */
+/**
+ * For unchanged code: the same folder with updated source line numbers, since edits of comments and
+ * layout may have moved the code.
+ */
 async function refreshed(
   { esbuild, schemaIn }: Tools,
   { start, bundle, origin }: BundledSource & { readonly origin: Origin },

@@ -21,11 +21,14 @@ export interface BackupTimesJson {
  */
 export const backupTimesKeptMs = 5_000;
 
-/** How long a reading relies on what earlier ones have read, unless an object has vanished. */
+/**
+ * How long the `Findings` (what earlier readings have learned of the store's objects) are reused,
+ * unless an object has vanished.
+ */
 const findingsKeptMs = 600_000;
 
 export interface KeepsBackupTimes extends Served {
-  /** The store stays open, because it may have fetched the keys of a role. */
+  /** The store stays open, because it may have fetched the credentials of a cloud role. */
   backupSettings?: BackupSettings;
   backupFindings?: { readonly findings: Findings; readonly keptUntilMs: number };
   /** The last reading. It is kept while it is under way, and then until `keptUntilMs`. */

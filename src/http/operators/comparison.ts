@@ -27,6 +27,7 @@ export async function rebuildReplica(served: Served, context: RouteContext): Pro
       'body',
       'the body must name the node whose replica is overwritten, and the trusted one: {"node": "c", "from": "a"}',
     );
+  // `captured` is the parameter in the route's path.
   const partition = Number(context.captured);
   const comparison = await served.node.rebuild(partition, { ...options, nodeId: node, from });
   return jsonAnswer(200, { node, from, ...comparisonJson(comparison) } satisfies RebuildJson);

@@ -34,11 +34,11 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
   const status = node.status({ fromPartition: Math.max(1, fromPartition), limit });
   const { version, keyRouting, partitions, changes } = node.partitionMap();
   const { state } = status;
-  // A refused node has only the map with which the cluster was formed.
+  // A node that the cluster refuses has only the initial map, which may be outdated.
   const listed = state === 'refused' ? [] : partitions;
   const page = listed.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
-  const ofKeys = state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
-  const ids = ofKeys.map(({ partitionId }) => partitionId);
+  const keyPartitions = state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
+  const ids = keyPartitions.map(({ partitionId }) => partitionId);
   const [{ members }, sizes] = await Promise.all([
     surveyMembers(node, status, context.signal),
     keyCounts?.survey(ids, context.signal),
@@ -50,14 +50,14 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
     keyRouting,
     partitions: page.map((info) => {
       const id = info.partitionId;
-      const found = known.has(id) ? members.get(id) : undefined;
+      const partitionMembers = known.has(id) ? members.get(id) : undefined;
       const json = partitionJson(info, served);
       const isOfService = keyCounts === undefined && json.range !== undefined;
       return {
         ...json,
-        leader: found && node.leaderOf(id),
-        voters: found?.voters,
-        learners: found?.learners,
+        leader: partitionMembers && node.leaderOf(id),
+        voters: partitionMembers?.voters,
+        learners: partitionMembers?.learners,
         keys: sizes?.get(id)?.keyCount,
         bytes: isOfService ? ownBytes.get(id) : sizes?.get(id)?.stateBytes,
       };
@@ -155,7 +155,10 @@ function changeAnswer(
   } satisfies ChangeJson);
 }
 
-/** Programs that read a key-value server assume that every range is a range of its keys. */
+/**
+ * On a key-value server (which has `keyCounts`), the ranges of named machines are hidden: its
+ * clients assume that every range belongs to the key-value store.
+ */
 function partitionJson(
   { partitionId, ...info }: PartitionInfo,
   { keyCounts }: Served,

@@ -154,7 +154,8 @@ function tokenKeyOf({ method, input, key }: AuthorizedCall): string | undefined 
 export function checkAuthorized(admitted: AuthorizedCall): Promise<void> | undefined {
   const { service, caller, method, input } = admitted;
   const kind = method.kind === 'commands' ? 'command' : 'query';
-  // A stream asks again who its caller is, and the same credentials may name another by then.
+  // A stream re-authenticates, and its token may map to another caller id by then. A personal
+  // query, whose answer depends on the caller, must not continue in that case.
   if (caller.id !== method.caller && service.access.personalQueries.has(method.name)) {
     const message = `the answer of ${method.name} is for another caller than the credentials name now; ask again`;
     const details = { reason: 'not-authorized' };
@@ -173,7 +174,7 @@ export function checkAllowed(
   caller.checkService(kind === 'command' ? 'write' : 'read', service.name, key);
   const { authorize } = service.definition;
   if (authorize === undefined) return undefined;
-  const take = (verdict: unknown): undefined => {
+  const checkVerdict = (verdict: unknown): undefined => {
     if (verdict !== true) throw denied(service, 'does not allow this call', 'not-authorized');
   };
   const fail = (error: unknown): never => {
@@ -187,8 +188,8 @@ export function checkAllowed(
   } catch (error) {
     fail(error);
   }
-  if (!isThenable(verdict)) return take(verdict);
-  return timeOf(service).until(Promise.resolve(verdict).then(take, fail), () => {
+  if (!isThenable(verdict)) return checkVerdict(verdict);
+  return timeOf(service).until(Promise.resolve(verdict).then(checkVerdict, fail), () => {
     const message = `authorize of the service "${service.name}" has not decided in ${writeTimeoutMs} ms; nothing was done`;
     const details = { timeoutMs: writeTimeoutMs };
     return new KommanderError(message, { code: 'WAIT_TIMEOUT', details });

@@ -28,7 +28,9 @@ const repetitionsMax = 4;
 
 interface Encoded {
   readonly json: string | Uint8Array;
-  /** Empty for a short answer. */
+  /**
+   * Sent as the cursor, which a reconnecting client returns as `after`. Empty for a short answer.
+   */
   readonly digest: string;
 }
 
@@ -84,8 +86,8 @@ export function checkAnswerSize(answer: unknown): void {
 }
 
 /**
- * What is left of `room` after the fewest characters that the value takes. Counting stops once the
- * rest is negative.
+ * What is left of `budget` after the fewest characters that the value takes. Counting stops once
+ * the rest is negative.
  * @param ancestors the objects that contain the value, by which a cycle is detected
  */
 function charsLeftAfter(value: unknown, budget: number, ancestors: Set<object>): number {

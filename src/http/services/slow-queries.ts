@@ -1,4 +1,4 @@
-// Keeps a client with the node that works on its slow query. Silence would send it to the next
+// Sends keep-alives while a slow query runs. A client that hears nothing fails over to the next
 // node, so the answer begins with the status 202 and empty lines, and ends with the usual JSON. The
 // work ends when the client hangs up.
 
@@ -63,8 +63,8 @@ export async function* beatsUntil(
 ): AsyncGenerator<Uint8Array> {
   const fields = outcome.catch((error: unknown) => {
     if (!isKommanderError(error)) throw error;
-    // A query's own lasting error is a verdict, which another node would repeat. After any other
-    // error, another node may do better.
+    // A permanent error of the query itself is sent as its result, since any node would repeat it.
+    // After any other error, another node may do better.
     const isVerdict = isQueryError(error) && !error.retryable;
     return isVerdict
       ? { result: errorFields(error), isQuery: true }

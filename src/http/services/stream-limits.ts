@@ -1,5 +1,5 @@
-// Quotas that all event streams of an HTTP port share. The last quarter of each limit is kept for
-// callers that have little, so that one caller cannot lock out the others.
+// Quotas that all event streams of an HTTP port share. The last quarter of each limit is reserved
+// for callers that use at most 1% of it, so that one caller cannot lock out the others.
 
 import { KommanderError } from '../../base/errors.ts';
 

@@ -1,7 +1,8 @@
-// One open answer with server-sent events, and the live queries and subscriptions that write to it,
-// which are its sources. For backpressure, a source is asked for its next notice (event) only when
-// the reader is ready for one, so neither many readers nor a slow one make copies pile up. Just
-// before a notice leaves, its caller is checked again.
+// Multiplexes live queries and subscriptions onto one response of server-sent events. Each of them
+// is a source, which `Feeder` represents here. The reader is the client that receives the response.
+// For backpressure, a source is asked for its next notice (event) only when the reader is ready for
+// one, so neither many readers nor a slow one make copies pile up. Just before a notice is sent,
+// the caller's authorization is checked again.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -30,7 +31,7 @@ export interface StreamPort extends Served {
 export interface Feeder {
   readonly id: number;
   readonly byteCount: number;
-  /** Fires some turns after the feeder has left its stream. */
+  /** Aborted after the feeder is removed from its stream, as soon as `pace` allows. */
   readonly ending: AbortController;
   /** Called with each keep-alive. */
   onKeepAlive?: () => void;
@@ -59,13 +60,13 @@ export class Stream {
   readonly authorization: string | undefined;
   readonly #port: StreamPort;
   readonly #context: HttpContext;
-  readonly #holder: string;
+  readonly #budgetHolder: string;
   readonly #onEnd: () => void;
   readonly #feeders = new Map<number, Feeder>();
   /** What the reader has not taken. */
   #queue: Queued[] = [];
   #queuedBytes = 0;
-  /** What the budget counts for the request, and for the part of the queue that could not wait. */
+  /** Charged to the budget: the request's body, and the texts that `write` has queued at once. */
   #bodyBytes = 0;
   #chargedBytes = 0;
   /** The reader waits for the next piece. */
@@ -74,7 +75,7 @@ export class Stream {
   readonly #waiting = new Map<Feeder, () => void>();
   #wake = (): void => {};
   #timer: Timer;
-  #reason: KommanderError | undefined;
+  #endReason: KommanderError | undefined;
   readonly #onClosing = (): void => {
     const message = 'the server is shutting down; continue on another node';
     this.end(new KommanderError(message, { code: 'SERVER_CLOSING' }));
@@ -86,8 +87,8 @@ export class Stream {
     this.#context = context;
     this.#onEnd = onEnd;
     this.authorization = context.headers.authorization;
-    this.#holder = `${context.address()} ${this.authorization}`;
-    port.budget.take('streams', this.#holder, 1);
+    this.#budgetHolder = `${context.address()} ${this.authorization}`;
+    port.budget.take('streams', this.#budgetHolder, 1);
     this.#timer = port.clock.setTimer(keepAliveMs, () => this.#keepAlive());
     for (const signal of [port.closing, context.signal])
       signal.addEventListener('abort', this.#onClosing);
@@ -99,7 +100,7 @@ export class Stream {
    */
   answer(firstText: string, bodyBytes: number): HttpAnswer {
     try {
-      this.#port.budget.take('bytes for streams', this.#holder, bodyBytes);
+      this.#port.budget.take('bytes for streams', this.#budgetHolder, bodyBytes);
     } catch (error) {
       this.end(error);
       throw error;
@@ -115,17 +116,17 @@ export class Stream {
   /** Replaces the feeder of this id. @throws QUEUE_FULL, and what has ended the stream */
   add(id: number, byteCount: number): Feeder {
     const { budget } = this.#port;
-    if (this.#reason !== undefined) throw this.#reason;
+    if (this.#endReason !== undefined) throw this.#endReason;
     this.remove(id);
     if (this.#feeders.size >= streamLimits.sourcesMax) {
       const message = `a stream carries at most ${streamLimits.sourcesMax} live queries and subscriptions; end some`;
       throw new KommanderError(message, { code: 'QUEUE_FULL' });
     }
-    budget.take('live queries and subscriptions', this.#holder, 1);
+    budget.take('live queries and subscriptions', this.#budgetHolder, 1);
     try {
-      budget.take('bytes for streams', this.#holder, byteCount);
+      budget.take('bytes for streams', this.#budgetHolder, byteCount);
     } catch (error) {
-      budget.giveBack('live queries and subscriptions', this.#holder, 1);
+      budget.giveBack('live queries and subscriptions', this.#budgetHolder, 1);
       throw error;
     }
     const feeder = { id, byteCount, ending: new AbortController() };
@@ -138,8 +139,8 @@ export class Stream {
     if (feeder === undefined) return;
     this.#feeders.delete(id);
     this.#waiting.get(feeder)?.();
-    this.#port.budget.giveBack('live queries and subscriptions', this.#holder, 1);
-    this.#port.budget.giveBack('bytes for streams', this.#holder, feeder.byteCount);
+    this.#port.budget.giveBack('live queries and subscriptions', this.#budgetHolder, 1);
+    this.#port.budget.giveBack('bytes for streams', this.#budgetHolder, feeder.byteCount);
     void this.#port.pace().then(() => feeder.ending.abort(removed));
   }
 
@@ -149,8 +150,8 @@ export class Stream {
 
   /** Queues a short text at once. @throws QUEUE_FULL */
   write(text: string, sender?: Sender): void {
-    if (this.#reason !== undefined || (sender && !this.has(sender.feeder))) return;
-    this.#port.budget.take('bytes for streams', this.#holder, text.length);
+    if (this.#endReason !== undefined || (sender && !this.has(sender.feeder))) return;
+    this.#port.budget.take('bytes for streams', this.#budgetHolder, text.length);
     this.#chargedBytes += text.length;
     this.#push({ parts: [text], sender });
   }
@@ -193,15 +194,15 @@ export class Stream {
 
   /** The reason is the last event. What is still queued is dropped. Idempotent. */
   end(reason: unknown): void {
-    if (this.#reason !== undefined) return;
+    if (this.#endReason !== undefined) return;
     const { budget, closing } = this.#port;
-    this.#reason = this.shown(reason);
+    this.#endReason = this.shown(reason);
     this.#timer.cancel();
     closing.removeEventListener('abort', this.#onClosing);
     for (const id of this.#feeders.keys()) this.remove(id);
     this.#takeQueue();
-    budget.giveBack('bytes for streams', this.#holder, this.#bodyBytes);
-    budget.giveBack('streams', this.#holder, 1);
+    budget.giveBack('bytes for streams', this.#budgetHolder, this.#bodyBytes);
+    budget.giveBack('streams', this.#budgetHolder, 1);
     this.#onEnd();
     this.#wake();
   }
@@ -229,7 +230,7 @@ export class Stream {
   }
 
   #takeQueue(): Queued[] {
-    this.#port.budget.giveBack('bytes for streams', this.#holder, this.#chargedBytes);
+    this.#port.budget.giveBack('bytes for streams', this.#budgetHolder, this.#chargedBytes);
     this.#chargedBytes = 0;
     this.#queuedBytes = 0;
     this.#isReaderReady = false;
@@ -243,7 +244,7 @@ export class Stream {
       if (!this.#hasRoom()) return;
       queue();
     }
-    if (this.#queue.length === 0 && this.#reason === undefined)
+    if (this.#queue.length === 0 && this.#endReason === undefined)
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -268,16 +269,16 @@ export class Stream {
 
   async *#pieces(): AsyncGenerator<Uint8Array> {
     try {
-      while (this.#reason === undefined) {
+      while (this.#endReason === undefined) {
         await this.#gather();
-        if (this.#reason === undefined) yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
+        if (this.#endReason === undefined) yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
       }
     } catch (error) {
       this.end(error);
     } finally {
       this.#onClosing();
     }
-    yield Buffer.from(`event: failure\ndata: ${errorBody(this.#reason as KommanderError)}\n`);
+    yield Buffer.from(`event: failure\ndata: ${errorBody(this.#endReason as KommanderError)}\n`);
   }
 }
 

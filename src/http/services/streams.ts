@@ -115,8 +115,8 @@ export async function openOrChange(
   const { stream: streamId, add, remove = [] } = parseStreamRequest(body);
   if (streamId !== undefined) {
     const stream = state.streams.get(streamId);
-    // While a stream lasts, only its own token is checked again. So a change must come with that
-    // same token.
+    // The request adds or removes sources of an open stream. Only the token that opened the stream
+    // is rechecked while it lasts, so a change must come with that same token.
     const isChanged =
       stream !== undefined && stream.authorization === context.headers.authorization;
     if (isChanged) {
@@ -125,6 +125,7 @@ export async function openOrChange(
     }
     return jsonAnswer(200, { isChanged });
   }
+  // Refuses the whole request if this node lacks what the first source names.
   if (add[0] !== undefined) serviceOf(state, add[0]);
   const id = drawNonce();
   const stream = new Stream(state, context, () => state.streams.delete(id));
@@ -248,14 +249,15 @@ async function authorizeSubscription(
   const call = { kind: 'subscription', name: '', input: undefined, key } as const;
   const eventSender: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
   await eventSender.check(caller);
+  // With a `name`, the subscription begins with that query's answer, and events follow it.
   const given = decodeInput(source.input ?? '');
-  const first =
+  const initialQuery =
     name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
   const stateSender: Sender = {
     feeder,
     async check(caller) {
       await eventSender.check(caller);
-      if (first !== undefined) await checkAuthorized({ ...first, caller });
+      if (initialQuery !== undefined) await checkAuthorized({ ...initialQuery, caller });
     },
   };
   const from =
@@ -276,7 +278,7 @@ async function authorizeSubscription(
     const items = state.node.subscribe(service.machine as never, options as never);
     for await (const { event, state: part, cursor } of items as AsyncIterable<Item>) {
       if (event !== undefined && !publicEvents.includes(event.name)) continue;
-      const item = part ? { state: { ...part, answer: combined(first, part.answer) } } : { event };
+      const item = part ? { state: { ...part, answer: combined(initialQuery, part.answer) } } : { event };
       sentCursor = cursor;
       if (part) checkAnswerSize(item);
       await stream.send(part ? stateSender : eventSender, () => [

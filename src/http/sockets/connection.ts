@@ -33,7 +33,7 @@ const violationCode = 1_008;
 export type RequestLine = ClientLine & { 0: 'request' };
 
 export interface SocketConnectionOptions {
-  /** Whether the socket carries all calls, or only one stream. */
+  /** `calls`: the socket carries any request of a client. `streams`: only one event stream. */
   readonly carried: SocketMode;
   readonly limits: HttpLimits;
   /** Headers of the upgrade. They hold for every request, and override the request's own. */
@@ -51,7 +51,7 @@ class OpenRequest {
   readonly clientGone = new AbortController();
   /** Bytes that may be sent. */
   credit: number = socketLimits.windowBytes;
-  /** Its answer lasts until somebody ends it. */
+  /** Its answer is an event stream, which never ends by itself. */
   isEndless = false;
   /** Present while the answer waits for its reader. */
   stall: { readonly sinceMs: number; readonly wake: () => void } | undefined;
@@ -120,7 +120,7 @@ export class SocketConnection {
     const idleMsMax = this.#startedCount === 0 ? headersTimeoutMs : keepAliveTimeoutMs;
     if (this.#openRequests.size === 0 && nowMs - this.#usedMs > idleMsMax) this.drain();
     if (nowMs - this.#pingedMs < pingMs || !this.#isOpen) return;
-    // Pings are counted, and not time, which also passes while this process stands still.
+    // Count pings instead of time, so that a pause of this process is not blamed on the client.
     if (this.#unansweredCount === unansweredPingsMax) {
       this.destroy();
       return;

@@ -1,7 +1,8 @@
 // The WebSockets of one HTTP port: who gets one, what it may carry, and when all of them end. The
 // guard checks each request on a socket as it does over HTTP. But a proxy or middleware in front of
 // the node sees only the upgrade. So wherever such a layer may be what keeps callers out, a socket
-// carries only one stream.
+// carries only one event stream (mode `streams`). Otherwise it carries any request of a client
+// (mode `calls`).
 
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { WebSocketServer } from 'ws';
@@ -133,7 +134,8 @@ export class Sockets {
       };
     if (url !== socketPath)
       throw invalidArgument('path', `a WebSocket is opened at ${socketPath}, without a query`);
-    // A client sends no token with its upgrade, so something in front of the node has added it.
+    // Our client sends no token with its upgrade. If there is one, a proxy or middleware has added
+    // it, and may be checking the callers, so the socket carries no calls.
     const isVouchedFor = chosen === undefined && headers.authorization !== undefined;
     if (isVouchedFor || this.#carriedFor(request, isBehindMiddleware) === 'streams')
       return { carried: 'streams', mayCarry: () => false };

@@ -1,5 +1,5 @@
-// `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table
-// of schemes.
+// Parses `--discovery`, which says how nodes find each other: a scheme, and for most schemes a URL.
+// To add a discovery, add a row to the table of schemes.
 
 import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -12,7 +12,7 @@ import type { Discovery, Endpoint, NodeId } from '../../index.ts';
 import { readWrittenBytes } from '../../net/index.ts';
 import { registrySchemes } from './registry.ts';
 
-/** First members as `--members` names them. */
+/** The cluster's initial members as `--members` names them. */
 export type MemberList = Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
 
 interface DiscoveryScheme {
@@ -31,7 +31,7 @@ const discoverySchemes: Readonly<Record<string, DiscoveryScheme>> = {
   ...Object.fromEntries(
     Object.entries(registrySchemes).map(([name, { form, make }]) => [
       name,
-      { form, make: (url: URL) => make(url, (path) => readLines(path, plainLines)[0] ?? '') },
+      { form, make: (url: URL) => make(url, (path) => readLines(path, decodedLines)[0] ?? '') },
     ]),
   ),
 };
@@ -126,16 +126,18 @@ function readLines(
 }
 
 /**
- * Secrets of multicast: the first one signs, a second one is still accepted. Older nodes read any
- * file as UTF-8, and all nodes have to read the same secrets: only files that those nodes cannot
- * use are decoded by their byte order mark.
+ * Secrets of multicast: the first one signs, a second one is still accepted. All nodes must derive
+ * the same secrets from one file, and earlier releases always read it as UTF-8. So UTF-8 is tried
+ * first. Only if that gives a secret that is too short, which those releases refuse, is the
+ * encoding taken from the byte order mark.
  */
 export function secretLines(bytes: Uint8Array): readonly string[] {
   const lines = linesOf(Buffer.from(bytes).toString());
-  return lines.every((line) => line.length >= secretCharsMin) ? lines : plainLines(bytes);
+  return lines.every((line) => line.length >= secretCharsMin) ? lines : decodedLines(bytes);
 }
 
-function plainLines(bytes: Uint8Array): readonly string[] {
+/** The non-empty lines of a file, in the encoding that its byte order mark indicates. */
+function decodedLines(bytes: Uint8Array): readonly string[] {
   return linesOf(decodeAsciiFile(bytes));
 }
 

@@ -48,7 +48,7 @@ export interface OptionSources {
   /** Flags as given, by camelCase name; `config` among them. */
   readonly flags: Readonly<Record<string, string | boolean | undefined>>;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** For a command that can only prepare a listed first member. */
+  /** Makes `--members` required, for a command that can only prepare an initial member. */
   readonly needsMembers?: true;
   /** Reads the config file; default: the file system. */
   readonly readText?: (path: string) => string;
@@ -165,7 +165,8 @@ function validateCombinations(
     const problem = `${flagOf(name)} has no effect without --backup-to`;
     throw badOptions([{ name, problem }], help);
   }
-  // The variables also serve the commands that read a backup.
+  // Without `--backup-to`, these options are tolerated as environment variables, because the
+  // commands that read a backup use the same variables.
   for (const name of options.backupTo === undefined ? Object.keys(backupAccessTable) : []) {
     if ((given.get(name)?.origin ?? variableOf(name)) === variableOf(name)) continue;
     const problem = `${flagOf(name)} has no effect without --backup-to`;

@@ -335,7 +335,7 @@ function membersProblem(list: MemberList): string | undefined {
   for (const [id, each] of isIdList(list) ? [] : Object.entries(list)) {
     const problem = endpointProblem(each);
     if (problem !== undefined) return `of ${id}, ${problem}`;
-    // Names of hosts are the same in capitals.
+    // Host names are case-insensitive.
     if (endpoints.has(each.toLowerCase())) return `${each} is there twice`;
     endpoints.add(each.toLowerCase());
   }

@@ -220,8 +220,8 @@ export async function runServe(
     const startMs = start.waitReason === undefined ? startMsMax : 0;
     const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMs);
     log.observer({ level: 'info', name: 'server-closed', fields: { isOrderly } });
-    // Before it was ready, this process had acknowledged nothing: a long restore may end as in a
-    // power failure.
+    // A process that was never ready has acknowledged nothing, so it is no failure if it stops
+    // abruptly, for example during a long restore.
     return isOrderly || !isReady ? 0 : 1;
   } finally {
     await endsWithin(log.flush(), flushMsMax);

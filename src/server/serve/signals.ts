@@ -24,8 +24,8 @@ export function takeSignals(): void {
 
 /** Ends `takeSignals` as soon as another copy of the package handles a signal, and no sooner. */
 export function yieldSignals(): void {
-  // The event comes before the new handler is added, and Node.js stops watching a signal whose last
-  // handler goes.
+  // Removal is deferred: `newListener` fires before the new handler is added, and Node.js stops
+  // watching a signal when its last handler is removed.
   process.on('newListener', (name: string) => {
     if (process.listeners(name as NodeJS.Signals).includes(endEarly))
       queueMicrotask(() => process.off(name, endEarly));

@@ -81,12 +81,14 @@ export function fitDirectory(
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
   const [changed] = lines.flatMap((line) => {
     const [name, version, digest, build] = line.split(' ');
-    const now = present.find((each) => each.name === name);
-    // The node switches to any other build. The first one stands for the code before it was frozen.
-    if (now?.build !== undefined && now.build !== build && (build !== undefined || !now.isFirst))
+    const current = present.find((each) => each.name === name);
+    // Finds a service whose stored state no longer fits. A different frozen build is no problem,
+    // because the node migrates to it. The exception is a service's first build: it counts as the
+    // code from before it was frozen, so its shape is compared.
+    if (current?.build !== undefined && current.build !== build && (build !== undefined || !current.isFirst))
       return [];
-    if (digest === undefined || (now !== undefined && now.version > Number(version))) return [];
-    return now?.version === Number(version) && now.digest === digest ? [] : name;
+    if (digest === undefined || (current !== undefined && current.version > Number(version))) return [];
+    return current?.version === Number(version) && current.digest === digest ? [] : name;
   });
   if (changed !== undefined) {
     let count = 1;

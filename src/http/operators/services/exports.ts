@@ -32,9 +32,10 @@ export interface ExportSection {
 export async function exportRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const fields = { service: someText, table: someText, partition: someNumber };
   const asked = await optionsOf(context, fields);
-  // A caller who leaves ends the stream, which must still be able to end its cursor.
-  const lasting = { ...asked, signal: served.closing };
-  return await withStatement(served, lasting, async (statement) => {
+  // Not the request's signal: after the caller disconnects, the stream must still be able to close
+  // its database cursor.
+  const scopeUntilClose = { ...asked, signal: served.closing };
+  return await withStatement(served, scopeUntilClose, async (statement) => {
     const { tools, version, partitions } = statement;
     const shape = asked.table === undefined ? null : tools.shapeOf(version, asked.table);
     const head: ExportHead = {
@@ -59,15 +60,17 @@ async function* linesOf(statement: Statement, head: ExportHead): AsyncGenerator<
     for (const [at, partition] of partitions.entries()) {
       let count = 0;
       for await (const piece of tools.exportPartition(version, partition, scope)) {
-        // The first piece has fixed the state. The read of the second has made this node's map at
-        // least as new as that state, and what happens later does not change it.
+        // Check for a split or merge once, at the second chunk. The first chunk has pinned the
+        // state that is exported, and reading the second has made this node's map at least as new
+        // as that state.
         if (++count === 2) checkRange(statement, at);
         if (piece.byteLength > 0) yield piece;
       }
     }
     yield Buffer.from('{"isComplete":true}\n');
   } catch (error) {
-    // The last page may have ended within a line. No line has a NUL, which tells the reader.
+    // The last page may have ended within a line. A NUL occurs in no line, so it marks where the
+    // error begins.
     yield Buffer.from(`\0${errorBody(clientError(error))}`);
   }
 }

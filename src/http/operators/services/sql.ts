@@ -178,7 +178,7 @@ export async function withStatement(
   };
   try {
     await access.keys.whenPlaced({ signal });
-    for (let round = 1; ; round++) {
+    for (let attempt = 1; ; attempt++) {
       const all = access.keys.ranges();
       const ranges = rangesAmong(all, request.partition);
       try {
@@ -187,7 +187,7 @@ export async function withStatement(
         if (JSON.stringify(access.keys.ranges()) === JSON.stringify(all)) return answer;
         throw partitionBusyError(ranges[0]?.partitionId ?? 0, 'it is being split or merged');
       } catch (error) {
-        if (!isKommanderError(error, 'PARTITION_BUSY') || round === attemptsMax) throw error;
+        if (!isKommanderError(error, 'PARTITION_BUSY') || attempt === attemptsMax) throw error;
       }
     }
   } finally {
@@ -208,11 +208,12 @@ async function partitionsOf(
 ): Promise<Pick<SqlReading, 'version' | 'partitions'>> {
   const { versions } = access;
   const partitions: SqlPartition[] = [];
-  let number = 0;
+  let commonVersion = 0;
   for (const { partitionId, fromHash } of ranges) {
+    // All partitions must be in one version of the service. One that reports 0 is not queried.
     const route = access.keys.routeAt(fromHash);
     const { version } = await versionAt(access, route, { signal });
-    number ||= version;
+    commonVersion ||= version;
     const ask = async (input: SqlRequest): Promise<SqlPage> => {
       const limit = 'timeoutMs' in input && { timeoutMs: Math.max(0, input.timeoutMs) + graceMs };
       const page = await runOperatorQuery<SqlPage>(
@@ -220,16 +221,16 @@ async function partitionsOf(
         { route, name: sqlCall, input },
         { signal, ...limit },
       );
-      if (page.version === number) return page.value;
+      if (page.version === commonVersion) return page.value;
       throw partitionBusyError(partitionId, 'it is switching to another version');
     };
-    if (version !== 0 && version !== number)
+    if (version !== 0 && version !== commonVersion)
       throw partitionBusyError(partitionId, 'its partitions are in different versions');
     partitions.push({ partitionId, ask: version === 0 ? undefined : ask });
   }
-  const version = number === 0 ? versions.newest : findVersion(versions, number);
+  const version = commonVersion === 0 ? versions.newest : findVersion(versions, commonVersion);
   if (version !== undefined) return { version, partitions };
-  throw invalidArgument('service', `this node lacks version ${number} of the service; ask another`);
+  throw invalidArgument('service', `this node lacks version ${commonVersion} of the service; ask another`);
 }
 
 function partitionBusyError(partitionId: number, reason: string): KommanderError {

@@ -16,7 +16,9 @@ import { readLease, releaseKeys } from './calls.ts';
 export const sweepMs = 200;
 /** The pause grows by this for each lease, so that sweeps take a small share of the time. */
 const msPerLease = 0.05;
-/** Milliseconds that a partition may hold up a sweep, once. */
+/**
+ * The timeout of a sweep's calls. A partition that fails one is skipped for the rest of the sweep.
+ */
 export const answerMsMax = 1_000;
 
 export interface SweepContext {
@@ -54,7 +56,10 @@ export function startSweeping(context: SweepContext): void {
   signal.addEventListener('abort', () => timer.cancel());
 }
 
-/** Several partitions share a page, and so the queries for their leases. */
+/**
+ * Collects the leases of all partitions that this node leads into pages, so that they share
+ * queries.
+ */
 async function sweep(state: Sweep): Promise<void> {
   const { node, machines, failed, signal } = state;
   const page: Attachment[] = [];
@@ -75,6 +80,7 @@ async function sweep(state: Sweep): Promise<void> {
 async function sweepPage(state: Sweep, page: readonly Attachment[]): Promise<void> {
   const { node, clock, failed, signal } = state;
   state.leaseCount += page.length;
+  // A lease's home is the partition that its id is routed to, which knows whether it has ended.
   const byHome = Map.groupBy(page, ({ lease }) => node.partitionOf(lease));
   const ask = async (homeId: PartitionId, attachments: readonly Attachment[]): Promise<void> => {
     const leases = attachments.map(({ lease }) => lease);

@@ -43,7 +43,8 @@ export async function writeGroup(
 }
 
 /**
- * The keys need no check once the range has a later version, because nothing is written then.
+ * Checks that all keys are in the group's range. If this node's map has a later range version, no
+ * check is needed: the leader then writes nothing, and returns only a cached result.
  * @throws PARTITION_MOVED
  */
 function checkRange(

@@ -82,7 +82,10 @@ export function parseGroup(fields: Readonly<Record<string, unknown>>): Group {
   );
 }
 
-/** A lease that ends between two attempts would hide that the first one has taken effect. */
+/**
+ * Puts with a lease are excluded: if the lease ended between two attempts, the retry would fail
+ * although the first attempt took effect.
+ */
 function mayBeGrouped(operation: Operation): boolean {
   return (
     operation.op !== 'get' && !('idempotencyKey' in operation) && operation.lease === undefined

@@ -50,7 +50,7 @@ async function statesOf(
   const ranges = store.leaders.ranges();
   try {
     return await node.route(firstKey).read((partitionId) => {
-      // The route follows only the first key through a split.
+      // After a split, the route leads to the first key's partition, which may lack the other keys.
       if (store.leaders.ranges() !== ranges) return undefined;
       const machine = must(machines.get(partitionId), 'a replica has a state machine');
       return keys.map((key) => ({ partitionId, stored: machine.get(key) }));

@@ -1,7 +1,8 @@
-// Writes with `If-Match` or `If-None-Match`. The log decides every condition, but its commands
-// compare only one version. So a condition that several versions satisfy is first tested against
-// the key's version, and the write then demands that version. If another write came between, the
-// refusal names the new version, and the condition is tested against that version in turn.
+// Writes with `If-Match` or `If-None-Match`. Conditions are evaluated when the entry is applied,
+// but a command can compare only one version (`ifIndex`, the log index of the key's last write). So
+// a condition that several versions satisfy is first tested against the key's version, and the
+// write then demands that version. If another write came between, the refusal names the new
+// version, and the condition is tested against that version in turn.
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
@@ -17,7 +18,7 @@ import type { KeyWriter } from './state.ts';
 
 /** The most writes that one request attempts after its test. */
 export const conditionalWritesMax = 64;
-/** No key reaches the 2^32 versions from here on. */
+/** No key ever reaches this version or the 2^32 above it, so a condition on one always fails. */
 const unreachedVersion = Number.MAX_SAFE_INTEGER - 2 ** 32;
 
 export interface ConditionalWrite {
@@ -45,15 +46,15 @@ export async function writeConditionally(
   const versions = satisfyingVersions(write);
   if (versions?.length === 1)
     return await writeKey(writer, { ...command, ifIndex: versions[0] }, options);
-  const test = await writeKey(writer, versionProbeOf(write), options);
-  if (versionToDemand(write, test) === undefined) return test;
+  const probe = await writeKey(writer, versionProbeOf(write), options);
+  if (versionToDemand(write, probe) === undefined) return probe;
   return await withKeyHeld(writer, command.key, async () => {
-    let commit = test;
+    let commit = probe;
     for (let step = 1; ; step++) {
       const ifIndex = versionToDemand(write, commit);
       if (ifIndex === undefined) return commit;
-      // Every retry of the request ends at the same step, so a new idempotency key is needed.
-      // After the deadline, another retry may have got further.
+      // Out of steps: a retry would replay the same cached steps, so it needs a new idempotency
+      // key. Out of time: the same request can be sent again, and continues where this one stopped.
       if (step > conditionalWritesMax)
         throw contentionError('try again, with a new Idempotency-Key if it has one');
       if (systemClock.monotonicMs() > deadlineMs)

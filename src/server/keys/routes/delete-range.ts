@@ -38,7 +38,8 @@ export async function deleteKeys(
   options: WriteOptions,
 ): Promise<Deleted> {
   const stepsMax = deleteStepsMax[options.idempotencyKey === undefined ? 'plain' : 'repeatable'];
-  // After a split or merge, the entry of a repeated step has another `endHash`.
+  // Recognize a retry by the request and not by the entry, whose `endHash` changes after a split or
+  // merge.
   const request = JSON.stringify([range.prefix, range.from, range.before, cursor]);
   const fingerprint = { _fingerprint: Buffer.from(request) };
   let [deleted, hash] = [0, cursor];
@@ -60,8 +61,8 @@ export async function deleteKeys(
 }
 
 /**
- * A write to a named partition takes effect only while the partition has the range that the map
- * shows.
+ * Runs one step in the partition that owns `hash`. The write takes effect only while that partition
+ * has the range that this node's map shows, so it is retried after a split or merge.
  */
 async function deleteAt(
   writer: KeyWriter,
@@ -70,7 +71,7 @@ async function deleteAt(
   options: WriteOptions,
 ): Promise<RangeDeleteResult> {
   const { node } = writer;
-  for (let moves = 0; moves < movesMax; moves++) {
+  for (let attempt = 0; attempt < movesMax; attempt++) {
     const owner = writer.leaders.ownerOf(hash);
     const { partitionId, endHash } = owner;
     const hasMoved = (): boolean =>
@@ -89,7 +90,10 @@ async function deleteAt(
   throw tooManyMovesError(writer.leaders.ownerOf(hash).partitionId);
 }
 
-/** A read waits until the map knows of the split or merge. If it fails, the map tells why. */
+/**
+ * Waits until this node's map shows the split or merge, by making an empty read. Its errors are
+ * ignored, because the caller checks the map afterwards.
+ */
 async function awaitMap(
   node: KommanderNode,
   { partitionId }: Owner,

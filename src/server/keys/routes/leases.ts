@@ -30,6 +30,7 @@ export async function grantLease(store: ServedKeys, context: HttpContext): Promi
 export async function renewLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);
+  // A partition that is still at version 1 of the state machine has no leases.
   if (!(await hasSwitched(store, lease, context))) throw leaseNotFound();
   return answerOf(store, lease, await write(store, { kind: 'renew', lease }, context));
 }
@@ -40,7 +41,7 @@ export async function getLease(store: ServedKeys, context: HttpContext): Promise
   return answerOf(store, lease, state);
 }
 
-/** Idempotent. If it fails after its first step, the sweeps delete the keys. */
+/** Idempotent. If it fails after the lease has ended, the background sweep deletes the keys. */
 export async function revokeLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);

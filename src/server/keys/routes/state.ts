@@ -22,7 +22,9 @@ export interface KeyWriter {
    * resolves when the last such write of its key is done.
    */
   readonly heldKeys: Map<string, Promise<unknown>>;
-  /** The partitions that are known to take the commands of version 2. */
+  /**
+   * The partitions that are known to be at version 2 of the state machine (`extended-writes.ts`).
+   */
   readonly switched: Set<PartitionId>;
   /** The server's own sessions that no write uses now. */
   readonly idleSessions: { idempotencyKey: string; sequence: number }[];

@@ -1,7 +1,7 @@
-// Routes a transaction to the one partition that has all its keys. The write is pinned to the
-// version of the range in which the keys were found together, so a split cannot come between that
-// check and the log. If the keys are now in different partitions, a retry still gets the result of
-// its first attempt.
+// Routes a transaction to the one partition that has all its keys. Every split or merge raises a
+// partition's range version. The write is conditional on the range version at which the keys were
+// found together, so a split cannot come between that check and the log. If the keys are now in
+// different partitions, a retry still gets the result of its first attempt.
 
 import { encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -26,31 +26,34 @@ export function commitTransaction(
     step.kind === 'put' ? (step.lifetime ?? []) : [],
   );
   const mayBeRetry = options.idempotencyKey !== undefined;
-  const [key = '', ...others] = keysOf(transaction);
-  const versionNow = (): number =>
+  const [key = '', ...otherKeys] = keysOf(transaction);
+  const currentRangeVersion = (): number =>
     writer.leaders.ranges().get(node.partitionOf(key))?.rangeVersion ?? 0;
   return withSession(writer, options, async (sessionOptions) => {
-    for (let moves = 0; moves < movesMax; moves++) {
-      const [partitionId, version] = [node.partitionOf(key), versionNow()];
-      const keyElsewhere = others.find((other) => node.partitionOf(other) !== partitionId);
+    for (let attempt = 0; attempt < movesMax; attempt++) {
+      const [partitionId, rangeVersion] = [node.partitionOf(key), currentRangeVersion()];
+      const keyElsewhere = otherKeys.find((other) => node.partitionOf(other) !== partitionId);
+      // Keys in two partitions are an error, unless an earlier attempt committed before a split.
+      // That is possible only if the range has changed, and the partition already accepts
+      // transactions (it has switched to version 2 of the state machine).
       if (
         keyElsewhere === undefined ||
-        (mayBeRetry && version > 0 && (await hasSwitched(writer, key, options)))
+        (mayBeRetry && rangeVersion > 0 && (await hasSwitched(writer, key, options)))
       ) {
-        // With an outdated range version, nothing is written: the leader only looks for a cached
-        // result.
-        const pinned = {
+        // If the keys are apart, pass an outdated range version on purpose: the leader then writes
+        // nothing, and returns only the cached result of an earlier attempt, if there is one.
+        const pinnedOptions = {
           ...sessionOptions,
-          ifRangeVersion: keyElsewhere === undefined ? version : version - 1,
+          ifRangeVersion: keyElsewhere === undefined ? rangeVersion : rangeVersion - 1,
         };
-        const puts = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
-        const commit = await writePuts(writer, puts, pinned).catch(ignoreOutdatedRange);
+        const command = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
+        const commit = await writePuts(writer, command, pinnedOptions).catch(ignoreOutdatedRange);
         if (commit !== undefined) return commit;
       } else {
         // This read brings the node's map up to date, in case that it has missed a merge.
         await queryKey(node, key, options.signal ? { signal: options.signal } : {});
       }
-      if (keyElsewhere !== undefined && versionNow() === version)
+      if (keyElsewhere !== undefined && currentRangeVersion() === rangeVersion)
         throw crossPartition(node, key, keyElsewhere);
     }
     throw tooManyMovesError(node.partitionOf(key));

@@ -75,7 +75,8 @@ async function writeCommand(
   const headers = repeated ? { ...hints, 'idempotent-replayed': 'true' } : hints;
   const index = versionOf(key, commit);
   if (typeof index !== 'number') {
-    // The headers do not count where the answer without them is an error (RFC 9110 §13.2.1).
+    // Deleting a missing key is 404 even with `If-Match`: preconditions are ignored where the
+    // request would fail without them (RFC 9110 §13.2.1).
     const isAbsent = operation === 'delete' && !ifIndex && index.details.presentIndex === 0;
     return { ...errorAnswer(isAbsent ? keyNotFound(key, partition) : index), headers };
   }

@@ -8,7 +8,10 @@ import { type HttpAnswer, parseChoice, parseQuery, type RequestHead } from '../.
 import { failureEvent } from '../watch/events.ts';
 import type { ServedKeys } from './state.ts';
 
-/** Enough for the revision of the largest cluster, which no header could hold. */
+/**
+ * A revision is the cursor from which a watch resumes. That of the largest cluster is too long for
+ * a header, so a POST sends it as a body of up to this size.
+ */
 const revisionBytesMax = 1_048_576;
 
 /** `x-accel-buffering` keeps nginx from collecting the events. */

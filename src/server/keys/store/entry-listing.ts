@@ -20,7 +20,7 @@ import {
 } from './requests.ts';
 import type { FoundValue } from './stored-value.ts';
 
-/** Hashes do not divide keys quite evenly. */
+/** A partition is asked for a little more than its share, because hashing spreads keys unevenly. */
 const shareFactor = 1.25;
 const spareCount = 8;
 const spareBytes = 2_048;
@@ -71,14 +71,14 @@ export async function listEntries(
         ({ partitionId, range, rangeVersion }) => range && [partitionId, rangeVersion],
       )
       .join(' ');
-  for (let round = 1; ; round++) {
+  for (let attempt = 1; ; attempt++) {
     const rangesAtStart = ranges();
     const [outcome] = await Promise.allSettled([fillPage({ node, selection, read })]);
     if (ranges() === rangesAtStart) {
       if (outcome.status === 'rejected') throw outcome.reason;
       return outcome.value;
     }
-    if (round === movesMax) throw tooManyMovesError(0);
+    if (attempt === movesMax) throw tooManyMovesError(0);
   }
 }
 
@@ -101,7 +101,10 @@ async function fillPage(listing: Listing): Promise<EntryPage> {
     for (const entry of answer.entries) entries.push({ ...entry, partitionId });
     if (answer.next !== undefined) nextKeys.set(partitionId, answer.next);
   });
-  /** A key of the range that does not fit into the page. */
+  /**
+   * The page's exclusive upper bound: the lowest key that is known not to fit. The loop asks a
+   * partition again, for a full page, while one has left out a key below this bound.
+   */
   let end: string | undefined;
   for (;;) {
     entries.sort(byKey);

@@ -32,9 +32,9 @@ import {
 /** The version of the machine that takes these commands, and their first byte. */
 export const extendedVersion = 2;
 
-/** The conditions of a transaction, and the operations of each of its branches. */
+/** The most conditions of a transaction, and the most steps in each of its branches. */
 export const transactionItemsMax = 128;
-/** The keys that one entry changes. */
+/** The most keys that one entry changes. */
 export const entryChangesMax = 1_000;
 
 export const comparisons = ['equal', 'notEqual', 'less', 'greater'] as const;

@@ -27,10 +27,14 @@ import { digestOf } from './table/totals.ts';
 
 /**
  * The first letter of a record's name. `key` and `lease` records describe what can expire (a
- * subject). The others are indexes: of the keys by lease, and of the subjects by deadline.
+ * subject). The others are indexes: `attachment` of the keys by lease, and `timer` of the subjects
+ * by deadline. Records reuse the fields of a stored value: a subject has its deadline in `index`
+ * and its time to live in `term`, and a leased key has the lease's id in `value`.
  */
 const kinds = { attachment: 'a', key: 'k', lease: 'l', timer: 't' } as const;
-/** A time in base 36, so that the order of the timers' names is that of their times. */
+/**
+ * Digits of the deadline in a timer's name, in base 36. The fixed width makes names sort by time.
+ */
 const timeLength = 9;
 /** Sorts after the name of every timer. */
 const timersEnd = 'u';
@@ -42,12 +46,15 @@ export class Lifetimes {
   readonly records = new MovingTable();
   #time: LogTime = { ...noTime };
   /**
-   * No timer has an earlier name. Without it, each search during a move would pass over all timers
-   * that have fired.
+   * A lower bound of the timers' names, where searches begin. Without it, each search during a move
+   * would pass over all timers that have fired.
    */
   #firstTimer: string = kinds.timer;
 
-  /** The time matters only to timers. So a partition without any forgets a clock that was wrong. */
+  /**
+   * The partition's log time, derived from the timestamps of entries. Only timers need it, so it is
+   * reset when there are none, which discards the effect of a wrong clock.
+   */
   get time(): LogTime {
     return this.#firstDueMs() === undefined ? { ...noTime } : { ...this.#time };
   }
@@ -222,9 +229,10 @@ export function recordRange(range: Pick<KeyRange, 'has'>): Pick<KeyRange, 'has'>
 }
 
 /**
- * The time after a merge. The later of the two may be standing still ahead of clocks that were set
- * back, and would end the other side's keys early. So the earlier one counts, as far as such a
- * standstill can explain the difference. If it is only old, the next entry brings it up to date.
+ * The log time after a merge. Log time stands still when the clocks are set back, so the later of
+ * the two times may be ahead of the clocks, and would expire the other partition's keys early. So
+ * the earlier time is used, but at most `standstillMsMax` before the merged one. If it is merely
+ * stale, the next entry advances it.
  */
 function joinedTime(one: LogTime, other: LogTime): LogTime {
   const merged = mergedTime(one, other);

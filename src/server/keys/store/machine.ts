@@ -107,10 +107,13 @@ interface WatchHooks {
   answer(request: Uint8Array): Uint8Array;
 }
 
-/** A move of so many keys takes about a tenth of a second. */
+/** A digest waits for a move with at most this many keys left, about a tenth of a second. */
 export const awaitedKeysMax = 50_000;
 
-/** The timers that one step fires, in a few milliseconds. Logs are replayed by this rule. */
+/**
+ * The most timers that one `fire` entry fires, in a few milliseconds. Replay of existing logs
+ * depends on this number.
+ */
 export const firedMax = 512;
 
 export class KeyValueMachine implements StateMachine {
@@ -123,12 +126,15 @@ export class KeyValueMachine implements StateMachine {
    */
   #restoring: Promise<void> | undefined;
   /**
-   * A merge brings keys from a log that may be longer. Until this log has caught up, versions count
-   * on from here instead of being log indexes, so that those of a key never repeat. Otherwise 0.
-   * Part of the replicated state.
+   * A key's version is normally a log index. But a merge brings keys from another log, whose
+   * indexes may be higher. Until this log has caught up, versions count up from this floor instead,
+   * so that a key's version never repeats. Otherwise it is 0. Part of the replicated state.
    */
   #versionFloor = 0;
-  /** Part of the replicated state. It never goes back: a merge takes the later of two versions. */
+  /**
+   * 1, or 2 once extended commands (transactions, leases, range deletes) are in use. Part of the
+   * replicated state. It never goes back: a merge takes the later of two versions.
+   */
   #machineVersion = 1;
   #writeCount = 0;
   #sample: { readonly keys: string[]; readonly count: number } | undefined;
@@ -163,7 +169,7 @@ export class KeyValueMachine implements StateMachine {
   /** @throws MALFORMED_COMMAND an entry is not a command; the replica stops */
   apply(entries: readonly CommittedEntry[]): readonly AnyResult[] {
     return entries.map((entry) => {
-      if (entry.type !== commandEntryType) return this.#applyStep(entry);
+      if (entry.type !== commandEntryType) return this.#applyServiceStep(entry);
       if (isExtended(entry.data)) return this.#applyExtended(decodeExtended(entry.data), entry);
       return this.#applyCommand(decodeCommand(entry.data), entry);
     });
@@ -215,7 +221,7 @@ export class KeyValueMachine implements StateMachine {
    * differs, so does the next version.
    */
   stateDigest(): Uint8Array | Promise<Uint8Array> | undefined {
-    // Writes wait for the digest.
+    // Writes are blocked until the digest is ready, so do not wait for a long move.
     if (this.#tables.some(({ move }) => (move?.restKeyCount ?? 0) > awaitedKeysMax))
       return undefined;
     const keys = this.#keys.whenWhole(({ totals }) => digestOf(totals));
@@ -366,8 +372,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Takes no longer for many keys than for few. The source shares its table, from which a move
-   * copies the keys.
+   * The time that this takes does not depend on the number of keys. The source shares its table,
+   * from which a move copies the keys.
    */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
@@ -437,8 +443,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   #applyExtended(command: ExtendedCommand, entry: CommittedEntry): AnyResult {
-    // The caller may have waited for the version switch of another partition, which had just handed
-    // the key over to this one.
+    // An extended command itself switches the machine to version 2. The caller may have switched
+    // only another partition, which then handed the key over to this one in a split or merge.
     this.#machineVersion = extendedVersion;
     if (command.kind === 'transaction') {
       this.#noteWrite(keysOf(command)[0] ?? '');
@@ -472,7 +478,7 @@ export class KeyValueMachine implements StateMachine {
     return { outcome: 'lease', state: this.#lifetimes.leaseOf(lease) };
   }
 
-  #applyStep(entry: CommittedEntry): undefined {
+  #applyServiceStep(entry: CommittedEntry): undefined {
     const step = serviceStepOf(entry);
     if (step === undefined) throw foreignEntry(entry);
     if (step.kind === 'switch') this.#machineVersion = extendedVersion;

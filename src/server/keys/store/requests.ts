@@ -76,7 +76,9 @@ type Request =
   | { readonly kind: 'leases'; readonly leases: readonly string[] }
   /** Whether the partition has keys of a lease. */
   | { readonly kind: 'attached'; readonly lease: string }
-  /** Whether the partition has version 2. */
+  /**
+   * Whether the partition has switched to version 2 of the state machine (`extended-command.ts`).
+   */
   | { readonly kind: 'switched' };
 
 export const requestCodec: Codec<Request> = versioned(
@@ -116,7 +118,8 @@ const expiryCodec: Codec<Expiry | undefined> = {
 const storedCodec = record<StoredValue>({ index: whole, term: whole, value: block });
 
 /**
- * An expiry follows only if there is one: earlier releases ask too, but never encounter such a key.
+ * The expiry is appended only if the key has one. Earlier releases decode this answer too, but keys
+ * that expire exist only once all nodes are upgraded.
  */
 export const valueCodec: Codec<FoundValue | undefined> = optional({
   write(writer, found) {

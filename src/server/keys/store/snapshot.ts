@@ -1,10 +1,11 @@
 // Snapshots of a key-value machine: writes its state in chunks while writes to it continue, and
 // reads it back from chunks of any length. Format: version (u8), three zero bytes, number of keys
 // (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the
-// value; CRC-32 of everything before it (u32). Version 2 is written only with a version floor
-// (varint), which follows the number of keys. Version 3 is that of a machine of version 2, and
-// always has the floor, then the two numbers of its time and the count of the records of
-// `lifetimes.ts` (varints). Those records follow the keys, in the same form.
+// value; CRC-32 of everything before it (u32). Format 2 adds the version floor (varint; the lower
+// bound of new key versions after a merge) after the number of keys, and is written only if that
+// floor is not 0. Format 3 is written once the state machine is at its version 2. It always has the
+// floor, then the two numbers of the log time and the count of the expiry records of `lifetimes.ts`
+// (varints). Those records follow the keys, in the same form.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
@@ -59,8 +60,9 @@ export function stateSnapshot(
 }
 
 /**
- * A snapshot of the state at the moment of its first chunk. That chunk is empty and comes at once,
- * because a node applies no entries while it waits for the first chunk.
+ * A snapshot while a move (the background copy after a split or merge) is under way. It has the
+ * state at the moment of its first chunk. That chunk is empty and comes at once, because a node
+ * applies no entries while it waits for the first chunk.
  */
 async function* moveSnapshot(
   tables: readonly (KeyTable | TableMove)[],
@@ -100,7 +102,7 @@ function* chunksOf(views: readonly TableView[], head: StateHead): Generator<Uint
   yield first;
   for (const view of views) {
     for (let chunk = view.nextPiece(); chunk; chunk = view.nextPiece()) {
-      // The CRC of a buffer without memory is 0, whatever it should continue.
+      // For an empty buffer, `crc32` may return 0 instead of the running checksum.
       if (chunk.byteLength > 0) checksum = crc32(chunk, checksum);
       yield chunk;
     }
@@ -139,11 +141,11 @@ class StateReader {
   #lifetimeCount = 0;
   #head: StateHead = { versionFloor: 0, machineVersion: 1, time: { timeMs: 0, leadMs: 0 } };
   /** Bytes that arrived and were not read yet. */
-  #rest: Uint8Array[] = [];
-  #restBytes = 0;
+  #unread: Uint8Array[] = [];
+  #unreadBytes = 0;
   /**
-   * The rest is read again when it has this many bytes: otherwise every chunk of a long record
-   * would copy it.
+   * Parsing is retried only once this many bytes are buffered. Otherwise every chunk of a long
+   * record would copy the whole buffer again.
    */
   #wantedBytes = 0;
   #pushedBytes = 0;
@@ -160,18 +162,18 @@ class StateReader {
     const bodyBytes = Math.max(0, Math.min(chunk.byteLength, this.#bodyBytes - this.#pushedBytes));
     if (bodyBytes > 0) this.#checksum = crc32(chunk.subarray(0, bodyBytes), this.#checksum);
     this.#pushedBytes += chunk.byteLength;
-    this.#restBytes += chunk.byteLength;
+    this.#unreadBytes += chunk.byteLength;
     const isLast = this.#pushedBytes >= this.#bodyBytes;
-    const isReadNow = isLast || this.#restBytes >= this.#wantedBytes;
+    const isReadNow = isLast || this.#unreadBytes >= this.#wantedBytes;
     // The next chunk may overwrite this one.
-    this.#rest.push(isReadNow ? chunk : new Uint8Array(chunk));
-    if (isReadNow) this.#readRest();
+    this.#unread.push(isReadNow ? chunk : new Uint8Array(chunk));
+    if (isReadNow) this.#parseUnread();
   }
 
-  #readRest(): void {
-    const rest = Buffer.concat(this.#rest);
-    const footInRest = Math.max(0, this.#pushedBytes - this.#bodyBytes);
-    const reader = new ByteReader(rest, 0, Math.max(0, rest.byteLength - footInRest));
+  #parseUnread(): void {
+    const rest = Buffer.concat(this.#unread);
+    const footerBytesReceived = Math.max(0, this.#pushedBytes - this.#bodyBytes);
+    const reader = new ByteReader(rest, 0, Math.max(0, rest.byteLength - footerBytesReceived));
     const isKnown = [plainFormat, floorFormat, extendedFormat].includes(rest[0] ?? 0);
     if (this.#keyCount === undefined && reader.remaining > 0 && !isKnown)
       throw new MalformedBytesError(`unknown version ${rest[0]}`);
@@ -183,8 +185,8 @@ class StateReader {
     }
     // No valid record is this long.
     if (reader.remaining > recordBytesMax) throw new MalformedBytesError('a record without end');
-    this.#rest = [rest.subarray(reader.at)];
-    this.#restBytes = rest.byteLength - reader.at;
+    this.#unread = [rest.subarray(reader.at)];
+    this.#unreadBytes = rest.byteLength - reader.at;
     this.#wantedBytes = reader.remaining * 2;
   }
 
@@ -222,9 +224,9 @@ class StateReader {
   }
 
   finish(): ReadState {
-    if (this.#restBytes !== footerBytes)
+    if (this.#unreadBytes !== footerBytes)
       throw new MalformedBytesError('it is cut off, damaged or of an unknown version');
-    const checksum = new ByteReader(Buffer.concat(this.#rest)).uint32();
+    const checksum = new ByteReader(Buffer.concat(this.#unread)).uint32();
     if (checksum !== this.#checksum) throw new MalformedBytesError('the checksum does not match');
     const [table, lifetimes] = [this.#table, this.#lifetimes];
     const count = table.totals.keyCount + lifetimes.totals.keyCount;

@@ -1,11 +1,13 @@
 // Works out what a transaction does to a state, without changing it: which branch runs, what it
-// reads, and what it writes. The machine then makes all writes with one version.
+// reads, and what it writes. The state machine then applies all writes with one version. A key's
+// version is the log index of its last write (or higher after a merge), so the fields that hold one
+// are called `index`.
 
 import { must, unreachable } from '../../../base/assert.ts';
 import type { Comparison, Condition, Step, Transaction } from './extended-command.ts';
 import type { Expiry, FoundValue } from './stored-value.ts';
 
-/** The most bytes of values that one transaction may read. A session caches them for retries. */
+/** The most bytes of values that one transaction may read. The result is cached for retries. */
 export const readBytesMax = 1_048_576;
 
 /** A step that changes its key. */
@@ -13,7 +15,7 @@ export type Write = Exclude<Step, { readonly kind: 'get' }>;
 
 /** What a step has found. It is kept and sent as JSON. */
 export interface StepResult {
-  /** The key's version before the step; 0 if there was no such key. A put does not look. */
+  /** The key's version before the step; 0 if there was no such key. Absent for a put. */
   readonly index?: number;
   /** In base64; only for a get. */
   readonly value?: string;
@@ -46,7 +48,7 @@ export function planTransaction(
   { conditions, success, failure }: Transaction,
   version: number,
 ): { readonly writes: readonly Write[]; readonly result: TransactionResult } {
-  const isSuccess = conditions.every((condition) => holds(state, condition));
+  const isSuccess = conditions.every((condition) => conditionHolds(state, condition));
   const written = new Map<string, Write>();
   const found: StepResult[] = [];
   let bytes = 0;
@@ -74,6 +76,7 @@ export function planTransaction(
     if (bytes > readBytesMax) return { writes: [], result: { outcome: 'tooLarge', bytes } };
     found.push({ index, value: Buffer.from(value).toString('base64'), ...(expiry && { expiry }) });
   }
+  // Deleting a key that does not exist is no write.
   const writes = [...written.values()].filter(
     ({ kind, key }) => kind === 'put' || state.versionOf(key) > 0,
   );
@@ -81,14 +84,18 @@ export function planTransaction(
   return { writes, result: { outcome, index: writes.length > 0 ? version : 0, found } };
 }
 
-function holds(state: State, condition: Condition): boolean {
+function conditionHolds(state: State, condition: Condition): boolean {
   const { key, is } = condition;
-  if (condition.kind === 'index') return isOrdered(state.versionOf(key) - condition.index, is);
+  if (condition.kind === 'index') return satisfiesComparison(state.versionOf(key) - condition.index, is);
   const stored = state.get(key);
-  return stored !== undefined && isOrdered(Buffer.compare(stored.value, condition.value), is);
+  return stored !== undefined && satisfiesComparison(Buffer.compare(stored.value, condition.value), is);
 }
 
-function isOrdered(difference: number, comparison: Comparison): boolean {
+/**
+ * @param difference negative, zero or positive as the actual value is below, at or above the
+ * operand
+ */
+function satisfiesComparison(difference: number, comparison: Comparison): boolean {
   switch (comparison) {
     case 'equal':
       return difference === 0;

@@ -1,7 +1,8 @@
 // The changes of a node's history as bytes outside V8's heap, oldest first. As objects they would
-// be most of the heap of a busy server. A change is its version, its weight, the bytes of its value
-// plus two, 0 for a delete or 1 for an expiry (varints), the key (text) and the value. A change is
-// found by its address, and addresses ascend across all chunks.
+// be most of the heap of a busy server. Layout of a change: its version, its weight
+// (`changeBytes`), a tag (0 for a delete, 1 for an expiry, otherwise the value's length plus two),
+// all as varints; then the key (text) and the value. A change is found by its address, and
+// addresses ascend across all chunks.
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader, tryWriteAscii, utf8Bytes, writeVarint } from '../../../base/bytes.ts';

@@ -18,7 +18,7 @@ import { ChangeLog } from './change-log.ts';
 /** Splits and merges that a node remembers. */
 export const handoversMax = 1_024;
 
-/** The history of one replica. */
+/** The history of one replica. A version here is that of a write: normally its log index. */
 export interface Track {
   readonly log: ChangeLog<Track>;
   /**
@@ -37,6 +37,7 @@ export interface Track {
   readonly handovers: Handover[];
 }
 
+/** A hash range that a split or merge has moved. Each such move raises the `rangeVersion`. */
 interface Handover extends Pick<KeyMove, 'range' | 'rangeVersion'> {
   /**
    * The changes of the range up to this version were made in the source, and later ones in the
@@ -90,7 +91,7 @@ export class History {
   }
 
   /**
-   * @param version the version, at the entry of the move, of the partition whose log has that entry
+   * @param version the write version of `move.partitionId` at the log entry of the split or merge
    */
   noteMove(move: KeyMove, version: number): void {
     const { kind, range, rangeVersion } = move;
@@ -108,7 +109,8 @@ export class History {
       version,
       source: isSourceComplete ? source : undefined,
     };
-    // After a restart, the parent may pass its split later than the child passes a merge.
+    // A split is its target's first handover, but may be noted late: after a restart, the source
+    // may replay it after the target has replayed a merge.
     if (kind === 'split') target.handovers.unshift(handover);
     else target.handovers.push(handover);
     this.#handovers.push({ target, handover });
@@ -145,14 +147,14 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   let followed: Handover | undefined;
   /** From this version on, an entry may also change hashes that the page leaves out. */
   let joinedVersion = Number.POSITIVE_INFINITY;
-  // Goes back to the partition that had the first hash at that version. Each handover is older than
-  // the one before.
+  // Follow the handovers backwards to the partition that owned `fromHash` at version `after`. On
+  // the way, lower `endHash` so that all hashes of the page have that same history.
   for (;;) {
-    const endVersion = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
+    const rangeVersionBound = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
     let latest: Handover | undefined;
     for (const handover of track.handovers) {
       const { version, rangeVersion, range } = handover;
-      if (version <= after || rangeVersion >= endVersion || range.endHash <= fromHash) continue;
+      if (version <= after || rangeVersion >= rangeVersionBound || range.endHash <= fromHash) continue;
       if (range.fromHash <= fromHash) latest = handover;
       else if (range.fromHash < endHash) joinedVersion = Math.min(joinedVersion, version);
       endHash = Math.min(endHash, latest === handover ? range.endHash : range.fromHash);
@@ -169,7 +171,7 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   const changes: Change[] = [];
   for (let at = first, bytes = 0; at < end; at++) {
     const change = track.log.changeAt(track.addresses[at] as number);
-    // A revision cannot point between the changes of one entry.
+    // End a page only between entries: a watch cannot resume in the middle of one.
     if (bytes >= pageBytes && change.version !== changes.at(-1)?.version) break;
     changes.push(change);
     bytes += changeBytes(change);

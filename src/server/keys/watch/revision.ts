@@ -14,8 +14,9 @@ const format = 1;
 export type Revision = Spans;
 
 /**
- * The cluster, as a node's status has it. A cluster that is formed again has the same id, but other
- * directories for its replica ids.
+ * The cluster that issues revisions, as a node's status has it. A cluster that is formed again has
+ * the same id, but new data directories. So a revision names one member's directory, to tell the
+ * two apart.
  */
 export interface Issuer {
   readonly clusterId: string;

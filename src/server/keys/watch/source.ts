@@ -100,7 +100,7 @@ export class ChangeSource {
   changes(query: ChangesQuery): Promise<ChangesPage> {
     const ask = (): Promise<ChangesPage> =>
       this.#withOwner(query, (owner, endHash) => this.#pageOf(owner, { ...query, endHash }));
-    // The present version must be read after it was asked for.
+    // A query for the present version is not shared: one that began earlier might miss a write.
     if (query.after === undefined) return ask();
     const name = `${query.fromHash} ${query.endHash} ${query.after}`;
     const page = this.#pending.get(name) ?? ask().finally(() => this.#pending.delete(name));
@@ -148,8 +148,8 @@ export class ChangeSource {
   }
 
   async #pageOf(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
-    // A node that seems to lack the revision may only be behind, or cut off from the other
-    // replicas.
+    // Try a local read first. A replica that lacks the requested version may only be behind or cut
+    // off, so then try a linearizable read.
     for (const consistency of ['local', 'linearizable'] as const) {
       if (consistency === 'local' && query.after === undefined) continue;
       const { answer, index } = await this.#query(
@@ -166,7 +166,10 @@ export class ChangeSource {
     throw revisionGone('the cluster has not reached it');
   }
 
-  /** A replica that has restarted or taken a snapshot has a shorter history than others. */
+  /**
+   * Asks every replica in turn, because one that has restarted or installed a snapshot has a
+   * shorter history than others.
+   */
   async #pageElsewhere(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
     let failure = revisionGone('the changes after it are no longer kept');
     for (const { nodeId: replica } of this.#options.node.status({ limit: 0 }).roster) {

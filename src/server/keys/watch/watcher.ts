@@ -1,6 +1,6 @@
-// One watch: its revision, the ranges that it has yet to look at, and its events. It has no queue.
-// It asks for a page when its reader has taken the one before, so a slow reader only falls behind
-// in the history.
+// Produces the events of one watch. Its revision is its cursor: a list of spans of key hashes, each
+// with the version up to which changes were sent. A watch has no queue. It asks for a page when its
+// reader has taken the one before, so a slow reader only falls behind in the history.
 
 import { advance, spanAt } from '../../../base/hash-spans.ts';
 import { askEach } from '../../../http/operators/partition-survey.ts';
@@ -14,7 +14,7 @@ import type { ChangeSource } from './source.ts';
 /** A revision with more spans is sent once per page, not with every change. */
 export const shortRevisionSpansMax = 64;
 
-/** The ends of ranges by their first hashes, in the order of their turns. */
+/** A queue of hash ranges, as a map from `fromHash` to `endHash`. */
 type Ranges = Map<number, number>;
 
 export interface Watcher {
@@ -28,7 +28,7 @@ export interface Watcher {
   readonly revision: Revision;
   /** The hash ranges that may have changes which the watcher has not fetched yet. */
   readonly due: Ranges;
-  /** The list is complete, and events have ids. */
+  /** The initial listing of keys, if any, is complete. From now on events have ids (revisions). */
   isReady: boolean;
   isProgressDue: boolean;
   /** Aborted with the reason why the watch ends. */
@@ -87,8 +87,8 @@ function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): 
 }
 
 /**
- * Keys that were written after the revision are left to the changes that follow, so no version
- * comes twice.
+ * The initial listing of the present keys. Keys that were written after the revision are left to
+ * the changes that follow, so no version is sent twice.
  */
 async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
   const { source, prefix, revision } = watcher;
@@ -125,7 +125,7 @@ async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<s
     const isBehind =
       page.through < highest && source.ownerOf(dueHash).rangeVersion === owner.rangeVersion;
     if (!page.isLast || !(isCovered || isBehind)) addRange(ranges, owner);
-    yield passPage(watcher, { fromHash, endHash: page.endHash }, page);
+    yield consumePage(watcher, { fromHash, endHash: page.endHash }, page);
   }
 }
 
@@ -153,7 +153,7 @@ function nextPage({ source, revision }: Watcher, range: Hashes): Promise<Changes
 }
 
 /** Moves the revision to the end of the page. @returns the events on the way */
-function passPage(watcher: Watcher, range: Hashes, page: ChangesPage): string {
+function consumePage(watcher: Watcher, range: Hashes, page: ChangesPage): string {
   const { revision, prefix } = watcher;
   const changes = page.changes.filter(({ key }) => key.startsWith(prefix));
   const last = changes.pop();

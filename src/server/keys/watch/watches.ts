@@ -71,7 +71,8 @@ export class Watches {
   #add({ prefix, from, address = '' }: WatchRequest): Watcher {
     const issuer = this.#node.status({ limit: 0 });
     const revision = from === undefined ? firstRevision() : parseRevision(from, issuer);
-    // Each span costs a query, and ends where a partition ends now or did before a merge.
+    // Bound the spans (hash ranges with one version) of a revision, since each costs a query. A
+    // genuine span ends only where a partition ends now, or did before a merge.
     if (revision.length > 2 * this.#node.partitionIds().length + handoversMax)
       throw revisionGone('too many partitions were merged since');
     if (this.#watchers.size >= this.#watchesMax) this.#evictOne(address);

@@ -7,7 +7,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { must } from '../../../../base/assert.ts';
 
-/** Addresses that a segment reserves, unless one block needs more. */
+/**
+ * The address space that a segment (one resizable buffer) reserves, unless one block needs more.
+ */
 const segmentBytesMax = 16_777_216;
 /** A segment grows and shrinks by this much, so that few blocks cost a system call. */
 const stepBytes = 65_536;
@@ -122,7 +124,7 @@ function capacityFor(byteLength: number): number {
   return Math.ceil(byteLength / step) * step;
 }
 
-/** Puts a block at the end of a shelf. Its former place stays occupied. */
+/** Puts a block at the end of a shelf. Its former slot stays occupied until `vacate` is called. */
 function shelve(block: Block, capacity: number): void {
   const { blocksPerSegment, blocks, segments } = shelfOf(capacity);
   const slot = blocks.length;
@@ -138,7 +140,7 @@ function shelve(block: Block, capacity: number): void {
   block.slot = slot;
 }
 
-/** Fills a place with the last block of its shelf. */
+/** Frees a slot by moving the shelf's last block into it, and shrinks the last segment. */
 function vacate(capacity: number, { segment, start, slot }: Omit<Block, 'capacity'>): void {
   const { blocksPerSegment, blocks, segments } = shelfOf(capacity);
   const last = must(blocks.pop(), 'an occupied place is on its shelf');

@@ -48,8 +48,9 @@ import {
 import { countRecord, type Totals } from './totals.ts';
 
 /**
- * A tombstone: in a table of differences from another one, it says that a key does not exist. No
- * write has the version 0.
+ * A tombstone. An overlay (a table that holds only changes to another one) stores it for a key that
+ * does not exist. It is recognized by its `index` 0: a key's version is the log index of its last
+ * write, and so never 0.
  */
 export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0 };
 
@@ -72,6 +73,7 @@ const unreachableTables = new FinalizationRegistry(dropAllPages);
 
 /** Keys must be well-formed Unicode. */
 export class KeyTable {
+  /** Counts, sizes and two hash sums of all records, from which replicas' digests are made. */
   readonly totals: Totals = { keyCount: 0, bytes: 0, recordBytes: 0, firstSum: 0, secondSum: 0 };
   /** Invariant: no stored version is higher. */
   lastVersion = 0;
@@ -113,9 +115,9 @@ export class KeyTable {
   put(key: string, stored: StoredValue): void {
     this.#notifyReaders(key);
     const probe = probeOf(key);
-    const { page, position } = this.#makeRoom(key, probe, recordLength(probe, stored));
+    const { page, position } = this.#allocateRecord(key, probe, recordLength(probe, stored));
     writeRecord(page.segment.bytes, startOf(page, position), { key: probe, stored });
-    this.#count(page, position, 1);
+    this.#updateTotals(page, position, 1);
     this.lastVersion = Math.max(this.lastVersion, stored.index);
   }
 
@@ -123,10 +125,10 @@ export class KeyTable {
   copy(key: string, source: RecordLocation): void {
     this.#notifyReaders(key);
     const byteLength = lengthOf(source.page, source.position);
-    const { page, position } = this.#makeRoom(key, probeOf(key), byteLength);
+    const { page, position } = this.#allocateRecord(key, probeOf(key), byteLength);
     const record = recordsOf(source.page, source.position, source.position + 1);
     page.segment.bytes.set(record, startOf(page, position));
-    this.#count(page, position, 1);
+    this.#updateTotals(page, position, 1);
     this.lastVersion = Math.max(this.lastVersion, versionOf(source));
   }
 
@@ -137,7 +139,7 @@ export class KeyTable {
     const page = pageAt(this.#index, path);
     const position = page && findKey(page, probeOf(key));
     if (page === undefined || position === undefined) return;
-    this.#count(page, position, -1);
+    this.#updateTotals(page, position, -1);
     if (page.count === 1) dropPage(this.#index, path);
     else {
       removeRecord({ page, position });
@@ -156,8 +158,8 @@ export class KeyTable {
   }
 
   /**
-   * The owner no longer needs the table. From now on it does not change, and keeps only what its
-   * readers need.
+   * Called when the owner no longer needs the table. From now on it does not change, and keeps only
+   * what its readers need.
    */
   abandon(): void {
     this.#isAbandoned = true;
@@ -186,8 +188,9 @@ export class KeyTable {
   }
 
   /** Gives the key a record of `byteLength` bytes, which the caller writes and counts. */
-  #makeRoom(key: string, probe: Probe, byteLength: number): RecordLocation {
-    // Each division leaves the key in a page with fewer records, and one record always fits.
+  #allocateRecord(key: string, probe: Probe, byteLength: number): RecordLocation {
+    // Split pages until the record fits. This ends, because each split leaves the key in a page
+    // with fewer records, and a single record always fits.
     for (;;) {
       const path = pathOf(this.#index, key);
       const page = pageAt(this.#index, path);
@@ -195,40 +198,45 @@ export class KeyTable {
         addFirstPage(this.#index, emptyPage());
         continue;
       }
-      const found = findKey(page, probe);
-      const place = { page, position: found ?? countBelow(page, probe) };
-      const addedBytes = byteLength + (found === undefined ? entryBytes : -lengthOf(page, found));
-      const isAlone = page.count === (found === undefined ? 0 : 1);
+      const existingPosition = findKey(page, probe);
+      const place = { page, position: existingPosition ?? countBelow(page, probe) };
+      const addedBytes = byteLength + (existingPosition === undefined ? entryBytes : -lengthOf(page, existingPosition));
+      const isAlone = page.count === (existingPosition === undefined ? 0 : 1);
       if (!isAlone && pageBytes(page) + addedBytes > pageBytesMax) {
-        // A large record is cut out, so that its small neighbours stay together.
-        const isCutOut = byteLength > pageBytesMax / 2 || page.count === 1;
-        const cut = isCutOut ? (found === 0 ? 1 : place.position) : page.count >>> 1;
-        this.#divide(path, { page, position: cut }, key);
+        // Normally split in the middle. For a large record, split right beside it, so that it ends
+        // up on a page of its own and its small neighbours stay together.
+        const isSplitBesideRecord = byteLength > pageBytesMax / 2 || page.count === 1;
+        const splitPosition = isSplitBesideRecord ? (existingPosition === 0 ? 1 : place.position) : page.count >>> 1;
+        this.#splitAt(path, { page, position: splitPosition }, key);
         continue;
       }
-      if (found === undefined) insertRecord(place, probe, byteLength);
+      if (existingPosition === undefined) insertRecord(place, probe, byteLength);
       else {
-        this.#count(page, found, -1);
+        this.#updateTotals(page, existingPosition, -1);
         resizeRecord(place, byteLength);
       }
       return place;
     }
   }
 
-  /** A cut at either end makes an empty page for the new `key`. */
-  #divide(path: Path, cut: RecordLocation, key: string): void {
-    const { page, position } = cut;
+  /** Splits a page at a position. A split at either end makes an empty page for the new `key`. */
+  #splitAt(path: Path, splitPoint: RecordLocation, key: string): void {
+    const { page, position } = splitPoint;
     const keyOf = (at: number): string =>
       at < 0 || at === page.count ? key : keyAt(page.segment.bytes, startOf(page, at));
+    // The separator: the lower bound of the upper page's keys.
     const low = lowBetween(keyOf(position - 1), keyOf(position));
     if (position === 0) dividePage(this.#index, path, { lower: emptyPage(), low, upper: page });
     else {
-      const upper = position === page.count ? emptyPage() : splitPage(cut);
+      const upper = position === page.count ? emptyPage() : splitPage(splitPoint);
       dividePage(this.#index, path, { lower: page, low, upper });
     }
   }
 
-  /** Small pages waste no bytes, but each is an object for the collector. */
+  /**
+   * Merges small neighbouring pages. They waste no bytes, but each costs the garbage collector
+   * time.
+   */
   #joinIfSmall({ branchAt, pageAt: at }: Path): void {
     for (let upperAt = at + 1; upperAt >= Math.max(1, at); upperAt--) {
       const lower = pageAt(this.#index, { branchAt, pageAt: upperAt - 1 });
@@ -239,7 +247,7 @@ export class KeyTable {
     }
   }
 
-  #count(page: Page, position: number, sign: 1 | -1): void {
+  #updateTotals(page: Page, position: number, sign: 1 | -1): void {
     countRecord(this.totals, { bytes: page.segment.bytes, start: startOf(page, position) }, sign);
   }
 }

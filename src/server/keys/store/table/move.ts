@@ -14,8 +14,8 @@ import { lengthOf, type RecordLocation } from './page.ts';
 /** Keys and buffered writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
 /**
- * The steps that each write adds. So a move keeps at most one write for every seven keys, however
- * busy the node is.
+ * Backpressure: each write also advances the move by this many steps (a step handles one record).
+ * So a move buffers at most one write for every seven keys, however busy the node is.
  */
 export const stepsPerWrite = 8;
 /** A long record counts as one more step for each time that it has this many bytes. */
@@ -31,7 +31,10 @@ export interface FormerTables {
   readonly outside: KeyTable;
 }
 
-/** The writes between two moments at which somebody wants to see the table. */
+/**
+ * A batch of buffered writes. A new layer begins whenever a snapshot or digest needs the table
+ * exactly as of that moment (`whenReached`).
+ */
 interface Layer {
   /** The last write of each key; `absent` if it was removed. */
   readonly writes: KeyTable;
@@ -47,7 +50,7 @@ export class TableMove {
   #former: FormerTables | undefined;
   /** The writes that the table does not have yet, oldest first. */
   readonly #layers: Layer[] = [];
-  /** The next key of the former tables, and then that of the oldest layer. */
+  /** The next key to copy: first from the former tables, and after those from the oldest layer. */
   readonly #progress = { from: '' };
   readonly #formerKeyCount: number;
   #passedKeyCount = 0;
@@ -93,11 +96,12 @@ export class TableMove {
     const formerFrom = from < this.#progress.from ? this.#progress.from : from;
     const inside = former?.inside.cursor(formerFrom);
     const outside = former?.outside.cursor(formerFrom);
-    // Of several records of a key, the first that belongs to the state counts.
+    // In order of precedence: newest writes first. Of the two former tables, only the one that
+    // `range` selects for a key counts.
     const cursors = [...written, moved, ...(inside && outside ? [inside, outside] : [])];
     for (let key = lowestOf(cursors)?.key; key !== undefined; key = lowestOf(cursors)?.key) {
-      const stray = former?.range.has(key) === true ? outside : inside;
-      const found = cursors.find((cursor) => cursor.key === key && cursor !== stray);
+      const ignoredCursor = former?.range.has(key) === true ? outside : inside;
+      const found = cursors.find((cursor) => cursor.key === key && cursor !== ignoredCursor);
       if (found !== undefined && versionOf(found) !== absent.index && !visit(key, found)) return;
       for (const cursor of cursors) if (cursor.key === key) cursor.skip(1);
     }
@@ -128,8 +132,8 @@ export class TableMove {
    */
   #openLayer(): Layer {
     const last = this.#layers.at(-1);
-    const isTaken = this.#former === undefined && this.#layers.length === 1;
-    if (last !== undefined && last.onReached.length === 0 && !isTaken) return last;
+    const isBeingCopied = this.#former === undefined && this.#layers.length === 1;
+    if (last !== undefined && last.onReached.length === 0 && !isBeingCopied) return last;
     const layer = { writes: new KeyTable(), onReached: [] };
     this.#layers.push(layer);
     return layer;
@@ -145,13 +149,13 @@ export class TableMove {
 
   #advance(stepCount: number): void {
     let left = stepCount;
-    if (this.#former !== undefined) left = this.#takeKeys(this.#former, left);
+    if (this.#former !== undefined) left = this.#copyKeys(this.#former, left);
     while (left > 0 && this.#layers[0] !== undefined)
-      left = this.#takeWrites(this.#layers[0], left);
+      left = this.#applyWrites(this.#layers[0], left);
   }
 
   /** @returns the steps that are left */
-  #takeKeys({ range, inside, outside }: FormerTables, stepCount: number): number {
+  #copyKeys({ range, inside, outside }: FormerTables, stepCount: number): number {
     const cursors = [inside.cursor(this.#progress.from), outside.cursor(this.#progress.from)];
     const left = this.#pass(cursors, stepCount, (key, cursor) => {
       this.#passedKeyCount += 1;
@@ -166,7 +170,7 @@ export class TableMove {
   }
 
   /** @returns the steps that are left */
-  #takeWrites({ writes, onReached }: Layer, stepCount: number): number {
+  #applyWrites({ writes, onReached }: Layer, stepCount: number): number {
     const left = this.#pass([writes.cursor(this.#progress.from)], stepCount, (key, cursor) => {
       if (versionOf(cursor) === absent.index) this.table.remove(key);
       else this.table.copy(key, cursor);

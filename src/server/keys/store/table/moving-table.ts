@@ -30,7 +30,9 @@ export class MovingTable {
     return this.#move?.isDone === false ? this.#move : this.#table;
   }
 
-  /** The present keys, for a write. */
+  /**
+   * The present keys, for a write. A shared table is first copied, by a move with an empty range.
+   */
   writable(): KeyTable | TableMove {
     if (this.#isShared) this.replace({ has: () => false }, new KeyTable());
     return this.state;
@@ -43,8 +45,9 @@ export class MovingTable {
   }
 
   /**
-   * Takes the keys in `range` from `inside`. The move must be done. The range counts in a merge
-   * too: a program that names partitions itself may have written a key to the wrong one.
+   * Takes the keys in `range` from `inside`. No move may be under way. Keys are filtered by the
+   * range even in a merge: a program that names partitions itself may have written a key to the
+   * wrong one.
    */
   replace(range: FormerTables['range'], inside: KeyTable): void {
     const move = new TableMove({ range, inside, outside: this.#table });

@@ -1,6 +1,6 @@
 // A page: the records of neighbouring keys in one block, ascending and without gaps. From the end
 // of the block backwards lies a directory: for each record a word with its offset (the low 16 bits)
-// and the tag of its key. The block grows and shrinks with the records.
+// and the tag (a short hash) of its key. The block grows and shrinks with the records.
 
 import { type Block, noSegment, resizeBlock } from './blocks.ts';
 import { compareKey, type Probe } from './record.ts';

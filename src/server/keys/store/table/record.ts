@@ -125,8 +125,8 @@ export function storedAt(bytes: Uint8Array, start: number): StoredValue {
 }
 
 /**
- * UTF-16 puts U+E000 … U+FFFF, which begin with these two bytes, behind the characters that take
- * four.
+ * Makes UTF-8 bytes sort as JavaScript strings (UTF-16) do. There, U+E000 … U+FFFF, whose first
+ * byte is 0xEE or 0xEF, come after the four-byte characters.
  */
 function rankOf(byte: number): number {
   return byte === 0xee || byte === 0xef ? byte + 0x10 : byte;

@@ -9,7 +9,7 @@ import { keyAt } from './record.ts';
 import { recordOverheadBytes } from './totals.ts';
 
 const keysPerTurn = 4_096;
-/** A record already has at least four bytes of its overhead. */
+/** The overhead to add to each record's length, which already includes four bytes or more of it. */
 const addedBytes = recordOverheadBytes - 4;
 
 /**

@@ -27,7 +27,7 @@ export interface Totals {
   bytes: number;
   /** Bytes of the records as they are stored. */
   recordBytes: number;
-  /** Two independent sums, each modulo 2^32. */
+  /** The sums of two independent hashes of each record, each modulo 2^32. */
   firstSum: number;
   secondSum: number;
 }

@@ -1,6 +1,6 @@
 // A point-in-time view of a table for snapshots, read in chunks (pieces) while writes to it
-// continue. Before a key that is still to come changes, the view saves its record. Copying its
-// whole page would double the table under random writes.
+// continue. It copies on write: before a key that is not read yet changes, the view saves its
+// record. Copying its whole page would double the table under random writes.
 
 import { lowestOf } from './cursor.ts';
 import { absent, KeyTable, type Reader, versionOf } from './key-table.ts';
@@ -17,7 +17,9 @@ export class TableView implements Reader {
   readonly keyCount: number;
   from = '';
   readonly #table: KeyTable;
-  /** The original records of the keys that have changed. */
+  /**
+   * The original records of the keys that have changed; `absent` for keys that were added since.
+   */
   readonly #saved = new KeyTable();
   /** All pieces share this buffer, so that a snapshot leaves no garbage of its own size. */
   #buffer = new Uint8Array(0);
