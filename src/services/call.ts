@@ -2,7 +2,7 @@
 
 /** A command or query, with its input as each version has parsed it. */
 export interface Call {
-  /** Empty for a command of `apply`. */
+  /** Empty for a machine with a single `apply` function, whose commands have no names. */
   readonly name: string;
   readonly key: string;
   /** The versions in which the call may run, both inclusive. */
@@ -13,8 +13,8 @@ export interface Call {
   /** Earlier releases treat an entry with a caller as damaged: see the feature `callers`. */
   readonly caller?: string | undefined;
   /**
-   * The query does not say who asks, and fails if it reads `context.caller`. So any answer that it
-   * gives is right for every caller.
+   * The caller is withheld, and the query fails if it reads `context.caller`. So an answer can be
+   * shared by all callers.
    */
   readonly hidesCaller?: boolean | undefined;
 }

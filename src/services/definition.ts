@@ -67,8 +67,8 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
    */
   readonly builtIn?: boolean;
   /**
-   * Makes this version's state of the previous one's, or changes that state in place. For a state
-   * in SQLite, it may be SQL.
+   * Converts the previous version's state to this version's, or changes that state in place. For a
+   * state in SQLite, it may be SQL.
    */
   readonly migrate?: ((state: NoInfer<Earlier>) => NoInfer<State> | void) | string;
   /**
@@ -144,7 +144,7 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly accepts?: (command: unknown) => boolean;
   readonly frees?: (command: unknown) => boolean;
   readonly codec?: Codec<unknown>;
-  /** With `builtIn`, the newest one gets the state of any version. */
+  /** With `builtIn`, the newest version's `health` is called, whatever the state's version. */
   health?(state: object, context: QueryContext): Health | undefined;
   readonly apply?: (
     state: object,
@@ -164,7 +164,7 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
 
 /** What a frozen version (one whose code `kommander freeze` has bundled) knows of its code. */
 export interface FrozenCode {
-  /** Tells it from other code with the same number. */
+  /** Distinguishes it from other code with the same version number. */
   readonly id?: string | undefined;
   /** By this number, a caller who does not know the cluster's versions names the build. */
   readonly alias?: number | undefined;

@@ -13,8 +13,8 @@ import type { MachineFinding } from './health.ts';
 export interface Deployed {
   readonly definition: AnyDefinition;
   /**
-   * Absent with builds (bundles that the cluster numbers as versions itself), whose replicas follow
-   * the versions of their node.
+   * Creates a replica that runs the frozen code. Absent if the service uses builds (bundles that
+   * the cluster numbers as versions itself): its replicas then get their code from their node.
    */
   create?(partitionId: PartitionId): StateMachine;
   /** Lists the source files that have changed since the freeze, if the sources are present. */

@@ -17,7 +17,10 @@ export interface SlowStatement {
  */
 export type Unmovable = 'values' | 'rows' | 'statements' | 'process';
 
-/** Work that has taken at least `thresholds.slowMs`, or `unmovableMs` if its code is at fault. */
+/**
+ * Work that has taken at least `thresholds.slowMs`, or `unmovableMs` for a query whose own code
+ * keeps it from moving to a reader process.
+ */
 export interface SlowWork extends SlowStatement {
   readonly kind: 'query' | 'command' | 'migration';
   readonly partitionId: PartitionId;

@@ -159,7 +159,7 @@ function checkVersion(definition: AnyDefinition): void {
     throw definitionError('resultCodec', 'must be that of previous');
   if (apply !== undefined && previous.apply !== undefined && definition.codec !== previous.codec)
     throw definitionError('codec', 'must be that of previous');
-  // The commands that a version takes over stay public.
+  // Inherited commands stay public, so dropping `authorize` would open them to every caller.
   if (previous.authorize !== undefined && definition.authorize === undefined)
     throw definitionError(
       'authorize',
@@ -177,13 +177,13 @@ function checkVersion(definition: AnyDefinition): void {
 /** A call without a key would see only a part of the state after the first split. */
 function checkOperations(definition: AnyDefinition): void {
   const { apply, commands = {}, queries = {} } = definition;
-  const isSplit = canSplit(definition);
+  const isSplittable = canSplit(definition);
   for (const [name, { options }] of Object.entries(commands)) {
     checkName('commands', name);
     checkPublic('commands', name, options);
     if (Object.hasOwn(queries, name))
       throw definitionError('queries', `has "${name}", as commands does`);
-    if (isSplit && options?.key === undefined)
+    if (isSplittable && options?.key === undefined)
       throw definitionError(
         'commands',
         `has "${name}" without a key, although the state can be split`,
@@ -192,7 +192,7 @@ function checkOperations(definition: AnyDefinition): void {
   for (const [name, { options }] of Object.entries(queries)) {
     checkName('queries', name);
     checkPublic('queries', name, options);
-    if (isSplit && apply === undefined && (options?.key ?? options?.combine) === undefined)
+    if (isSplittable && apply === undefined && (options?.key ?? options?.combine) === undefined)
       throw definitionError(
         'queries',
         `has "${name}" without key or combine, although the state can be split`,
@@ -200,7 +200,7 @@ function checkOperations(definition: AnyDefinition): void {
   }
 }
 
-/** The HTTP port takes no input without a schema. A constant key needs none. */
+/** The HTTP port passes no input without a schema, so a `key` that takes an input needs one. */
 function checkPublic(option: string, name: string, options: Operation['options']): void {
   if (options?.public && options.key?.length && options.input === undefined)
     throw definitionError(

@@ -15,13 +15,13 @@ import { noWalStats, type Wal } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
 
 /** Logs the first failure of each method of an adapter, and the first failure after a success. */
-function reporter(
+function failureReporter(
   observe: Observer,
   adapter: 'transport' | 'clock' | 'wal',
 ): {
   readonly failed: (method: string, error: unknown) => void;
   readonly worked: (method: string) => void;
-  /** Gets a fact that the node can do without. */
+  /** Calls an optional getter of the adapter. If it throws, logs that and returns undefined. */
   readonly tryGet: <Fact>(method: string, get: () => Fact) => Fact | undefined;
 } {
   const failing = new Set<string>();
@@ -50,7 +50,7 @@ function reporter(
 
 /** If `send` throws, the frame counts as dropped. */
 export function guardedTransport(transport: Transport, observe: Observer): Transport {
-  const { failed, worked, tryGet } = reporter(observe, 'transport');
+  const { failed, worked, tryGet } = failureReporter(observe, 'transport');
   const ask = transport.ask?.bind(transport);
   return {
     frameBytesMax: transport.frameBytesMax ?? Number.POSITIVE_INFINITY,
@@ -84,9 +84,9 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
   };
 }
 
-/** Turns exceptions into rejections, as the port requires. */
+/** Turns synchronous exceptions into rejections, as the `Wal` interface requires. */
 export function guardedWal(wal: Wal, observe: Observer): Wal {
-  const { tryGet } = reporter(observe, 'wal');
+  const { tryGet } = failureReporter(observe, 'wal');
   let stats = noWalStats;
   return {
     durable: wal.durable,
@@ -143,7 +143,7 @@ function guardedWriter(writer: SnapshotWriter): SnapshotWriter {
   };
 }
 
-/** @throws WAL_FAILED in place of errors that the port does not define */
+/** @throws WAL_FAILED in place of errors that the `SnapshotStore` interface does not define */
 async function withWalErrors<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return await call();
@@ -162,22 +162,22 @@ async function withWalErrors<Result>(call: () => Promise<Result>): Promise<Resul
 /** Falls back to the system's clock if `clock` fails: without time, no caller gets an answer. */
 export function guardedClock(clock: Clock, observe: Observer): Clock {
   if (clock === systemClock) return clock;
-  const { failed, worked } = reporter(observe, 'clock');
-  function attempt<Result>(method: keyof Clock, call: () => Result, instead: () => Result): Result {
+  const { failed, worked } = failureReporter(observe, 'clock');
+  function attempt<Result>(method: keyof Clock, call: () => Result, fallback: () => Result): Result {
     try {
       const result = call();
       worked(method);
       return result;
     } catch (error) {
       failed(method, error);
-      return instead();
+      return fallback();
     }
   }
   const hold = clock.keepAlive?.bind(clock);
   let lastMs = 0;
   /** Time of the first failed reading since the last good one, on the system's clock. */
   let failedAtMs: number | undefined;
-  // Every call of the node reads the time, so the frequent methods make no closures.
+  // Every call of the node reads the time, so the hot methods avoid `attempt` and its closures.
   return {
     monotonicMs() {
       try {

@@ -1,8 +1,8 @@
 // Records which entry a process is applying, so that the entry can be named if the state machine
-// hangs or kills the process. While a node applies entries from before its start, a file in
-// `evidenceDirectory` (a note) names them. Later entries are not noted, so the usual path writes
-// nothing. A note need only survive its process, and is not synced. It is only an aid, so errors of
-// the file system are ignored.
+// hangs or kills the process. While a node applies entries that were written before it started, it
+// records them in a marker file (a note) in `evidenceDirectory`. Later entries are not noted, so
+// the usual path writes nothing. A note must survive only a process crash, so it is not synced. It
+// is only an aid, so errors of the file system are ignored.
 
 import {
   closeSync,

@@ -12,15 +12,15 @@ export const noOptions = {};
 
 /** Checks options from JavaScript. As in `fetch`, null means none. @throws INVALID_ARGUMENT */
 export function checkedOptions<Options extends ReplicateOptions>(
-  given: Options | null | undefined,
+  options: Options | null | undefined,
 ): Partial<Options> {
-  if (given === undefined || given === null) return noOptions;
-  if (typeof given !== 'object') throw badArgument('options', given);
-  const { forward, signal } = given;
+  if (options === undefined || options === null) return noOptions;
+  if (typeof options !== 'object') throw badArgument('options', options);
+  const { forward, signal } = options;
   if (forward !== undefined && typeof forward !== 'boolean') throw badArgument('forward', forward);
   const isSignal = typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
   if (!isSignal && (signal ?? undefined) !== undefined) throw badArgument('signal', signal);
-  return given;
+  return options;
 }
 
 /** @throws INVALID_ARGUMENT */
@@ -35,7 +35,7 @@ export function limitsOf(
   return { deadlineMs: nowMs(shared) + timeoutMs, signal: signal ?? undefined };
 }
 
-/** The limits of a wait that the library begins itself, and that no signal ends. */
+/** A deadline `ms` from now, without an abort signal, for the library's internal waits. */
 export function limitsIn(
   shared: Shared,
   ms: number = shared.settings.proposalTimeoutMs,

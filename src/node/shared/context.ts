@@ -14,7 +14,7 @@ import type { NodeSettings } from './options.ts';
 import type { Telemetry } from './state/telemetry.ts';
 import type { Timekeeping } from './time/state.ts';
 
-/** The newest committed tables of the cluster that this node knows. `control` adopts them. */
+/** The newest committed cluster metadata that this node knows. The `control` layer updates it. */
 export interface Cluster {
   /** The bootstrap record: the first members and partition map. */
   readonly genesis: Genesis;

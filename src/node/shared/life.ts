@@ -2,14 +2,19 @@
 // disposal, a removal and a failure all go through the one list of attachments that `Life` keeps. A
 // node in a worker thread has a list in each thread.
 
-/** What lives as long as a node. Each function is called at most once, in this order. */
+/**
+ * The shutdown hooks of a component that lives as long as a node. Each function is called at most
+ * once, in this order.
+ */
 export interface Attachment {
   /**
    * Ends work that needs a working node. It is called as soon as the node fails or is removed,
    * and else when the node closes. It must not throw.
    */
   stop?(): void;
-  /** Finishes what was accepted, within a time limit of its own. The node still takes calls. */
+  /**
+   * Drains the requests already accepted, within its own time limit. The node still takes calls.
+   */
   beforeClose?(): Promise<void>;
   /** Frees resources. It is called even if an earlier step of closing has failed. */
   afterClose?(): Promise<void> | void;
@@ -44,7 +49,7 @@ export class Life {
 
   /**
    * The node has failed or was removed. Its attachments stop, but keep their resources until
-   * `close`, so that the port can still tell what has happened.
+   * `close`, so that the HTTP port can still report what has happened.
    */
   fail(): void {
     this.#hasFailed = true;

@@ -50,7 +50,10 @@ export function areMachines(machines: unknown): boolean {
   return true;
 }
 
-/** @throws INVALID_OPTION the cluster could not tell a change of the name */
+/**
+ * Rejects a named service as `stateMachine`: the map would not record the name, so a rename would
+ * go undetected. @throws INVALID_OPTION
+ */
 export function checkUnnamed(stateMachine: unknown): void {
   const name = addressedName(stateMachine);
   if (name !== undefined)
@@ -71,7 +74,7 @@ function addressedName(machine: unknown): string | undefined {
   return definition?.builtIn ? undefined : definition?.name;
 }
 
-/** A `Map` or a promise would look like an object without machines. */
+/** Of objects with a `toStringTag`, only a module is valid: a `Map` or promise would look empty. */
 function isModule(value: object): boolean {
   return Reflect.get(value, Symbol.toStringTag) === 'Module';
 }
@@ -122,8 +125,8 @@ export function spaceOfName(
 ): number | undefined {
   const space = map.machines.indexOf(name);
   if (space !== -1) return space;
-  const isFirst = name === nameOfMachine(options, options.stateMachine);
-  return isFirst && map.ranges[0]?.fromHash === 0 ? 0 : undefined;
+  const isDefaultMachine = name === nameOfMachine(options, options.stateMachine);
+  return isDefaultMachine && map.ranges[0]?.fromHash === 0 ? 0 : undefined;
 }
 
 /** @param space undefined for a partition without keys */
@@ -136,16 +139,19 @@ export function factoryOf(
   return machines.get(map.machines[space] ?? '') ?? (space === 0 ? stateMachine : undefined);
 }
 
-/** The names that the map has yet to get. The name of `stateMachine` comes first. */
+/**
+ * The machine names that the partition map does not record yet. The name of `stateMachine` comes
+ * first.
+ */
 export function unrecordedNames(options: MachineOptions, map: PartitionMap): string[] {
   const names = [...options.machines.keys()].filter((name) => !map.machines.includes(name));
-  const first = names.filter((name) => spaceOfName(options, map, name) === 0);
-  return [...(hasUnnamedKeys(map) ? first : []), ...names.filter((name) => !first.includes(name))];
+  const defaultMachineNames = names.filter((name) => spaceOfName(options, map, name) === 0);
+  return [...(hasUnnamedKeys(map) ? defaultMachineNames : []), ...names.filter((name) => !defaultMachineNames.includes(name))];
 }
 
 /**
- * A node that has a new name and lacks an old one may have renamed a machine, whose new partitions
- * would hide its state.
+ * Detects a likely rename: `machines` has a name that the map lacks, and lacks one that the map
+ * has. The renamed machine would get new, empty partitions, and its state would seem lost.
  */
 export function renamingRefusal(
   options: MachineOptions,

@@ -9,15 +9,18 @@ import { UntypedKommanderError } from '../../base/errors.ts';
 import { builtInOf } from '../../base/json-flaws.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
-/** A JSON value stands for itself. Any other, or one with a key `$`, is `{ $: kind, value }`. */
+/** JSON is stored as is. Other values, and objects with a key `$`, become `{ $: kind, value }`. */
 export type StoredValue = string | number | boolean | null | readonly StoredValue[] | StoredFields;
 type StoredFields = { readonly [name: string]: StoredValue };
 
-/** The limit of a cause without its message: 1 per character or byte, `valueSize` per value. */
+/**
+ * The size budget of a thrown value, not counting its message. A character or byte costs 1, and
+ * each value costs `valueSize`.
+ */
 export const causeSizeMax = 16_384;
 const valueSize = 8;
 const depthMax = 16;
-/** The properties kept of the thrown value. Each may cost a walk of up to `causeSizeMax`. */
+/** The most top-level properties kept. Each may cost a walk of up to `causeSizeMax`. */
 const propertiesMax = 64;
 const namedProperties = ['name', 'message', 'code'];
 const errorClasses = [TypeError, RangeError, ReferenceError, SyntaxError, URIError, EvalError];
@@ -33,18 +36,18 @@ interface Walk {
 export function serializeCause(thrown: unknown): StoredValue | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
   const walk: Walk = { room: causeSizeMax, path: [] };
-  const kept = thrown === undefined ? undefined : storedValue(thrown, walk);
-  return walk.room < 0 ? undefined : kept;
+  const stored = thrown === undefined ? undefined : storedValue(thrown, walk);
+  return walk.room < 0 ? undefined : stored;
 }
 
 /** Builds a new value. Errors get the nearest built-in class. @throws MalformedBytesError */
-export function deserializeCause(kept: unknown, depth = 0): unknown {
-  if (typeof kept !== 'object' || kept === null) return kept;
+export function deserializeCause(stored: unknown, depth = 0): unknown {
+  if (typeof stored !== 'object' || stored === null) return stored;
   // The entries of a Map are a level of their own.
   if (depth > 2 * depthMax) throw new MalformedBytesError('the cause of a failure is too deep');
-  if (Array.isArray(kept)) return kept.map((item) => deserializeCause(item, depth + 1));
-  if (!Object.hasOwn(kept, '$')) return withFields({}, kept, { depth, enumerable: true });
-  const { $: kind, value, hidden } = kept as Record<string, unknown>;
+  if (Array.isArray(stored)) return stored.map((item) => deserializeCause(item, depth + 1));
+  if (!Object.hasOwn(stored, '$')) return withFields({}, stored, { depth, enumerable: true });
+  const { $: kind, value, hidden } = stored as Record<string, unknown>;
   if (kind === 'Object') return withFields({}, value, { depth, enumerable: true });
   if (typeof kind === 'string' && kind.endsWith('Error')) {
     const error = withFields(emptyError(kind), hidden, { depth, enumerable: false });
@@ -53,7 +56,7 @@ export function deserializeCause(kept: unknown, depth = 0): unknown {
     // The stack of this function would mislead.
     return Object.defineProperty(error, 'stack', { value: `${name}: ${reasonOf(error)}` });
   }
-  if (!Array.isArray(value)) return typeof value === 'string' ? simpleIn(kind, value) : undefined;
+  if (!Array.isArray(value)) return typeof value === 'string' ? scalarFrom(kind, value) : undefined;
   const items = deserializeCause(value, depth) as unknown[];
   if (kind === 'Set') return new Set(items);
   return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
@@ -117,12 +120,12 @@ function storedObject(object: object, walk: Walk): StoredValue | undefined {
 }
 
 function storedItems(items: Iterable<unknown>, walk: Walk): StoredValue[] {
-  const kept: StoredValue[] = [];
+  const stored: StoredValue[] = [];
   for (const item of items) {
-    kept.push(storedValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
+    stored.push(storedValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
     if (walk.room < 0) break;
   }
-  return kept;
+  return stored;
 }
 
 /** @returns the enumerable properties as `value`, and the others of an instance as `hidden` */
@@ -131,26 +134,26 @@ function storedProperties(
   walk: Walk,
   isInstance: boolean,
 ): { readonly value: StoredFields; readonly hidden: StoredFields } {
-  const isThrown = walk.path.length === 1;
+  const isTopLevel = walk.path.length === 1;
   const ownNames = isInstance ? Object.getOwnPropertyNames(object) : Object.keys(object);
   // Name, message and code come first, so that there is room for them.
-  const first = isInstance || isThrown ? namedProperties : [];
-  const names = new Set([...first, ...ownNames.slice(0, isThrown ? propertiesMax : causeSizeMax)]);
-  if (isInstance || isThrown) names.delete('stack');
+  const priorityNames = isInstance || isTopLevel ? namedProperties : [];
+  const names = new Set([...priorityNames, ...ownNames.slice(0, isTopLevel ? propertiesMax : causeSizeMax)]);
+  if (isInstance || isTopLevel) names.delete('stack');
   const value: [string, StoredValue][] = [];
   const hidden: [string, StoredValue][] = [];
   for (const name of names) {
     if (walk.room < 0) break;
     const descriptor = Object.getOwnPropertyDescriptor(object, name);
-    const property: unknown = first.includes(name) ? propertyOf(object, name) : descriptor?.value;
+    const property: unknown = priorityNames.includes(name) ? propertyOf(object, name) : descriptor?.value;
     if (property === undefined && !(descriptor !== undefined && 'value' in descriptor)) continue;
     const { room } = walk;
     walk.room -= name.length;
-    const isMessage = isThrown && name === 'message' && typeof property === 'string';
-    const kept = isMessage ? reasonOf(property) : storedValue(property, walk);
-    if (walk.room < 0 && isThrown) walk.room = room;
-    else if (kept !== undefined)
-      (descriptor?.enumerable === true ? value : hidden).push([name, kept]);
+    const isMessage = isTopLevel && name === 'message' && typeof property === 'string';
+    const stored = isMessage ? reasonOf(property) : storedValue(property, walk);
+    if (walk.room < 0 && isTopLevel) walk.room = room;
+    else if (stored !== undefined)
+      (descriptor?.enumerable === true ? value : hidden).push([name, stored]);
   }
   return { value: Object.fromEntries(value), hidden: Object.fromEntries(hidden) };
 }
@@ -167,15 +170,15 @@ function withFields<Target extends object>(
   { depth, enumerable }: { readonly depth: number; readonly enumerable: boolean },
 ): Target {
   // An assignment to `__proto__` would change the prototype.
-  for (const [name, kept] of Object.entries(fields ?? {})) {
-    const value = deserializeCause(kept, depth + 1);
+  for (const [name, stored] of Object.entries(fields ?? {})) {
+    const value = deserializeCause(stored, depth + 1);
     Object.defineProperty(target, name, { value, enumerable, writable: true, configurable: true });
   }
   return target;
 }
 
 /** Undefined for a kind that only a later release knows. */
-function simpleIn(kind: unknown, text: string): unknown {
+function scalarFrom(kind: unknown, text: string): unknown {
   if (kind === 'number') return Number(text);
   if (kind === 'bigint') return /^-?\d+$/.test(text) ? BigInt(text) : undefined;
   if (kind === 'Date') return new Date(Number(text));

@@ -89,7 +89,7 @@ function bugNote(thrown: unknown, isUndone: boolean): string {
 
 /** The result of a command, or those of a batch. @throws the first failure */
 export function resultOf<Result>(outcome: unknown): Result {
-  // The test for a failure is slow, because it knows those of other copies of the package.
+  // Fast path: `instanceof Failure` is slow, as it also recognises other copies of the package.
   if (typeof outcome !== 'object') return outcome as Result;
   const failure: unknown = Array.isArray(outcome)
     ? outcome.find((each) => each instanceof Failure)

@@ -26,7 +26,7 @@ export function noteOutcome(outcomes: Outcomes, index: LogIndex, outcome: unknow
   if (outcomes.endIndex === 0) outcomes.fromIndex = index;
   outcomes.endIndex = index + 1;
   if (typeof outcome !== 'object' || !(outcome instanceof Failure)) return;
-  // A command whose result cannot be kept has taken effect.
+  // Not a refusal: the command took effect, and only encoding its result failed.
   if (Reflect.get(outcome.error.details, 'bug') === 'result') return;
   // A store may apply a batch again after a rollback.
   if (index <= (refused.at(-1) ?? 0)) return;

@@ -25,7 +25,7 @@ export function isSchema(value: unknown): value is Schema {
   return typeof (value as Partial<Schema>)['~standard']?.validate === 'function';
 }
 
-/** An input that a schema has accepted. The box tells it from the promise of a slow schema. */
+/** An input that a schema has accepted. Boxed, to distinguish it from an async schema's promise. */
 export interface Parsed {
   readonly value: unknown;
 }

@@ -1,8 +1,8 @@
 // Decides whether the value that a definition's `check` has returned (the verdict) rejects the
-// command. The `safeParse` of a schema returns a report. Its `parse` returns a copy of the command,
-// and `a && b` a part of it; either may have fields such as `success` or `error` of its own. So a
-// value that looks like a negative report refuses the command only if it does not come from the
-// command.
+// command. A schema's `safeParse` returns a validation report, such as `{ success: false, error }`.
+// But `check` may also return a copy of the command (from `parse`) or a part of it (from `a && b`),
+// and these may happen to have fields named `success` or `error`. So a value that looks like a
+// negative report refuses the command only if it does not come from the command.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -27,18 +27,18 @@ const depthMax = 4;
 /** If the verdict is a negative report, an error with the schema's message. */
 export function validationErrorIn(verdict: unknown, command: unknown): Error | undefined {
   if (!isObject(verdict) || verdict === command) return undefined;
-  const objection = reportedIn(verdict, command);
-  if (objection === undefined) return undefined;
+  const reportedError = errorReportedIn(verdict, command);
+  if (reportedError === undefined) return undefined;
   for (const part of partsOf(command)) if (comesFrom(verdict, part)) return undefined;
-  return objection;
+  return reportedError;
 }
 
-function reportedIn(verdict: Fields, command: unknown): Error | undefined {
+function errorReportedIn(verdict: Fields, command: unknown): Error | undefined {
   if (isError(verdict)) return isError(command) ? undefined : verdict;
   // ArkType returns its errors as an array with a summary.
   if (Array.isArray(verdict) && typeof verdict.summary === 'string')
     return Object.assign(new Error(verdict.summary), { issues: verdict });
-  if (!isNegative(verdict) || (isObject(command) && isParsed(verdict, command))) return undefined;
+  if (!isNegative(verdict) || (isObject(command) && isParsedCommand(verdict, command))) return undefined;
   if (isError(verdict.error)) return verdict.error;
   const complaint = complaintNames.map((name) => verdict[name]).find(Boolean);
   const issues: readonly unknown[] = Array.isArray(complaint) ? complaint : [complaint];
@@ -87,17 +87,17 @@ function comesFrom(verdict: Fields, part: Fields): boolean {
 }
 
 /** Whether `verdict` is the parsed command, with fields perhaps dropped, added or converted. */
-function isParsed(verdict: Fields, command: Fields): boolean {
+function isParsedCommand(verdict: Fields, command: Fields): boolean {
   const names = Object.keys(verdict);
   const givenNames = Object.keys(command);
-  const keptNames = givenNames.filter((name) => resembles(verdict[name], command[name], 0));
-  const hasOwnFields = names.some((name) => !reportNames.has(name));
-  if (hasOwnFields && command.success === false) return true;
+  const matchingNames = givenNames.filter((name) => resembles(verdict[name], command[name], 0));
+  const hasNonReportFields = names.some((name) => !reportNames.has(name));
+  if (hasNonReportFields && command.success === false) return true;
   // A default of the schema may have added `success`.
-  if (hasOwnFields) return keptNames.length > givenNames.length / 2;
+  if (hasNonReportFields) return matchingNames.length > givenNames.length / 2;
   const complaints = complaintNames.filter((name) => !isEmpty(verdict[name]));
-  if (complaints.length > 0) return complaints.every((name) => keptNames.includes(name));
-  return givenNames.length > 0 && keptNames.length === givenNames.length;
+  if (complaints.length > 0) return complaints.every((name) => matchingNames.includes(name));
+  return givenNames.length > 0 && matchingNames.length === givenNames.length;
 }
 
 function resembles(parsed: unknown, given: unknown, depth: number): boolean {

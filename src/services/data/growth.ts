@@ -34,8 +34,8 @@ export function growthBytesOf(object: object, commandCount: number): number {
 
 /** The bytes of the next growth, or 0 unless the next few entries may cause it. */
 export function imminentBytesOf(object: object): number {
-  // The capacity of other objects cannot be seen, so only half of their growth counts: a node must
-  // not refuse to start for a growth that may be far off.
+  // Only the capacity of a Map or Set can be inferred. That of other objects cannot, so only half
+  // of their growth counts: a node must not refuse to start for a growth that may be far off.
   if (!types.isMap(object) && !types.isSet(object)) return growthBytesOf(object, 0) / 2;
   return object.size > 0.875 * capacityFor(object.size) ? 2 * presentBytesOf(object) : 0;
 }

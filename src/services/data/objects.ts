@@ -15,14 +15,14 @@ export const protectors: Readonly<Record<Protection, (object: object) => unknown
 const shapeKeysMax = 127;
 const shapeKeyLengthMax = 256;
 const shapesMax = 256;
-/** The length of the JSON from which the objects of one shape are made ahead. */
+/** The maximum length of the JSON from which objects of one shape are preallocated. */
 const readyLengthMax = 1_024;
 
 interface Shape {
   readonly keys: readonly string[];
   /** The JSON of such an object. Only `JSON.parse` gives the exact size for arbitrary keys. */
   readonly json: string;
-  /** Objects made ahead, because calling `JSON.parse` costs more than one more object in it. */
+  /** Preallocated objects. They are parsed in batches, to amortize the call of `JSON.parse`. */
   ready: object[];
   usedCount: number;
 }
@@ -31,7 +31,10 @@ interface Shape {
 export class Shapes {
   readonly #byFirstKey = new Map<unknown, Shape>();
 
-  /** An object with the keys in `cells`; undefined unless they are few, short and distinct. */
+  /**
+   * An object with the keys in `cells`, where keys and values alternate; undefined unless the keys
+   * are few, short and distinct.
+   */
   objectFor(cells: readonly unknown[]): object | undefined {
     if (cells.length === 0 || cells.length > 2 * shapeKeysMax) return undefined;
     let shape = this.#byFirstKey.get(cells[0]);

@@ -64,7 +64,10 @@ export function extendedPath(path: string, label: string): string {
   return path.endsWith('…') ? path : `${path}…`;
 }
 
-/** The path of the object at the end of a `routeTo`, or of the first function or symbol in it. */
+/**
+ * The path of the object that `route` leads to, or of the first function or symbol in it. `route`
+ * comes from `routeTo`: read from its end, each number selects the nth child that is an object.
+ */
 export function* pathAlong(root: object, route: Integers, keyLists: KeyLists): Steps<string> {
   let path = '$';
   let object = root;

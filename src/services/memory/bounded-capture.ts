@@ -31,7 +31,7 @@ export function* captureSections(
       }
     }
   } catch {
-    // The state is not data, or a getter in it has thrown. Reading the state itself tells where.
+    // The state is not data, or a getter in it has thrown. The fallback will report where.
     return undefined;
   }
   if (heldBytes() < capturedBytesMin || heldBytes() > budgetBytes) return undefined;

@@ -22,7 +22,7 @@ export function agendaOf(replica: Replica): Agenda {
   const version = currentVersion ?? (builds === undefined ? versions.all[0] : undefined) ?? newest;
   const { definition } = version;
   const nextTimer = timers.first();
-  // Timers wait while commands are refused.
+  // Timers wait under backpressure: a lagging consumer, or too many unsent messages.
   const isTimerBlocked =
     nextTimer &&
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
@@ -33,8 +33,8 @@ export function agendaOf(replica: Replica): Agenda {
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
     ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
-    // A node may have the build of this state, and lack one that this partition has skipped. (A
-    // build is the bundled code of one version.)
+    // A node may have the build (bundled code) of the state's version, but lack a later one that
+    // this partition has skipped. So the current version may be below `oldest`.
     oldestVersion: Math.min(oldest.number, currentVersion?.number ?? oldest.number),
     newestVersion: versions.newest.number,
     ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),
@@ -55,7 +55,7 @@ export function agendaOf(replica: Replica): Agenda {
 }
 
 function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
-  const laterVersions = stepsAfter(versions, store.header.version);
+  const laterVersions = migrationPathFrom(versions, store.header.version);
   const kinds = laterVersions.map((each) => store.migrationKindOf(each));
   const canFail = laterVersions.map(
     (each, at) =>
@@ -65,7 +65,7 @@ function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrat
 }
 
 /** None if the migrations do not lead to the newest version. Its dry run will say why. */
-function stepsAfter(versions: Versions, from: number): Version[] {
+function migrationPathFrom(versions: Versions, from: number): Version[] {
   try {
     return versionsBetween(versions, from, versions.newest.number);
   } catch {
@@ -73,11 +73,12 @@ function stepsAfter(versions: Versions, from: number): Version[] {
   }
 }
 
-/** Any write may then set a timer that the new build cannot fire. */
+/** Whether a version removes a command. Any write may then set a timer that it cannot fire. */
 function dropsCommand({ former, commands }: Version): boolean {
   return [...(former?.commands.keys() ?? [])].some((name) => !commands.has(name));
 }
 
+/** Whether the journal has the newer format, should get it now, or keeps the earlier format. */
 function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
   if (isJournalUpgraded(store.header.marks)) return 'upgraded';
   return isUpgradeAsked || isCrowdedByRefusals(store, version) ? 'wanted' : 'earlier';
@@ -85,7 +86,7 @@ function journalStage({ store, isUpgradeAsked }: Replica, version: Version): Jou
 
 function isOnDemand(versions: Versions, version: number): boolean {
   const { builds, newest } = versions;
-  const isPassive = ({ number, definition }: Version): boolean =>
+  const isPastOrOnDemand = ({ number, definition }: Version): boolean =>
     number <= version || definition.switchOnDemand === true;
-  return version < newest.number && (builds ? [newest] : versions.all).every(isPassive);
+  return version < newest.number && (builds ? [newest] : versions.all).every(isPastOrOnDemand);
 }

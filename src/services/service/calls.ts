@@ -36,8 +36,8 @@ export function keyOf({ options }: Operation, input: unknown): string {
 }
 
 /**
- * The oldest version from which on every version has the operation with the same schema, so that
- * one input serves them all.
+ * The oldest version such that it and all later ones have the operation with the same schema, so
+ * that one input serves them all.
  */
 export function sameSchemaSince(
   versions: Versions,

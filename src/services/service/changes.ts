@@ -40,7 +40,7 @@ export interface Changes {
   readonly position: number;
 }
 
-/** Called before a command runs, and so before the journal has its records. */
+/** Called before a command runs, so the journal position excludes that command's records. */
 export function noteCommand(
   { instance, store }: ChangeSource,
   { version, entry, key }: Invocation,
@@ -56,8 +56,8 @@ export function noteCommand(
  * newest version and that version keeps its keys apart. Any other switch may change every answer.
  */
 export function noteSwitch({ instance, store, versions }: ChangeSource, version: Version): void {
-  const isSame = store.header.version === 0 && version === versions.newest && isolatesKeys(version);
-  if (!isSame) noteChangeOfAnyKey(instance);
+  const keepsAnswers = store.header.version === 0 && version === versions.newest && isolatesKeys(version);
+  if (!keepsAnswers) noteChangeOfAnyKey(instance);
 }
 
 /** Makes all live queries of the partition run again. Call it while the entry is applied. */

@@ -20,9 +20,9 @@ export function recordCodeId(versions: Versions, header: Header): void {
 }
 
 /**
- * Checks that this node has the code that made the state. Called when a state is read. The error
- * has no version in its details, unlike that of `versionAt`, and therefore ends the start of the
- * node: a wrong deployment stops at its first node, not after the last. A definition that was never
+ * Checks that this node has the code that made the state. Called when a state is read. Unlike the
+ * error of `versionAt`, this one deliberately has no version in its details, which makes the node's
+ * start fail. So a wrong rolling deployment stops at its first node. A definition that was never
  * frozen is not checked.
  *
  * @throws APPLY_FAILED

@@ -74,8 +74,8 @@ export function outcomeOf<State, Command, Result>(
 }
 
 /**
- * A result may be a part of the state: later commands would change it, and the caller must not.
- * Throws if it cannot be encoded.
+ * Copies a result, because it may be part of the state: later commands must not change the caller's
+ * value, nor the caller the state. Throws if it cannot be encoded.
  */
 export function copiedResult<Result>(
   definition: { readonly resultCodec?: Codec<Result>; readonly builtIn?: boolean },
@@ -158,7 +158,7 @@ export function failureAt(step: Bug, error: unknown, circumstances: FailureConte
   return failureOf(problem, error, step, isUndone);
 }
 
-/** Whether stack or memory ran out. A replica with more of them would reach another state. */
+/** Whether stack or memory ran out. That is not deterministic, so it must stop the replica. */
 export function isExhaustion(error: unknown): boolean {
   return (
     errorClassOf(error) === 'RangeError' &&

@@ -4,7 +4,8 @@
 // lease on the partition. A hold is a consumer that only keeps records from being dropped; its
 // subscriber stores the cursor itself.
 //
-// Each entry is idempotent. None has a result, because results pass the application's codec.
+// Each entry is idempotent. None returns a result, because it would have to go through the
+// application's `resultCodec`.
 
 import {
   isSpans,
@@ -51,7 +52,7 @@ export const consumerCountMax = 32;
 export const leaseMsMax = 86_400_000;
 
 export type ConsumerStep = { readonly name: string } & (
-  | /** Gives a hold these positions, and a consumer those that it lacks. */
+  | /** Adds the consumer. If it exists, a hold moves here; others only gain missing positions. */
   ({ readonly kind: 'open'; readonly isHold: boolean } & JournalCursor)
   /** Does nothing while another runner has a claim. */
   | { readonly kind: 'claim'; readonly runner: string; readonly leaseMs: number }
@@ -60,9 +61,10 @@ export type ConsumerStep = { readonly name: string } & (
   | { readonly kind: 'remove' }
   /**
    * `guarded`: the kinds of records that must not be dropped unread. Without it, the step only
-   * shows that the journal is upgraded.
+   * tests whether the journal is upgraded.
    */
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
+  /** Acknowledges records, reports failures, and renews or ends the claim, in one entry. */
   | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed permanently. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPosition)

@@ -21,13 +21,13 @@ export function isRowChange(name: string | undefined): boolean {
 export function applyRowChanges(
   { store, instance }: { readonly store: ServiceStore; readonly instance: Instance<object> },
   invocation: Invocation,
-  { name, inputs: [given] }: Call,
+  { name, inputs: [payload] }: Call,
 ): Failure | undefined {
   try {
     if (store.changeRows === undefined) throw new Error('the service has no tables');
     const sources = new Context(invocation);
-    if (name === importCall) importRows(store, given, sources);
-    else store.changeRows(parseRowChanges(given), sources);
+    if (name === importCall) importRows(store, payload, sources);
+    else store.changeRows(parseRowChanges(payload), sources);
     noteChangeOfAnyKey(instance);
     return undefined;
   } catch (error) {
@@ -45,10 +45,10 @@ export function applyRowChanges(
 }
 
 /**
- * @throws Refused the stored progress of the import (its marks) is not that that the batch expects
+ * @throws Refused the import's stored progress (its marks) differs from what the batch expects
  */
-function importRows(store: ServiceStore, given: unknown, sources: Sources): void {
-  const batch = Object(given) as { readonly changes: unknown; readonly step: unknown };
+function importRows(store: ServiceStore, payload: unknown, sources: Sources): void {
+  const batch = Object(payload) as { readonly changes: unknown; readonly step: unknown };
   const step = parseImportStep(batch.step);
   const marks = marksAfter(store.header.imports ?? [], step);
   if (marks === undefined) throw new Refused('ROWS_CHANGED', undefined);

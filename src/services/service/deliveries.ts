@@ -2,9 +2,9 @@
 // partition's journal records (events and refusals) to a consumer, under a lease that is called its
 // claim.
 //
-// A partition remembers this of the deliveries to a consumer that has the option `attempts`: the
-// records that are handed out, those whose attempts have failed or were lost, and those that have
-// failed permanently (docs/internals/sessions-and-feeds.md#attempts).
+// For a consumer with the option `attempts`, a partition tracks the records that are handed out,
+// those whose attempts have failed or were lost, and those that have failed permanently
+// (docs/internals/sessions-and-feeds.md#attempts).
 
 import { errorTextLengthMax } from '../../base/error-text.ts';
 import {
@@ -36,8 +36,8 @@ export const deliveryLimits = {
   /** The most failed attempts that one entry reports. */
   reportedCountMax: 32,
   /**
-   * How many failures are remembered, and separately how many lost deliveries. Only merges of
-   * partitions can bring so many together.
+   * How many failures are remembered, and separately how many lost deliveries. Only merging
+   * partitions can reach this limit.
    */
   keptCountMax: 2_048,
   backoffMsMax: 86_400_000,
@@ -47,7 +47,7 @@ export const deliveryLimits = {
 export interface FailureReport {
   readonly hash: number;
   readonly position: number;
-  /** The number of all failed attempts so far, so that a repeated entry changes nothing. */
+  /** The total of failed attempts, not an increment, so that a duplicate entry changes nothing. */
   readonly count: number;
   readonly backoffMs: number;
   /** Present if it was the last attempt. */
@@ -66,8 +66,8 @@ export interface Failed extends DeliveryFailure {
 }
 
 /**
- * One write of a runner. It says which records the runner has finished, and which it takes or
- * keeps.
+ * A runner's progress report: `positions` acknowledges the records that it has finished, and
+ * `taken` lists those that it starts or is still delivering.
  */
 export interface RunnerWrite {
   readonly runner: string;
@@ -150,10 +150,10 @@ function tryStoreAsFailed(
   if (final === undefined || store.journal.tally.bytes.failed >= journalBoundsOf(version).bytesMax)
     return false;
   const { key, id, attempt, error } = final;
-  const found = recordAt(store, { position, key });
-  if (found === undefined || !isReadKind(found.kind)) return false;
-  const { kind, name, data, again } = found;
-  const record = { kind, name, timeMs: again?.timeMs ?? found.timeMs, data };
+  const stored = recordAt(store, { position, key });
+  if (stored === undefined || !isReadKind(stored.kind)) return false;
+  const { kind, name, data, again } = stored;
+  const record = { kind, name, timeMs: again?.timeMs ?? stored.timeMs, data };
   const failed: Failed = { id, attempt, error, record };
   addRecord(store, context, { key, kind: 'failed', name: consumer, data: JSON.stringify(failed) });
   return true;
@@ -163,14 +163,14 @@ function tryStoreAsFailed(
 export function forgetFinished(consumer: Consumer): void {
   const { positions, deliveries } = consumer;
   if (deliveries === undefined) return;
-  const isOpen = (range: SpanRange, position: number): boolean =>
+  const isUnacknowledged = (range: SpanRange, position: number): boolean =>
     spansWithin(positions, range).some(({ value }) => value > 0 && value < position);
   const { keptCountMax } = deliveryLimits;
   consumer.deliveries = {
     failures: deliveries.failures
-      .filter((it) => isOpen(hashRange(it.hash), it.position))
+      .filter((it) => isUnacknowledged(hashRange(it.hash), it.position))
       .slice(-keptCountMax),
-    losses: deliveries.losses.filter((it) => isOpen(it, it.through)).slice(-keptCountMax),
+    losses: deliveries.losses.filter((it) => isUnacknowledged(it, it.through)).slice(-keptCountMax),
   };
 }
 
@@ -185,13 +185,13 @@ export function retryOrRemoveFailed(
   { name: consumer, isRetried, ...position }: RecordPosition & { name: string; isRetried: boolean },
 ): void {
   const { store } = context;
-  const found = recordAt(store, position);
-  if (found?.kind !== 'failed' || found.name !== consumer) return;
-  store.journal.delete(found);
+  const stored = recordAt(store, position);
+  if (stored?.kind !== 'failed' || stored.name !== consumer) return;
+  store.journal.delete(stored);
   if (!isRetried) return;
-  const { id, record } = JSON.parse(found.data) as Failed;
+  const { id, record } = JSON.parse(stored.data) as Failed;
   const { kind, name, data, timeMs } = record;
-  addRecord(store, context, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
+  addRecord(store, context, { key: stored.key, kind, name, data, again: { consumer, id, timeMs } });
 }
 
 export function recordAt(

@@ -36,7 +36,7 @@ interface Firing {
   readonly thrown: unknown;
 }
 
-/** A refusal is a decision of the command, so it is logged as `info` and is no finding. */
+/** A refusal is deliberate, so it is only logged as `info`, and not reported as a problem. */
 export function noteFailedTimer(
   timers: FailedTimers,
   observe: Observer | undefined,

@@ -22,7 +22,7 @@ export function encodeCall(call: Call): Uint8Array {
   return json === undefined ? dataCodec.encode(fieldsOf(call)) : textBytes(json);
 }
 
-/** The text of `encodeCall`, if JSON keeps the inputs. */
+/** The call as JSON; undefined if JSON cannot represent its inputs losslessly. */
 export function callAsJson(call: Call): string | undefined {
   const fields = fieldsOf(call);
   return fields.length === 4 || call.inputs.every(isJson) ? JSON.stringify(fields) : undefined;
@@ -92,8 +92,8 @@ const requestTag = 0x3f;
 const requestHeadBytes = 9;
 
 /**
- * Begins the name in a request that says who asks, or that nobody known does. Earlier releases
- * would ignore the caller, but they have no query of such a name.
+ * Prefixes the query's name in a request that states its caller, even an anonymous one. Earlier
+ * releases would silently ignore the caller; with the prefix, they find no such query and fail.
  */
 const withCallerPrefix = '_as ';
 
@@ -127,7 +127,7 @@ export function decodeRequest(
   throw new MalformedBytesError('the time of a query is not a number');
 }
 
-/** A copy of a value that later commands cannot change. @throws NotDataError */
+/** Serializes a value, so that later commands cannot change it. @throws NotDataError */
 export function encodeValue(value: unknown): string {
   if (value === undefined) return '';
   return isJson(value) ? JSON.stringify(value) : `t${utf8Text(dataCodec.encode(value))}`;

@@ -30,13 +30,13 @@ export interface Header extends LogTime {
   /** The progress of imports. Absent until rows have been imported. */
   imports?: readonly ImportMark[];
   /**
-   * Absent until a batch of an import has had `joined` rows, which releases of feature generation 8
-   * would refuse.
+   * Absent until a batch of an import has had `joined` rows (rows inserted together because they
+   * refer to each other), which releases of feature generation 8 would refuse.
    */
   hasImportCycles?: true;
   /**
-   * The id of the bundled (frozen) code that has applied the last entry. A merge forgets it until
-   * the next.
+   * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
+   * the next entry.
    */
   code?: { readonly version: number; readonly id: string };
 }
@@ -58,14 +58,15 @@ export function splitHeader(
 export interface Merge {
   readonly range: KeyRange;
   readonly sourceIndex: LogIndex;
-  /** That of the merge's entry. Default: that of the last entry of either side. */
+  /** The timestamp of the merge's entry. Default: the later of the two sides' last timestamps. */
   readonly timestamp?: Timestamp | undefined;
 }
 
 /**
- * The header after `target` has taken the keys of `source`. The time of no key goes back, so the
- * later time counts. After a wrong clock it may be far ahead of the other. The store must then
- * postpone the timers of each side by its entry of `delaysMs`, or they would fire early.
+ * The header after `target` has taken the keys of `source`. Time must not go back for any key, so
+ * the merged partition takes the later of the two log times. After a wrong clock, that may be far
+ * ahead of the other side's. The store must then postpone the timers of each side by its entry of
+ * `delaysMs`, or they would fire early.
  */
 export function mergedHeader(
   target: Header,

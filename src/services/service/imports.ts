@@ -11,7 +11,7 @@ import { isListOf } from './journal-watermarks.ts';
 /** The name of the entry that inserts a batch, and of the query for the marks. */
 export const importCall = '_import';
 
-/** How many imports a partition remembers. The one that was least recently active goes first. */
+/** How many imports a partition remembers. The least recently active one is evicted. */
 export const importsMax = 64;
 /** An import leaves more than one mark in a partition only after splits and merges. */
 const marksMax = 1_024;
@@ -48,7 +48,7 @@ export interface ImportStep {
   readonly joined?: readonly number[];
 }
 
-/** All marks after a batch; undefined if its import has other marks than the batch expects. */
+/** Compare-and-swap: replaces `before` by `after`; undefined if the stored marks differ. */
 export function marksAfter(
   marks: readonly ImportMark[],
   { before, after }: ImportStep,

@@ -30,7 +30,7 @@ export interface PositionRange extends SpanRange {
   readonly through: number;
 }
 
-/** No record and no cursor of these hashes has a position between the two. */
+/** Positions skipped by a restore or merge: no record or valid cursor of these hashes is inside. */
 export type PositionGap = PositionRange;
 
 /** The kinds of records that subscribers read, and that the bounds of the journal drop. */
@@ -55,7 +55,7 @@ export interface FailedDelivery {
   readonly dueMs: number;
 }
 
-/** Records that were taken under `count` claims that have run out. */
+/** Records that were being delivered when a lease expired, which has happened `count` times. */
 export interface LostDelivery extends PositionRange {
   readonly count: number;
 }
@@ -75,7 +75,7 @@ export interface Consumer {
   readonly positions: Spans;
   /** Several only after a merge. */
   claims: DeliveryLease[];
-  /** Commands are refused before a record of these kinds is dropped unread. */
+  /** Unread records of these kinds are never dropped; commands are refused instead. */
   guarded?: readonly ReadKind[];
   deliveries?: Deliveries;
 }
@@ -84,11 +84,12 @@ export interface Marks {
   /** The high-water mark: no stored record is above it, and every future record will be. */
   lastPosition: number;
   /**
-   * The journal is not trimmed before this time, unless it is full. An upgraded journal has one for
-   * each kind, and so earlier releases refuse its marks instead of trimming it in their way.
+   * The journal is not trimmed before this time, unless it is full. An upgraded journal has one
+   * time for each kind of record. That shape also makes earlier releases reject the metadata, which
+   * keeps them from trimming by their older rules.
    */
   trimAtMs: number | Record<ReadKind, number>;
-  /** A random number that tells histories apart; 0 before the first record. */
+  /** A random id of the history, to detect another cluster's cursor; 0 before the first record. */
   readonly origins: Spans;
   /** The position of the last event that was dropped; 0 for hashes that a split has taken. */
   readonly droppedEvents: Spans;
@@ -102,8 +103,8 @@ export interface Marks {
 export const gapCountMax = 256;
 
 /**
- * Log indexes skip at least twice this many in a restore or recovery. Positions follow them, so
- * that those of a lost history are never used again.
+ * A restore or recovery skips at least twice this many log indexes. Journal positions then jump to
+ * the new log index, so that the positions of lost records are never reused.
  */
 const gapLengthMin = 2 ** 39;
 
@@ -146,18 +147,24 @@ function skipTo(marks: Marks, through: number): void {
   limitGaps(marks);
 }
 
-/** Without its gap, a cursor could be from a lost history, so it counts as too old. */
+/**
+ * Evicts the oldest gaps. A cursor before an evicted gap can no longer be validated, so the records
+ * up to that gap count as dropped.
+ */
 function limitGaps(marks: Marks): void {
   for (const gap of marks.leaps.splice(0, marks.leaps.length - gapCountMax))
     noteDropped(marks.droppedEvents, gap, gap.through);
 }
 
-/** Forgets the gaps whose cursors have missed the event at `dropped`, even after further leaps. */
+/**
+ * Removes the gaps that no valid cursor needs once the event at `dropped` is gone: those that end
+ * before it, unless they lead directly into a gap that is still needed.
+ */
 export function forgetGaps(marks: Marks, dropped: number): void {
-  const continued = new Set<number>();
+  const neededGapStarts = new Set<number>();
   const kept = marks.leaps.toReversed().filter(({ after, through }) => {
-    const isNeeded = through >= dropped || continued.has(through);
-    if (isNeeded) continued.add(after);
+    const isNeeded = through >= dropped || neededGapStarts.has(through);
+    if (isNeeded) neededGapStarts.add(after);
     return isNeeded;
   });
   marks.leaps = kept.reverse();
@@ -167,7 +174,10 @@ export function noteDropped(dropped: Spans, range: SpanRange, position: number):
   update(dropped, range, (old) => old && Math.max(old, position));
 }
 
-/** The hashes that no split has taken. A first partition does not know that it began with fewer. */
+/**
+ * The hash ranges that no split has taken away. An initial partition is never told its range, so
+ * for it this may include hashes that it never owned.
+ */
 export function ownedRanges({ droppedEvents }: Marks, within: SpanRange = allHashes): SpanRange[] {
   const owned = uniformSpans(0);
   overlay(owned, within, droppedEvents, (_old, value) => Math.sign(value));

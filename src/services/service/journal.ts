@@ -25,7 +25,7 @@ import type { Version } from './versions.ts';
 
 const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216 } as const;
 
-/** Looking at the oldest record for every new one would cost a database a query each time. */
+/** Throttles trimming: in SQLite, checking the oldest record at each append would cost a query. */
 const trimPauseMs = 1_000;
 
 const readKinds = ['event', 'refusal'] as const;
@@ -80,28 +80,29 @@ function trim(
   let byteCount = kind === undefined ? journal.byteCount - unsentBytes : journal.tally.bytes[kind];
   const isFull = byteCount > bytesMax;
   if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
+  // A full journal is trimmed to 7/8 of its limit, even if that drops recent or held records.
   const targetBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
   const heldAfter = heldPosition(marks);
   const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
-  const last = { event: 0, refusal: 0, failed: 0 };
-  let through = 0;
+  const lastDropped = { event: 0, refusal: 0, failed: 0 };
+  let droppedThrough = 0;
   for (const record of journal.after(0, kind)) {
     if (record.kind === 'message') continue;
     const isRetained =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
-    if (isRetained && byteCount <= targetBytes && record.position > through) break;
+    if (isRetained && byteCount <= targetBytes && record.position > droppedThrough) break;
     if (record.position > guardedAfter) break;
-    through = record.position;
-    last[record.kind] = through;
+    droppedThrough = record.position;
+    lastDropped[record.kind] = droppedThrough;
     byteCount -= recordBytes(record);
   }
   assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
-  assert(through <= marks.lastPosition, 'Invariant: no record is above lastPosition');
-  if (through > 0) {
-    for (const each of readKinds) if (last[each] > 0) journal.dropThrough(through, each);
-    noteDropped(marks.droppedEvents, allHashes, last.event);
-    noteDropped(marks.droppedRefusals, allHashes, last.refusal);
-    forgetGaps(marks, last.event);
+  assert(droppedThrough <= marks.lastPosition, 'Invariant: no record is above lastPosition');
+  if (droppedThrough > 0) {
+    for (const each of readKinds) if (lastDropped[each] > 0) journal.dropThrough(droppedThrough, each);
+    noteDropped(marks.droppedEvents, allHashes, lastDropped.event);
+    noteDropped(marks.droppedRefusals, allHashes, lastDropped.refusal);
+    forgetGaps(marks, lastDropped.event);
   }
   return timeMs + Math.min(keptMs, trimPauseMs);
 }
@@ -119,7 +120,10 @@ function heldPosition(marks: Marks): number {
   return Math.min(...marks.consumers.map((it) => lowestPositionOf(marks, it, 'event').lowest));
 }
 
-/** A consumer holds the records above `lowest`, but none for hashes in which it has lost some. */
+/**
+ * A consumer retains the records above `lowest`. Hash ranges in which unread records were already
+ * dropped do not count; they set `isOvertaken`.
+ */
 export function lowestPositionOf(
   marks: Marks,
   { positions }: Consumer,
@@ -158,8 +162,8 @@ export function isBlocking(store: ServiceStore, version: Version, consumer: Cons
 }
 
 /**
- * The consumer for whose sake no command may run. A command in memory cannot be undone, so it is
- * refused before it has shown whether it emits anything.
+ * The consumer whose backlog blocks all commands, if any. Changes to an in-memory state cannot be
+ * rolled back, so every command is refused before it runs, even one that would emit nothing.
  */
 export function blockingConsumerOf(store: ServiceStore, version: Version): Consumer | undefined {
   for (const consumer of store.header.marks.consumers)
@@ -168,8 +172,8 @@ export function blockingConsumerOf(store: ServiceStore, version: Version): Consu
 }
 
 /**
- * Whether refusals take so much space that a journal of an earlier release should be upgraded. That
- * prevents a downgrade to such a release, and so is not done without need.
+ * Whether refusals take so much space that a journal in the format of earlier releases should be
+ * upgraded. That prevents a downgrade to such a release, and so is not done without need.
  */
 export function isCrowdedByRefusals({ journal }: ServiceStore, version: Version): boolean {
   const crowdingBytes = journalBoundsOf(version).bytesMax / 16;

@@ -1,6 +1,7 @@
-// Lets a command of `service.commands` stand for its service and its name, so that the compiler can
-// check a message or a timer. The service and the name come from definitions alone, and so are
-// equal on every replica, whatever the options of its node.
+// Labels each function in `service.commands` with its service and name. The function itself can
+// then be the target of `send` or `setTimer`, so that the compiler can check a message or a timer.
+// The service and the name come from definitions alone, and so are equal on every replica, whatever
+// the options of its node.
 
 import { isName } from '../../base/option-table.ts';
 import type { Operation } from '../commands/operations.ts';

@@ -1,7 +1,7 @@
 // A message is a command that another command has sent. The sender's partition stores it in its
 // journal (its list of events and messages) until it has arrived. This file has that stored form,
-// and the entries that deliver and forget messages (docs/internals/messages.md#formats). All of
-// them are JSON.
+// and the log entries that deliver messages and delete the delivered ones (`forget`)
+// (docs/internals/messages.md#formats). All of them are JSON.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
@@ -60,7 +60,7 @@ export interface Message {
   readonly command: string;
   /** The receiver's key. */
   readonly key: string;
-  /** By `encodeValue`. */
+  /** Encoded by `encodeValue`. */
   readonly input: string;
   /** The timestamp of the entry that has sent the message. */
   readonly timestamp: Timestamp;
@@ -101,7 +101,7 @@ export interface SentMessage {
   readonly message: Omit<Message, 'timestamp'>;
 }
 
-/** Why a version does not take a message. */
+/** Why a version of the receiving service rejects a message. */
 export interface Rejection {
   readonly code: string;
   readonly reason: string;
@@ -128,8 +128,9 @@ export interface Relayed extends Parsed {
 }
 
 /**
- * All messages to `range` that the sender's partition still has, up to the position that
- * `positions` gives for each of the sender's hashes.
+ * The entry that delivers messages. It has all of the sending partition's unsent messages whose
+ * receivers are in `range`, up to the position that `positions` gives for each of the sender's
+ * hashes.
  */
 export interface Batch {
   readonly kind: 'batch';

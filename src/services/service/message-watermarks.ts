@@ -31,7 +31,7 @@ interface WatermarkRange extends SpanRange {
 }
 
 export interface MessageMarks {
-  /** The commands that have sent a message, ascending. */
+  /** The names of this service's commands that have ever sent a message, sorted. */
   senders: readonly string[];
   /** The watermarks, ascending by sending service and receiver hash, without overlaps. */
   receipts: readonly WatermarkRange[];

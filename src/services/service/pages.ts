@@ -45,10 +45,11 @@ export interface JournalCursor {
 }
 
 export interface PageRequest extends JournalCursor {
+  /** The ids of the histories that the cursor comes from; a mismatch makes it `foreign`. */
   readonly origins: Spans;
   /** Reads from this consumer's positions instead. */
   readonly consumer: string | undefined;
-  /** Where a consumer's reading resumes if that is further; it may be beyond the last position. */
+  /** Read-ahead positions, used where they exceed the consumer's. Capped at the last position. */
   readonly ahead?: Spans;
   /** Leaves out the records of other keys. Earlier releases ignore it. */
   readonly key?: string;
@@ -60,6 +61,7 @@ export interface Page {
   /** The positions after which the page begins; 0 outside the range. */
   readonly positions: Spans;
   readonly origins: Spans;
+  /** The positions that a restore or merge has skipped. */
   readonly leaps: readonly PositionGap[];
   /** Records of the same position are in the same page. */
   readonly records: readonly JournalRecord[];
@@ -87,9 +89,9 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
       return at && Math.max(at, Math.min(to, marks.lastPosition));
     });
   const isForeign = spansWithin(request.origins, range).some(
-    (piece) =>
-      piece.value > 0 &&
-      spansWithin(marks.origins, piece).some(({ value }) => value !== piece.value),
+    (span) =>
+      span.value > 0 &&
+      spansWithin(marks.origins, span).some(({ value }) => value !== span.value),
   );
   const start = isForeign ? 'foreign' : resumePositionsOf(marks, { ...request, positions });
   if (typeof start === 'string') return start;
@@ -101,12 +103,13 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     if (!isLast) break;
     [through, count] = [record.position, count + 1];
     if (record.kind !== 'event' && !(record.kind === 'refusal' && refusals)) continue;
+    // A retry of a failed record (`again`) goes only to the consumer for which it failed.
     if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
     if (request.key !== undefined && record.key !== request.key) continue;
     records.push(record);
     length += record.key.length + record.data.length;
   }
-  const isKnown = spansWithin(positions, range).every(({ value }) => value > 0);
+  const hasAllPositions = spansWithin(positions, range).every(({ value }) => value > 0);
   return {
     positions: start.positions,
     origins: restrictedTo(marks.origins, range),
@@ -114,7 +117,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     records,
     through: isLast ? marks.lastPosition : through,
     isLast,
-    claims: isKnown ? consumer?.claims : undefined,
+    claims: hasAllPositions ? consumer?.claims : undefined,
     deliveries: consumer?.deliveries,
     timeMs,
   };
@@ -141,10 +144,10 @@ export function resumePositionsOf(
     return position || { first: firstPosition, oldest, now: lastPosition }[from];
   });
   passGaps(positions, leaps);
-  const pieces = spansWithin(positions, range);
-  if (pieces.some((piece) => spansWithin(dropped, piece).some(({ value }) => value > piece.value)))
+  const spans = spansWithin(positions, range);
+  if (spans.some((span) => spansWithin(dropped, span).some(({ value }) => value > span.value)))
     return 'dropped';
-  return { positions, lowest: pieces.reduce((low, { value }) => Math.min(low, value), Infinity) };
+  return { positions, lowest: spans.reduce((low, { value }) => Math.min(low, value), Infinity) };
 }
 
 export function isJournalCursor(value: unknown): value is JournalCursor {

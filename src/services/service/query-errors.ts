@@ -36,7 +36,7 @@ export function queryRefused(
   });
 }
 
-/** The query has thrown something that is no bug. */
+/** The query has thrown an ordinary error, not a programming error such as a TypeError. */
 export function queryThrew({ name }: NamedQuery, cause: unknown): KommanderError {
   const reason = reasonOf(cause);
   return new KommanderError(`the state machine refused the query: ${reason}`, {
@@ -61,8 +61,8 @@ export function queryBug(
 }
 
 /**
- * The query has read a caller that its request hides. A node of this release then asks again, so
- * only the callers of an earlier one see this error.
+ * The query has read `context.caller`, but the request withheld the caller. A node of this release
+ * then retries with the caller, so only clients of an earlier release see this error.
  */
 export function queryNeedsCaller({ name }: NamedQuery): KommanderError {
   const reason = 'it reads context.caller, which nodes before release 0.6.0 do not pass on';

@@ -60,8 +60,8 @@ export interface ServiceDefinition<
   readonly journal?: JournalBounds;
   /**
    * The findings and gauges of one partition, for `node.explain()` and the metrics. Each replica is
-   * asked about once a second, so it must be quick, and change nothing. After undefined, a replica
-   * is asked again only when its state has changed.
+   * asked about once a second, so it must be quick, and change nothing. If it returns undefined, it
+   * is called again only after the state has changed.
    */
   readonly health?: (state: NoInfer<State>, context: QueryContext) => Health | undefined;
   /** The events to which callers of the HTTP port may subscribe. Default: none. */

@@ -80,7 +80,7 @@ export interface ColumnShape {
   readonly isNullable: boolean;
   /** Also true for a column that is the rowid. */
   readonly hasDefault: boolean;
-  /** The SQL of what a row gets that lacks the column. A node of 0.5.0 does not tell it. */
+  /** The column's default, as SQL. A node of release 0.5.0 omits it. */
   readonly defaultSql?: string;
   /**
    * Whether it has the affinity NUMERIC, which turns a string of digits into a number. A node of
@@ -139,8 +139,8 @@ export interface TableDescription {
 
 export interface ChangePlan extends RowChanges {
   /**
-   * Whether what becomes of each row depends on that row alone. If so, a part of the plan can be
-   * made again after other parts were applied.
+   * Whether each row's change depends only on that row. If so, a part of the plan can be recomputed
+   * after other parts were applied.
    */
   readonly isByRow: boolean;
 }

@@ -32,7 +32,7 @@ export function migrateTimers(versions: Versions, timers: TimerTable, { from, to
         if (next === undefined) timers.delete(timer.key, timer.id);
         else if (next !== timer) timers.set(next);
       }
-    if (addsKeys(version, formerVersionOf(versions, version))) giveKeys(version, timers);
+    if (addsKeys(version, formerVersionOf(versions, version))) assignTimerKeys(version, timers);
   }
 }
 
@@ -44,10 +44,10 @@ function addsKeys(version: Version, former: Version): boolean {
 }
 
 /**
- * A timer that was set without a key gets that of the command which it fires. Otherwise no command
- * could cancel it, and a split would separate it from its data.
+ * When a version gives a command a key, its keyless timers get the key that their input yields.
+ * Otherwise no command could cancel it, and a split would separate it from its data.
  */
-function giveKeys({ commands }: Version, timers: TimerTable): void {
+function assignTimerKeys({ commands }: Version, timers: TimerTable): void {
   for (const timer of timers.all()) {
     const operation = timer.key === '' ? commands.get(timer.command) : undefined;
     const key = operation === undefined ? '' : keyFor(operation, timer);
@@ -76,19 +76,19 @@ export async function checkTimers(
   if (from === 0 || from >= to) return;
   const steps = versionsBetween(versions, from, to);
   let count = 0;
-  for (const first of timers.all()) {
+  for (const original of timers.all()) {
     if (++count % checkedPerTurn === 0) await nextTurn(clock);
-    let timer: Timer | undefined = first;
+    let timer: Timer | undefined = original;
     for (const version of steps) {
       timer &&= migratedTimer(version, timer);
       const problem = timer && problemOf(timer, version, formerVersionOf(versions, version));
       if (problem === undefined) continue;
-      const force = version.commands.has(first.command) ? ' --force' : '';
+      const force = version.commands.has(original.command) ? ' --force' : '';
       const advice =
         versions.builds === undefined
           ? `give version ${version.number} a migrateTimer that changes or cancels such timers`
-          : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${first.command}${force}\``;
-      throw new Error(`the timer "${first.id}" of the key "${first.key}" ${problem}; ${advice}`);
+          : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${original.command}${force}\``;
+      throw new Error(`the timer "${original.id}" of the key "${original.key}" ${problem}; ${advice}`);
     }
   }
 }
@@ -112,12 +112,14 @@ function problemOf(
   const operation = version.commands.get(command);
   if (operation === undefined) return `would fire "${command}", which is gone`;
   const schema = operation.options?.input;
-  // A schema that transforms need not accept its own output, so the application has the last word.
-  const earlier = former.commands.get(command)?.options?.input;
-  const isTrusted = version.definition.migrateTimer !== undefined || schema === earlier;
+  // A transforming schema may reject its own output, so a `migrateTimer` overrides this check.
+  const formerSchema = former.commands.get(command)?.options?.input;
+  const isTrusted = version.definition.migrateTimer !== undefined || schema === formerSchema;
   const mismatch = isTrusted ? undefined : schemaMismatchOf(schema, input);
-  // Each bundle has its own copy of a schema, and an earlier build cannot gain a `migrateTimer`.
-  if (version.former !== undefined && isDeepStrictEqual(mismatch, schemaMismatchOf(earlier, input)))
+  // Each build has its own copy of a schema, so `===` cannot show that it is unchanged, and an
+  // earlier build cannot gain a `migrateTimer`. So accept the timer if both schemas treat its input
+  // alike.
+  if (version.former !== undefined && isDeepStrictEqual(mismatch, schemaMismatchOf(formerSchema, input)))
     return undefined;
   return mismatch && `has an input that the new schema of "${command}" ${mismatch.text}`;
 }

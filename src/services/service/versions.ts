@@ -27,7 +27,7 @@ export interface Version {
 
 /**
  * The versions that a node has the code of. Their numbers are consecutive. With `builds`, the
- * fields change whenever the cluster numbers a version, so they must not be kept.
+ * fields change whenever the cluster numbers a version, so they must not be cached.
  */
 export interface Versions {
   /** With `builds`, only those that a partition may be in, and that have their number. */
@@ -40,7 +40,9 @@ export interface Versions {
 
 /** The versions of a service with builds on one node. Their code is loaded when it is needed. */
 export interface Builds {
-  /** No entry, call or message may name a later version, because its number is a guess. */
+  /**
+   * The last number that the cluster has assigned. No entry, call or message may name a later one.
+   */
   readonly lastNumber: number;
   /** The build of a version, whether or not this node has it. */
   buildAt(number: number): string | undefined;
@@ -50,7 +52,9 @@ export interface Builds {
   between(from: number, to: number): Version[];
   /** As `latestCodeIds`. */
   ids(): string[];
+  /** What this node reports of its newest build. */
   facts(): BuildFacts;
+  /** Takes the cluster's history of builds, which gives them their numbers. */
   hear(news: BuildNews): void;
   /** The versions of the same service for a node. */
   on(home: BuildsHome): Versions;
@@ -164,8 +168,9 @@ export function otherKindError(kind: 'with' | 'without'): Error {
 }
 
 /**
- * The error for a command that its caller's definition of this version had. Skipping it would
- * rewrite history, or make this replica diverge from those that have the command.
+ * The error for a logged command that this node's definition of the version lacks, although the
+ * caller's definition had it. Skipping it would rewrite history, or make this replica diverge from
+ * those that have the command.
  */
 export function editedVersionError({ number }: Version, command: string): Error {
   return new UntypedKommanderError(

@@ -1,5 +1,5 @@
-// Finds the fields that `initial` has and another state lacks. A command that adds to such a field
-// would store NaN.
+// Finds the fields that `initial` has and another state lacks. A command that increments such a
+// missing field would store NaN.
 
 /** Where a field is, from the state down, and what `initial` gives it. */
 export interface AbsentField {

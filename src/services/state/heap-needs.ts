@@ -40,7 +40,7 @@ export function sampledCountOf(state: object): number {
   return sampleOf(state).objectCount;
 }
 
-/** Notes the findings of a snapshot or digest, with `sampledCountOf` the state that it has seen. */
+/** Records what a snapshot or digest has counted. `sampledCount` is the same state's estimate. */
 export function measureOf(
   sampledCount: number,
   found: {
@@ -156,7 +156,7 @@ function sampleOf(
     const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
     growthBytes = Math.max(growthBytes, growthBytesOf(object, commandCount));
     for (const value of values) {
-      // V8 joins the parts of a string when it is first read.
+      // V8 flattens a concatenated string when it is first read, which allocates all of it at once.
       if (typeof value === 'string' && value.length > 1_048_576)
         growthBytes = Math.max(growthBytes, 2 * value.length);
       else if (isObject(value) && !weights.has(value) && weights.size < 8 * sampledObjectsMax)

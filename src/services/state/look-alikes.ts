@@ -1,6 +1,7 @@
-// A look-alike is an object with the same fingerprint as another. A snapshot must remember each
-// look-alike, which takes six times the heap that other objects need. This file estimates their
-// share of a large state before any snapshot has counted them.
+// A look-alike is an object with the same fingerprint (shallow hash) as another, so it may be a
+// shared reference. A snapshot must remember each look-alike, which takes six times the heap that
+// other objects need. This file estimates their share of a large state before any snapshot has
+// counted them.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -16,15 +17,15 @@ export function lookAlikeShareOf(state: object, objectCount: number): number {
   const counts = new Map<number, number>();
   const seen = new Set([state]);
   // Depth first, so that records are seen with their parts.
-  const open = [valuesIn(state)];
-  for (let count = 0; count < valuesMax && open.length > 0; count++) {
-    const next = open.at(-1)?.next();
-    if (next?.done !== false) open.pop();
+  const stack = [valuesIn(state)];
+  for (let count = 0; count < valuesMax && stack.length > 0; count++) {
+    const next = stack.at(-1)?.next();
+    if (next?.done !== false) stack.pop();
     else if (isObject(next.value) && !seen.has(next.value) && !wideKeyCounts.has(next.value)) {
       seen.add(next.value);
       const fingerprint = fingerprints.of(next.value);
       counts.set(fingerprint, (counts.get(fingerprint) ?? 0) + 1);
-      open.push(valuesIn(next.value));
+      stack.push(valuesIn(next.value));
     }
   }
   let [frequentCount, pairedCount] = [0, 0];

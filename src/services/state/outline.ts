@@ -13,7 +13,7 @@ export interface Focus {
   readonly path: string;
   /** The route to the object, as the hash of each step's key. Positions would shift with writes. */
   readonly keys: readonly string[];
-  /** The positions of the parts are `from … end - 1`. */
+  /** Selects the parts (properties, items or entries) at the positions `from … end - 1`. */
   readonly from: number;
   readonly end: number;
 }
@@ -120,7 +120,7 @@ function narrowedPart(
 ): { readonly path: string; readonly focus?: Uint8Array } {
   const [one, other] = [left[at], right[at]];
   if (one === undefined || other === undefined || one[1] !== other[1]) {
-    // A key that only one replica has tells more than the key that it has displaced.
+    // The keys differ here. Report the one that only one replica has, not the one that it shifted.
     const isInBoth = one === undefined || right.some(([, key]) => key === one[1]);
     const [label] = (isInBoth ? (other ?? one) : one) as PartOutline;
     return { path: extendedPath(path, label) };

@@ -93,7 +93,7 @@ function* visitParts(
       let inner: NumberedObject | undefined;
       if (!isObject(part.value)) {
         if (!tryHash(walk, value, part.value)) yield* hashText(value, part.value as string);
-        // There are more objects than edges only if a read has wrongly added some.
+        // An object has no edge only if a query has wrongly added it since the graph was made.
       } else if (edge < graph.edgeEnds.at(place.row)) {
         const target = graph.edges.at(edge++);
         if (tryHashRow(graph, value, { from: place.row, target }) && hasParts(part.value))

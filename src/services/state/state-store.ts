@@ -45,15 +45,15 @@ export interface StateStore<State> {
   /** Encodes the state in a dry run, for at most a few milliseconds. */
   tryOut(state: State): void;
   snapshot(state: State): Uint8Array | Iterable<Uint8Array>;
-  /** As `snapshot`, for a state that is not the replica's own. */
+  /** As `snapshot`, for a part in a split or a dry run. It leaves the store's estimates alone. */
   partBytes(part: State): Uint8Array | Iterable<Uint8Array>;
   restore(data: SnapshotData): Promise<State>;
-  /** As `restore`, for a state that is not the replica's own. */
+  /** As `restore`, for a part that is merged in. It leaves the store's estimates alone. */
   partIn(data: SnapshotData): Promise<State>;
   /** Yields an empty chunk per 64 KiB of state, then the hash. Undefined if it is not compared. */
   digest(state: State): Steps | undefined;
   outline(state: State, focus: Focus): Steps;
-  /** Whether the next digest comes from the last snapshot, and so takes no step. */
+  /** Whether the last snapshot has already computed the next digest, which then costs nothing. */
   knowsDigest?(): boolean;
   /**
    * Takes over a capture (a quick copy) of the present state. A store with a codec lacks this
@@ -70,7 +70,7 @@ export interface StateStore<State> {
 export interface CapturedState {
   /** May be called once, and before `digest`. */
   snapshot(): Steps;
-  /** Takes no step if it is read after the whole snapshot. */
+  /** Costs nothing if the whole snapshot was read before. */
   digest(): Steps;
 }
 
@@ -87,7 +87,7 @@ const decodedBytesPerByte = 12;
 export function tableStore<State extends object>(isCompared: boolean): StateStore<State> {
   let stateBytes: number | undefined;
   let measure: Measure | undefined;
-  /** The last snapshot's digest. It serves one call only, since a read may change the state. */
+  /** The last snapshot's digest. It serves one call only, as a bad query may mutate the state. */
   let snapshotDigest: Uint8Array | undefined;
   /** The reader of the running restore. */
   let reader: TableReader | undefined;

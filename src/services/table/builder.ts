@@ -37,9 +37,9 @@ export function expect(condition: boolean, what: string): asserts condition {
     throw new MalformedBytesError(`not the data of a typed machine: expected ${what}`);
 }
 
-/** Where a link's value goes, unless into an array. A `property` has its name in `#held`. */
+/** Where a link's value goes, unless into an array. A `property` has its name in `#deferred`. */
 const slots = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
-/** The target of a link whose value is not a row, but the next item of `#held`. */
+/** The target of a link whose value is not a row, but the next item of `#deferred`. */
 const noRow = -1;
 const protections = Object.keys(protectors) as readonly unknown[];
 
@@ -59,7 +59,7 @@ export class TableBuilder {
   #largestCount = batchLength;
 
   /** The size of the hash tables of the Maps and Sets that `end` will fill. */
-  readonly #waiting = { bytes: 0, largestBytes: 0 };
+  readonly #deferredTables = { bytes: 0, largestBytes: 0 };
 
   // The row that is being read.
   #kind: Kind | undefined;
@@ -82,20 +82,22 @@ export class TableBuilder {
     const growing =
       this.#object === undefined || this.#isDeferring ? 0 : imminentBytesOf(this.#object);
     // While a table doubles, the former one is still there.
-    return Math.max(growing, this.#waiting.bytes + this.#waiting.largestBytes / 2);
+    return Math.max(growing, this.#deferredTables.bytes + this.#deferredTables.largestBytes / 2);
   }
 
   /** Adds a cell to the present row. */
   add(cell: unknown): void {
     const kind = this.#kind;
-    if (kind === undefined) this.#addWord(cell);
+    if (kind === undefined) this.#addKindOrProtection(cell);
     else if ((kind === 'Sparse' || kind === 'Derived') && this.#lengthOrPrototype === undefined) {
       expect(cell !== undefined, 'a length or a prototype');
       this.#lengthOrPrototype = cell;
     } else if (this.#cells.push(cell) === 2 * batchLength) this.#fill(kind);
   }
 
-  /** Takes a part of the next cell if it is a byte array, which may be longer than any string. */
+  /**
+   * In the row of a byte array, decodes a chunk of its Base64, which may be too long for a string.
+   */
   tryAddDigits(part: string): boolean {
     if ((this.#kind !== 'Uint8Array' && this.#kind !== 'Buffer') || this.#cells.length > 0)
       return false;
@@ -122,8 +124,8 @@ export class TableBuilder {
     if (this.#isDeferring) {
       const bytes =
         kind === 'Map' ? tableBytesOf('Map', this.#count / 2) : tableBytesOf('Set', this.#count);
-      this.#waiting.bytes += bytes;
-      this.#waiting.largestBytes = Math.max(this.#waiting.largestBytes, bytes);
+      this.#deferredTables.bytes += bytes;
+      this.#deferredTables.largestBytes = Math.max(this.#deferredTables.largestBytes, bytes);
     }
     this.#objects.push(object);
     this.#kind = undefined;
@@ -156,7 +158,7 @@ export class TableBuilder {
     return { value, objects: this.#objects, repeatedCount, largest: this.#largest };
   }
 
-  #addWord(word: unknown): void {
+  #addKindOrProtection(word: unknown): void {
     // The string from `kinds` is quicker to compare than the string that was read.
     this.#kind = kinds[kinds.indexOf(word as Kind)];
     if (this.#kind !== undefined) return;

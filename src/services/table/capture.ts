@@ -4,8 +4,8 @@
 // nothing is hashed or numbered: `captured-rows.ts` does that later, while the value changes again.
 //
 // Every reference gets a row, breadth first, so the nth reference leads to row n + 1. Remembering
-// an object costs three times as much as copying it, so a small shared object may be copied for
-// several of its references.
+// an object by identity, to notice further references to it, costs three times as much as copying
+// it, so a small shared object may be copied for several of its references.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
@@ -27,7 +27,7 @@ import {
 } from '../data/rows.ts';
 import { pause, type Steps, stepWork } from '../data/steps.ts';
 
-/** What a row is, apart from its cells. */
+/** The metadata of a row: everything but its cells. */
 export interface Head {
   readonly kind: Kind;
   readonly protection: Protection | undefined;
@@ -118,7 +118,7 @@ export class Capture {
     return true;
   }
 
-  /** Checking the properties would take four times as long as copying them. */
+  /** The fast path for a plain object. It skips validation, which costs four times the copying. */
   #tryAddRecord(object: object): boolean {
     // A loop over the keys of a wide object would list them all first.
     if (wideKeyCounts.has(object)) return false;
@@ -143,7 +143,7 @@ export class Capture {
     return true;
   }
 
-  /** A generator for each short array would double the time. */
+  /** The fast path for a short array; a generator for each would double the time. */
   #tryAddList(object: object): boolean {
     if (!Array.isArray(object) || !isShortAndDense(object) || !Object.isExtensible(object))
       return false;
@@ -196,7 +196,7 @@ export class Capture {
     const row = this.heads.length - 1;
     const isExtra = this.#extraToRemember > 0 && this.objects.length > this.firstTargets.at(row);
     if (isExtra) this.#extraToRemember -= 1;
-    // A fixed stride could miss a cycle of the same length forever.
+    // Sample randomly: a fixed stride could miss a cycle of the same length forever.
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0;
     if (isExtra || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
       this.#known.add(object, row);

@@ -26,8 +26,8 @@ import { tableOf, type WrittenTable } from './writer.ts';
 export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   const rows = new CapturedRows(capture);
   const root = capture.objects.at(0);
-  // An object may have stopped being data only after it left the value, so the value itself
-  // decides.
+  // A captured object is no longer plain data. That may have happened after a command removed it
+  // from the state, so walk the live value, which throws only if the problem is real.
   if (!(yield* rows.counting())) yield* withoutBytes(tableOf(root));
   return yield* tableOf(root, rows);
 }

@@ -43,7 +43,7 @@ export interface Rows {
 
 export class RowNumbers implements Rows {
   readonly objects: Items<object> = new Items();
-  readonly #first = new Map<object, number>();
+  readonly #firstObjects = new Map<object, number>();
   readonly #lookAlikes = new ObjectTable<number>('inSteps');
   readonly #keyLists: KeyLists;
   readonly #fingerprints: Fingerprints;
@@ -55,7 +55,7 @@ export class RowNumbers implements Rows {
   }
 
   get rememberedCount(): number {
-    return this.#first.size + this.#lookAlikes.size;
+    return this.#firstObjects.size + this.#lookAlikes.size;
   }
 
   get work(): number {
@@ -63,7 +63,7 @@ export class RowNumbers implements Rows {
   }
 
   dueSteps(): Steps | undefined {
-    const isDue = this.#counts === undefined && this.#first.size === firstCountMax;
+    const isDue = this.#counts === undefined && this.#firstObjects.size === firstCountMax;
     return isDue ? this.#takeCensus() : undefined;
   }
 
@@ -80,13 +80,13 @@ export class RowNumbers implements Rows {
   }
 
   numberOf(object: object): number {
-    const first = this.#first.get(object);
+    const first = this.#firstObjects.get(object);
     if (first !== undefined) return first;
     const next = this.objects.length;
-    if (this.#counts === undefined) this.#first.set(object, next);
+    if (this.#counts === undefined) this.#firstObjects.set(object, next);
     else {
       const fingerprint = this.#fingerprints.of(object);
-      // The fingerprint is counted again, so that the walk ends even in a cycle that a read has
+      // The fingerprint is counted again, so that the walk ends even in a cycle that a query has
       // wrongly created after the census.
       if (this.#counts.add(fingerprint) !== 1) {
         const known = this.#lookAlikes.get(object, fingerprint);
@@ -108,7 +108,7 @@ export class RowNumbers implements Rows {
       pausedAt: 0,
     };
     const { waiting } = census;
-    for (const object of this.#first.keys()) waiting.push(object);
+    for (const object of this.#firstObjects.keys()) waiting.push(object);
     while (waiting.takenCount < waiting.length) {
       const object = waiting.take();
       try {
@@ -117,7 +117,7 @@ export class RowNumbers implements Rows {
           census.cellCount += cells.length + (row.rest === undefined ? 1 : 256);
           for (let at = 0; at < cells.length; at++) {
             const cell = cells[at];
-            if (!isObject(cell) || this.#first.has(cell)) continue;
+            if (!isObject(cell) || this.#firstObjects.has(cell)) continue;
             this.#count(census, cell);
             if (this.#isStepOver(census)) yield pause;
           }

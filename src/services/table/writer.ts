@@ -57,7 +57,7 @@ interface Writer {
  * The table of a value, in pieces that the caller may keep. Some pieces may be empty. If the value
  * changes between two pieces, the table has only some of the changes, but can still be read.
  *
- * @param rows stands for the objects of `root`
+ * @param rows supplies the rows from a capture (a copy), instead of from `root` itself
  * @throws NotDataError with the path
  */
 export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
@@ -144,7 +144,7 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
     if (isBytes(row.kind)) yield* writeBytes(writer, numbers.bytesOf(object));
     let count = 0;
     for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
-      // A short array is its own batch, and a read may wrongly change its length.
+      // For a short array, `cells` is the array itself, whose length a query may wrongly change.
       const { length } = cells;
       for (let at = 0; at < length; at++) {
         const cell = cells[at];

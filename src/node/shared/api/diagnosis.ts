@@ -111,7 +111,7 @@ export interface ClusterOverview {
 export interface ServiceOverview {
   /** Its name in the option `machines`, or `stateMachine`. */
   readonly machine: string;
-  /** Several during a switch, and none before the first command. */
+  /** Several during a version upgrade, and none before the first command. */
   readonly versions: readonly number[];
   /** Present if the service is frozen: the builds that run, and those that the nodes have. */
   readonly builds?: readonly {
@@ -130,14 +130,14 @@ export interface ServiceOverview {
     readonly count: number;
     /** Until the first one is due; negative if it is late. */
     readonly dueInMs: number | undefined;
-    /** Those whose commands have thrown since the start of the reporting nodes. */
+    /** The timers whose commands have thrown since the start of the reporting nodes. */
     readonly failedCount: number;
   };
   readonly consumers: readonly {
     readonly name: string;
     /** The age of the oldest event that it has not read. */
     readonly delayMs: number;
-    /** The largest share of a journal that it has not read. */
+    /** The largest unread share of any partition's journal (its retained events). */
     readonly fullness: number;
     readonly failedCount: number;
     readonly trouble: 'stuck' | 'blocking' | 'overtaken' | undefined;
@@ -248,7 +248,7 @@ export interface NodeReport extends Partial<StateReport> {
   readonly blocked:
     | { readonly forMs: number; readonly agoMs: number; readonly isByDisk: boolean }
     | undefined;
-  /** The certificate that the node presents to its peers, or its signer if that ends sooner. */
+  /** The certificate that the node presents to its peers, or its CA if that expires sooner. */
   readonly certificate: { readonly file: string; readonly endsAtMs: number } | undefined;
   readonly connections: readonly ConnectionReport[];
   /** The members that were removed recently. */
@@ -265,7 +265,7 @@ export interface ConnectionReport {
   readonly silentMs: number;
   /** Why the last attempt to connect failed. */
   readonly failure: string | undefined;
-  /** Set if the peer has presented a data directory that the cluster does not know. */
+  /** Set if the peer has connected with a data directory that the cluster does not know. */
   readonly directory: 'empty' | 'other' | undefined;
   /** How far the peer's clock is ahead, and the margin of error. Only the asked node measures. */
   readonly clock: { readonly aheadMs: number; readonly errorMs: number } | undefined;
@@ -317,7 +317,7 @@ export interface ReplicaReport {
     readonly bytesSinceCheckpoint: number;
     /** The log is far longer than the options for checkpoints should allow. */
     readonly isLong: boolean;
-    /** A `reason` of `LogKeeper`, and the owner of the hold or the slowest node. */
+    /** A `reason` of `LogKeeper`, and the slowest node or the owner of the `LogHold`. */
     readonly keptBy: string;
     readonly keeper: string | undefined;
   };

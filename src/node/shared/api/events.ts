@@ -55,7 +55,7 @@ export interface StatePart<Query> {
 type Item<Name extends string, Value> = { readonly [Own in Name]: Value } & {
   readonly [Other in Exclude<'event' | 'refused' | 'state', Name>]?: undefined;
 } & {
-  /** Stands for this item and all before it. Pass it as `after` to go on. */
+  /** The position after this item. Pass it as `after` to resume from there. */
   readonly cursor: string;
 };
 
@@ -90,7 +90,7 @@ export interface SubscribeOptions<Refusals = boolean, Query = string, Input = un
   /** Also gives the commands that were refused or have thrown. Default: false. */
   readonly refusals?: Refusals;
   /**
-   * The cluster keeps the position under this name, and the records after it. An item is
+   * The cluster stores the position under this name, and retains the unread records. An item is
    * acknowledged when the loop asks for the next. Subscriptions of one name share the items.
    */
   readonly consumer?: string;
@@ -137,24 +137,25 @@ export interface ConsumeOptions<Refusals = boolean, Given = never>
   /** How often an event is tried before it has failed permanently: 1 … 1,000,000. Default: 10. */
   readonly attempts?: number;
   /**
-   * Gets what a handler throws, with its delivery, and without one why a partition cannot be
-   * reached. The work goes on. By default, some of both are logged as `consumer-error`.
+   * Called with the error and the delivery when a handler throws, and with only the error when a
+   * partition cannot be reached. Consumption continues. By default, some errors of both kinds are
+   * logged as `consumer-error`.
    */
   readonly onError?: (error: unknown, delivery?: Given) => void;
   /**
-   * Milliseconds of silence after which another node takes over, 1,000 … 86,400,000. The claim is
+   * Milliseconds of silence after which another node takes over, 1,000 … 86,400,000. The lease is
    * renewed while handlers run. Default: 30,000.
    */
   readonly leaseMs?: number;
   /** Milliseconds after which `onError` is told of an unavailable partition. Default: 60,000. */
   readonly timeoutMs?: number;
-  /** No further handler begins, and the call resolves when the others have ended. */
+  /** On abort, no new handler starts, and the call resolves when the running ones have ended. */
   readonly signal?: AbortSignal;
 }
 
 /** An event or refusal whose last attempt has failed. */
 export type FailedEvent<Service extends AnyService> = Delivery<Service, true> & {
-  /** That of the event or refusal. */
+  /** The id of the event or refusal. */
   readonly id: string;
   /** Up to 1,024 characters of the last error's text and of its causes. */
   readonly error: string;
@@ -175,7 +176,7 @@ export interface FailedMessage {
   readonly failedAtMs: number;
 }
 
-/** How far a reader has come for which the cluster keeps events: a `consumer` or a `hold`. */
+/** The progress of a reader for which the cluster retains events: a `consumer` or a `hold`. */
 export interface ConsumerStatus {
   readonly name: string;
   /** The time of the oldest record that it has not acknowledged; undefined if there is none. */
@@ -225,8 +226,8 @@ export interface EventMethods {
     options?: WaitOptions & { readonly limit?: number },
   ): Promise<FailedEvent<Service>[]>;
   /**
-   * Gives a failed event to its consumer again, with all attempts, after the events that its key
-   * has by now. Resolves with whether there was such an event.
+   * Gives a failed event to its consumer again, with a fresh count of attempts, after the events
+   * that its key already has. Resolves with whether there was such an event.
    *
    * @throws CURSOR_GONE the consumer was removed
    */

@@ -22,10 +22,11 @@ export interface HttpOptions {
   /** The path under which your own server gives requests to the handler, such as `'/kommander'`. */
   readonly path?: string | undefined;
   /**
-   * What the [WebSocket](docs/reference/websocket.md) of a client carries. Middleware and proxies
-   * see only its upgrade. With `'streams'`, they see every call, and the start of every stream.
-   * Default: `'calls'`, which includes streams, but `'streams'` behind the middleware of your own
-   * server, and behind a proxy if the port has no `tokens`.
+   * What the [WebSocket](docs/reference/websocket.md) of a client carries. With `'calls'`, it
+   * carries calls and streams, so middleware and proxies see only the upgrade request. With
+   * `'streams'`, they see every call, and the start of every stream. Default: `'calls'`; but
+   * `'streams'` behind the middleware of your own server, and behind a proxy if the port has no
+   * `tokens`.
    */
   readonly webSocket?: 'calls' | 'streams' | undefined;
   /** Lets other hosts use the port without authentication. */

@@ -62,10 +62,10 @@ export interface OperationMeter {
   readonly name: string;
   /**
    * `bug`: the command has thrown a TypeError or the like. `failed`: the service has not answered,
-   * as after a time-out. What the HTTP port does not admit is not counted.
+   * as after a time-out. Calls that the HTTP port rejects are not counted.
    */
   readonly outcomes: Record<'succeeded' | 'refused' | 'bug' | 'failed', number>;
-  /** Of the calls that the service has answered. Under load, of a sample. */
+  /** Covers the calls that the service has answered; under load, only a sample of them. */
   readonly duration: Histogram;
 }
 

@@ -529,18 +529,18 @@ export interface KommanderNode
 
 /** A node as the library makes it. The public type leaves out what editors should not offer. */
 export interface OwnNode extends KommanderNode {
-  /** For the port, which serves stored entries to the repair of another node. */
+  /** For the HTTP port, which serves stored entries to repair another node. */
   readonly _readLog?: Wal['read'];
-  /** For the port, whose certificates the node's findings and metrics cover. */
+  /** For the HTTP port, whose certificates the node's findings and metrics cover. */
   readonly _noteHttpCertificates?: (state: CertificateState) => Promise<void>;
-  /** For the port: why the node is not ready; empty if it is. */
+  /** For the HTTP port: why the node is not ready; empty if it is. */
   readonly _unreadyReasons?: () => Promise<readonly string[]>;
-  /** For the port: has the pending switch cancel these timers, and tells the build it leads to. */
+  /** For the HTTP port: the pending upgrade will cancel these timers. Returns its target build. */
   readonly _cancelTimers?: (
     timers: { readonly machine: string; readonly command: string },
     options?: WaitOptions,
   ) => Promise<string>;
-  /** For what must end with the node. */
+  /** Lets subscriptions and other long-running work end when the node closes. */
   readonly _life?: Life;
   /**
    * For clean stops: whether a quorum of the partition, or else of every partition, has been out of

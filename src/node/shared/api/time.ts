@@ -4,9 +4,9 @@ import type { Timestamp } from '../../../ports/clock.ts';
 
 export interface TimeMethods {
   /**
-   * A timestamp that is greater than all that this node has drawn or merged, and less than those
-   * that it gives to later entries, unless those of a service have gone back with a corrected
-   * clock. Two nodes may draw the same one.
+   * Returns a timestamp greater than any that this node has issued or merged. Entries that the node
+   * stamps later get greater ones, unless a service's timestamps have moved back after a clock
+   * correction. Two nodes may issue the same timestamp.
    *
    * @throws NODE_CLOSED
    */

@@ -59,7 +59,9 @@ export interface MachineVersions {
     readonly heldVersion: number | undefined;
     /** Present if the service is frozen: the hash of the build that the node was deployed with. */
     readonly build?: string;
-    /** Present if the node is not ready because of its builds. It continues the node's name. */
+    /**
+     * Present if the node is not ready because of its builds. Reads as a sentence after its name.
+     */
     readonly problem?: string;
   }[];
   /** Present if the service is frozen: the build of each version from `neededVersion` on. */
@@ -73,7 +75,7 @@ export interface MachineVersions {
   readonly heldBackBy: readonly VersionObstacle[];
   /** Present from the first dry run of a migration until the last replica has switched. */
   readonly progress?: {
-    /** The replicas of the partitions that have yet to switch, and those that have passed. */
+    /** The replicas of partitions that have yet to switch, and how many passed the dry run. */
     readonly trialCount: number;
     readonly passedCount: number;
     readonly running: readonly RunningMigration[];

@@ -46,8 +46,9 @@ interface BackupPosition {
 }
 
 /**
- * The last part of a state that is older than its backup's recovery point: the entries up to that
- * point, as runs (encoded blocks). Earlier releases save such a backup, and refuse to restore it.
+ * A snapshot may be older than its backup's recovery point. The file then ends with a part of this
+ * name, which holds the entries up to that point as runs (encoded blocks). Earlier releases save
+ * such a backup, and refuse to restore it.
  */
 export const entriesPart = 'entries';
 
@@ -80,8 +81,8 @@ export interface BackupManifest {
   /** Not below the timestamp of any entry that any node acknowledged before the backup began. */
   readonly timestamp: Timestamp;
   /**
-   * If the backup has a write, it has all that were acknowledged before that one began. Absent if a
-   * member ran a release up to 0.3.0.
+   * The backup is consistent across partitions: if it contains a write, it contains every write
+   * that was acknowledged before that write began. Absent if a member ran a release up to 0.3.0.
    */
   readonly consistent?: true;
   /** In ascending order; the system partition, 0, comes first. */
@@ -233,7 +234,7 @@ export function backupFileName(partition: PartitionId, kind: BackupPartition['ki
   return `partition-${partition}.${kind}`;
 }
 
-/** Whether `backupFileName` could have made this name. So no path leads out of the directory. */
+/** Whether `backupFileName` could have made this name. Prevents path traversal. */
 export function isFileName(name: string): boolean {
   return /^partition-\d{1,10}\.(?:state|log)$/.test(name);
 }

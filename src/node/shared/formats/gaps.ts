@@ -64,7 +64,9 @@ export function checkAttempt(attempt: number): void {
     throw invalidOption('attempt', 'must be a whole number, 1 or more');
 }
 
-/** The gaps of a log after its last entry, `lastIndex`, is moved up to `throughIndex`. */
+/**
+ * Adds the gap that results from moving the log's last entry from `lastIndex` to `throughIndex`.
+ */
 export function withGap(
   gaps: Gaps,
   { lastIndex, throughIndex }: { readonly lastIndex: LogIndex; readonly throughIndex: LogIndex },
@@ -73,7 +75,7 @@ export function withGap(
   return [...gaps.filter((gap) => gap.afterIndex < afterIndex), { afterIndex, throughIndex }];
 }
 
-/** The index under which the application knows the entry that is stored at `index`. */
+/** Maps an index of the stored log to the index under which the application knows that entry. */
 export function originalIndex(gaps: Gaps, index: LogIndex): LogIndex {
   let original = index;
   for (let at = gaps.length - 1; at >= 0; at--) {

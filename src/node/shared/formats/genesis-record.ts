@@ -1,7 +1,7 @@
-// The bootstrap record (`Genesis`): the first members and partition map, which every first member
-// of a cluster must accept. It is stored with the members that have accepted it, each with the
-// nonce (random id) of its data directory. `control/gossip` exchanges this state between nodes. The
-// roster is the membership as it has changed since.
+// The bootstrap record (`Genesis`): the initial members and partition map, which every initial
+// member of a cluster must accept. It is stored with the members that have accepted it, each with
+// the nonce (random id) of its data directory. `control/gossip` exchanges this state between nodes.
+// The roster is the membership as it has changed since.
 
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../base/assert.ts';
@@ -40,7 +40,9 @@ export interface Genesis {
   /** The cluster is a restored copy for reading: nothing changes the state of its machines. */
   readonly isReadOnly?: true;
   readonly recordHash: string;
-  /** By member, including this node. Of two admissions, the higher replica id counts. */
+  /**
+   * By member, including this node. Of two admissions of one member, the higher replica id wins.
+   */
   readonly admissions: Map<NodeId, Admission>;
   /** All first members have accepted the record, as far as this node knows. */
   isComplete: boolean;
@@ -67,12 +69,12 @@ export function restoredGenesis(acceptance: Acceptance & { readonly origin: stri
 }
 
 /**
- * Accepts a new record on a node that has accepted `former`, was not admitted, and is restarted
- * with other options. It keeps its nonce, which peers may know already.
+ * For a node that accepted `former`, was never admitted to a cluster, and now restarts with other
+ * options: accepts the new record instead. The node keeps its nonce, which peers may know already.
  */
 export function acceptedAgain(former: Genesis, record: SystemState, nodeId: NodeId): Genesis {
-  const own = must(former.admissions.get(nodeId), 'a node knows its own nonce');
-  const genesis = newGenesis(record, nodeId, own.nonce);
+  const ownAdmission = must(former.admissions.get(nodeId), 'a node knows its own nonce');
+  const genesis = newGenesis(record, nodeId, ownAdmission.nonce);
   return genesis.recordHash === former.recordHash ? former : genesis;
 }
 
@@ -184,7 +186,7 @@ export function cutOrigin(clusterId: string, sequence: number, timestamp: Timest
   return `${clusterId} ${sequence} ${timestamp}`;
 }
 
-/** Members that were restored differently have the same options, so only this tells them apart. */
+/** Names the backup in an error: members restored from different ones have the same options. */
 function restoredText(genesis: Genesis): string {
   const { origin, isReadOnly } = genesis;
   if (origin === undefined || recoveredFrom(genesis) !== undefined) return '';
@@ -327,8 +329,8 @@ function hashOf(content: Pick<Genesis, 'record' | 'origin' | 'gaps' | 'isReadOnl
 }
 
 /**
- * Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have met
- * through one that the cluster does not include.
+ * Whether the cluster was formed by `bootstrapExpect`, of several nodes. These nodes may have
+ * discovered each other through a node that is not a member.
  */
 export function isFoundedTogether({ record }: Genesis): boolean {
   return record.version > 0 && record.members.length > 1;

@@ -39,7 +39,7 @@ export const metaKeys = {
   ownStarts: 'own-starts',
   /** The runtime of the last start, as UTF-8 (`replays.ts`). */
   runtime: 'runtime',
-  /** What belongs to the snapshots of the last graceful shutdown (`replays.ts`). */
+  /** Metadata of the snapshots taken at the last graceful shutdown (`replays.ts`). */
   stopNotes: 'stop-notes',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
@@ -68,7 +68,8 @@ export const metaKeys = {
    */
   clockFloor: 'clock-floor',
   /**
-   * Where the timestamps of the next start begin; present only while that is below `clockFloor`.
+   * The timestamp at which the clock resumes after a restart; present only while it is below
+   * `clockFloor`.
    */
   clockSetBack: 'clock-set-back',
   /**
@@ -76,7 +77,10 @@ export const metaKeys = {
    * (`time/monotonic-timestamps.ts`).
    */
   clockHighest: 'clock-highest',
-  /** The longest promise for a lease in ms; absent until one is asked for (`reads/promises.ts`). */
+  /**
+   * The longest leader lease that this node has granted, in ms; absent before the first request
+   * (`reads/promises.ts`).
+   */
   promiseMs: 'lease-promise-ms',
 } as const;
 

@@ -142,8 +142,8 @@ export function payloadTimestamp(entry: Entry): Timestamp {
 
 function timestampOffset({ bytes, start, end }: Entry): number {
   if (start === end) throw new MalformedBytesError('an entry without a payload has no type');
-  const place = start + 1 + (bytes[start] as number);
-  if (place + timestampBytes <= end) return place;
+  const offset = start + 1 + (bytes[start] as number);
+  if (offset + timestampBytes <= end) return offset;
   throw new MalformedBytesError(`a payload of ${end - start} bytes ends before its timestamp does`);
 }
 

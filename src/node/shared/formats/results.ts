@@ -23,13 +23,13 @@ const skippedResult: PackedResult = '!';
 export type KeptResult = PackedResult | DeferredResult | ShortBytes;
 
 /**
- * A small value that nobody can change. It is packed when it is asked for, which hardly ever
- * happens, whereas every replica keeps every result.
+ * A small immutable result that is encoded lazily: every replica caches every result, but a retry
+ * hardly ever asks for one.
  */
 class DeferredResult {
   declare readonly resultCodec: StateMachine['resultCodec'];
   declare readonly value: unknown;
-  /** Stands for the length of the packed result. */
+  /** An estimate of the length of the packed result. */
   declare readonly length: number;
 
   constructor(resultCodec: StateMachine['resultCodec'], value: unknown, length: number) {
@@ -88,12 +88,18 @@ export const packedResult: Codec<KeptResult> = {
   },
 };
 
-/** The last list of one small result. Many commands return the same, such as nothing or `true`. */
+/**
+ * Caches the last one-element list of results. Many commands return the same small value, such as
+ * nothing or `true`.
+ */
 let lastSingle:
   | { readonly codec: unknown; readonly result: unknown; readonly kept: readonly KeptResult[] }
   | undefined;
 
-/** The results of a receipt. Receipts may share the list, since each key keeps one for minutes. */
+/**
+ * The results of a receipt. Receipts may share the list to save memory, since each idempotency key
+ * keeps its receipt for minutes.
+ */
 export function keptResults(
   machine: StateMachine | undefined,
   results: readonly unknown[],
@@ -114,7 +120,7 @@ export function keptResult(machine: StateMachine | undefined, result: unknown): 
   if (result === skipped) return skippedResult;
   const codec = machine?.resultCodec;
   if (isSmall(result)) return new DeferredResult(codec, result, smallLengthMax);
-  // A codec of the application might tell an object from its copy.
+  // An application's codec might encode a copy differently, so copy only if it encodes by value.
   const isByValue = codec === undefined || ('isByValue' in codec && Object.isExtensible(result));
   const copy = isByValue ? smallCopyOf(result) : undefined;
   if (copy !== undefined) return new DeferredResult(codec, copy, smallFieldsMax * smallLengthMax);
@@ -162,7 +168,7 @@ export function packedOf(kept: KeptResult): PackedResult {
   return kept instanceof DeferredResult ? (packResult(kept, kept.value) ?? lostResult) : kept;
 }
 
-/** A copy that later changes of the state do not reach; undefined if it cannot be encoded. */
+/** Encodes a result into a copy that is independent of the state; undefined if that fails. */
 export function packResult(
   machine: { readonly resultCodec?: StateMachine['resultCodec'] } | undefined,
   result: unknown,

@@ -116,7 +116,7 @@ export function entryName({ partitionId, index, term, timer }: NamedEntry): stri
   return [partitionId, index, term, ...(timer === undefined ? [] : [timer])].join(':');
 }
 
-/** Names a stop, and says what the operator can do. */
+/** Describes the entry at which a replica failed, and says what the operator can do. */
 export function stopText(stop: Stop): string {
   const { partitionId, fromIndex, index, what } = stop;
   if (fromIndex !== undefined)
@@ -127,11 +127,11 @@ export function stopText(stop: Stop): string {
 }
 
 /**
- * The entries as every replica applies them. A command of a session or ticket keeps its place under
- * the type `_skipped`, an entry that runs timers or messages leaves the skipped ones out, and any
- * other skipped entry is empty.
+ * Rewrites entries so that what was skipped has no effect. A skipped command of a session or ticket
+ * keeps its place under the type `_skipped`, an entry that runs timers or messages leaves the
+ * skipped ones out, and any other skipped entry is empty.
  *
- * @param skips those of this partition
+ * @param skips the skips of this partition
  */
 export function withoutSkipped(
   skips: readonly NamedEntry[] | undefined,
@@ -140,28 +140,28 @@ export function withoutSkipped(
 ): readonly Entry[] {
   const firstIndex = originalIndex(gaps, entries[0]?.index ?? 0);
   // The index of a command may be that of a placeholder before these entries.
-  const ahead = skips?.filter(({ index }) => index > firstIndex - commandsMax) ?? [];
-  const terms = new Set(ahead.map(({ term }) => term));
+  const relevantSkips = skips?.filter(({ index }) => index > firstIndex - commandsMax) ?? [];
+  const terms = new Set(relevantSkips.map(({ term }) => term));
   if (terms.size === 0) return entries;
   return entries.map((entry) =>
     terms.has(entry.term)
-      ? withSkipsApplied(ahead, originalIndex(gaps, entry.index), entry)
+      ? withSkipsApplied(relevantSkips, originalIndex(gaps, entry.index), entry)
       : entry,
   );
 }
 
 function withSkipsApplied(skips: readonly NamedEntry[], index: LogIndex, entry: Entry): Entry {
-  const at = (wanted: LogIndex): NamedEntry[] =>
+  const skipsAt = (wanted: LogIndex): NamedEntry[] =>
     skips.filter((skip) => skip.index === wanted && skip.term === entry.term);
   const content = sessionEntryIn(entry);
   if (content !== undefined) {
     // The last command has the index of the entry.
     const skipFlags = effectsOf(content).map(
-      (_, place, all) => at(index + place + 1 - all.length).length > 0,
+      (_, position, all) => skipsAt(index + position + 1 - all.length).length > 0,
     );
     return withoutCommands(entry, content, skipFlags);
   }
-  const entrySkips = at(index);
+  const entrySkips = skipsAt(index);
   if (entrySkips.length === 0) return entry;
   const timers = entrySkips.flatMap(({ timer }) => timer ?? []).slice(0, timersSkippedMax);
   if (timers.length === 0) return withPayload(entry, undefined);

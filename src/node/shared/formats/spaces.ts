@@ -1,5 +1,5 @@
-// The stored hash spaces of the partitions that a store has and its partition map does not list
-// (`replica/ranges/spaces.ts`).
+// Persists the hash space of each partition that is in the log store but not in the stored
+// partition map (`replica/ranges/spaces.ts`).
 //
 // Each state machine has its own numbered range of key hashes, its hash space. So a partition's
 // space says which machine it belongs to.

@@ -8,7 +8,7 @@ import { runInNewContext } from 'node:vm';
 type Collector = NonNullable<typeof globalThis.gc>;
 
 /** More than the 64 MiB of new external memory after which V8 starts to mark the heap. */
-const promptBytes = 100_663_296;
+const gcTriggerBytes = 100_663_296;
 
 let collector: Collector | undefined;
 
@@ -25,7 +25,7 @@ export function collectNow(part: 'young' | 'all'): void {
  */
 export function collectSoon(): void {
   try {
-    void new ArrayBuffer(promptBytes);
+    void new ArrayBuffer(gcTriggerBytes);
   } catch (error) {
     // The address space is limited. The caller falls back on `collectNow`.
     if (!(error instanceof RangeError)) throw error;
@@ -35,12 +35,13 @@ export function collectSoon(): void {
 /**
  * V8 aborts after four collections in a row that leave 80 % of the heap in use, even in a process
  * that is idle. A node that is full, or whose application has a large cache, stays at that level. A
- * restore must get past it to learn whether its state fits, and gives up by itself if it does not.
+ * restore must exceed that level to learn whether its state fits, and gives up by itself if it does
+ * not. This switches V8's abort off or on, unless the user has set the flag.
  */
 export function tolerateFullHeap(isTolerated: boolean): void {
   const flag = 'detect-ineffective-gcs-near-heap-limit';
-  const isChosen = process.execArgv.some((word) => word.replaceAll('_', '-').includes(flag));
-  if (!isChosen) setFlagsFromString(isTolerated ? `--no-${flag}` : `--${flag}`);
+  const isSetByUser = process.execArgv.some((word) => word.replaceAll('_', '-').includes(flag));
+  if (!isSetByUser) setFlagsFromString(isTolerated ? `--no-${flag}` : `--${flag}`);
 }
 
 function exposedCollector(): Collector {

@@ -1,5 +1,6 @@
-// When memory counts as full. These are pure rules over a reading; docs/operate/disks-and-memory.md
-// states the same shares.
+// When memory counts as full. These are pure functions of a memory measurement;
+// docs/operate/disks-and-memory.md states the same thresholds. `spareHeapBytes` is the extra heap
+// that a snapshot or a growing table may need at once.
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';

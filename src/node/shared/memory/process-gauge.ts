@@ -1,6 +1,7 @@
 // Measures the memory of this thread, for all its nodes. Far from the limits, the gauge only
-// watches V8's own collections. Near the limits it asks for more collections, because between two
-// of its own V8 may let the heap grow by half of the remaining space.
+// watches V8's own collections. Near the limits it asks for more collections, because V8 by itself
+// may let the heap grow by half of the remaining space between two collections. A fullness of 1 is
+// the level at which writes are refused (`limits.ts`).
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
@@ -26,8 +27,9 @@ const growthShareMin = 0.01;
 const refusingPauseMs = 1_000;
 /** If a concurrent collection takes longer than this, a blocking collection replaces it. */
 const collectionMsMax = 20_000;
-/** A low guess at V8's speed, to tell when one of its own collections began. */
+/** A low estimate of V8's marking speed, to tell when a collection that V8 started itself began. */
 const markedBytesPerMs = 262_144;
+/** The shares of the heap limit from which fragmentation counts as used heap (`withGaps`). */
 const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
 /** The shares of the heap at which a node may stay permanently, although V8 would abort there. */
 const toleratedShares = { min: 0.75, max: 0.9 } as const;
@@ -51,7 +53,10 @@ interface Collection {
    * while they ran.
    */
   readonly isExact: boolean;
-  /** It found more than the one before it, such as a large result that may be gone by now. */
+  /**
+   * It found more live data than the previous collection, such as a large result that may be gone
+   * by now.
+   */
   readonly hasGrown: boolean;
   readonly endedAtMs: number;
   /** The duration of the last requested collection. */
@@ -97,7 +102,7 @@ class ProcessGauge implements MemoryGauge {
     if (isInUse) return reading;
     if (this.#tryCollect(reading, needs))
       return phase === 'restoring' ? withGaps(this.#reading(needs)) : this.#reading(needs);
-    // Nearly all that a restore allocates stays, so its next step assumes the worst case.
+    // Nearly all that a restore allocates stays live, so assume that none of the heap is garbage.
     const worst = phase === 'restoring' ? withGarbage(reading) : reading;
     return exhaustedLimit(worst, bytes) === undefined ? worst : reading;
   }
@@ -150,7 +155,11 @@ class ProcessGauge implements MemoryGauge {
     );
   }
 
-  /** @returns whether a collection has just ended */
+  /**
+   * Starts a collection if garbage may decide whether memory counts as full: a blocking one for a
+   * small heap or at the limit, otherwise a concurrent one. @returns whether a collection has just
+   * ended
+   */
   #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
     const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#lastCollection ?? {};
     const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
@@ -163,7 +172,7 @@ class ProcessGauge implements MemoryGauge {
       phase === 'restoring'
         ? exhaustedLimit(withGaps(worst()), imminentBytes) !== undefined
         : phase === 'writing' && fullness() >= urgentFullness;
-    // A refusal ends only well below where it begins, so it should not begin because of garbage.
+    // Once writes are refused, they resume only well below the limit, so rule out garbage first.
     const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
     const mayBeGarbage = phase === 'writing' && isFull && this.#lastCollection?.isExact === false;
     if (mayBeGarbage && usedHeap() <= smallHeapBytes) return this.#collectNow();
@@ -173,7 +182,8 @@ class ProcessGauge implements MemoryGauge {
     if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
       return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
-    // A result that was refused is garbage by now, and must not have the next one refused too.
+    // The last measurement may include a large result that was refused and is garbage by now.
+    // Collect again, or the next result would be refused too.
     const isOutdated =
       this.#lastCollection?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
     if (phase === 'restoring' && isOutdated && exhaustedLimit(reading, imminentBytes) !== undefined)
@@ -196,7 +206,7 @@ class ProcessGauge implements MemoryGauge {
     return true;
   }
 
-  #noteCollection(isAtOnce = false): void {
+  #noteCollection(isBlocking = false): void {
     const endedAtMs = systemClock.monotonicMs();
     const usedBytes = usedHeap();
     const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#lastCollection ?? {};
@@ -209,7 +219,7 @@ class ProcessGauge implements MemoryGauge {
     this.#lastCollection = {
       heapBytes,
       survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
-      isExact: isAtOnce && !isSpareHeld,
+      isExact: isBlocking && !isSpareHeld,
       hasGrown: heapBytes - beforeBytes >= growthShareMin * beforeBytes,
       endedAtMs,
       durationMs: this.#requestedAtMs === undefined ? durationMs : endedAtMs - this.#requestedAtMs,
@@ -227,15 +237,15 @@ function withGarbage(reading: MemoryReading): MemoryReading {
   return { ...reading, heapBytes, residentBytes };
 }
 
-/** V8 limits whole pages. When a full heap has taken nearly all, their gaps count as used. */
+/** V8's limit applies to whole pages. If they nearly reach it, fragmentation counts as used. */
 function withGaps(reading: MemoryReading): MemoryReading {
   const { heapBytes, heapLimitBytes } = reading;
   if (heapBytes < gapShares.heapMin * heapLimitBytes) return reading;
   const pagesBytes = getHeapSpaceStatistics()
     .filter(({ space_name: name }) => name !== 'new_space')
     .reduce((sum, { space_size: bytes }) => sum + bytes, 0);
-  const isTight = pagesBytes >= gapShares.pagesMin * heapLimitBytes;
-  return isTight ? { ...reading, heapBytes: Math.max(heapBytes, pagesBytes) } : reading;
+  const arePagesNearLimit = pagesBytes >= gapShares.pagesMin * heapLimitBytes;
+  return arePagesNearLimit ? { ...reading, heapBytes: Math.max(heapBytes, pagesBytes) } : reading;
 }
 
 function usedHeap(): number {

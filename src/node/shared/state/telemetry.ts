@@ -30,7 +30,7 @@ export interface Sampler {
 
 /** A node's instruments at a meter provider of OpenTelemetry. */
 export interface Instruments {
-  /** `call` is that of a service, whose labels name it. */
+  /** `'call'` is the duration of a service's command or query, which `labels` identify. */
   record(name: DurationName | 'call', durationMs: number, labels?: object): void;
   close(): void;
 }

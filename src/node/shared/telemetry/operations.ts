@@ -25,7 +25,7 @@ export class CallCounter {
   readonly #metering: Metering;
   readonly #meter: OperationMeter;
   #tickCount = 0;
-  /** Calls that have begun in that tick. */
+  /** Calls that have begun in the tick `#tickCount`. */
   #callCount = 0;
 
   constructor(metering: Metering, machine: object, name: string) {
@@ -37,7 +37,7 @@ export class CallCounter {
     );
   }
 
-  /** @returns the time, if this call is timed */
+  /** @returns the start time if this call is sampled for timing, else undefined */
   begin(): number | undefined {
     const { node, settings } = this.#metering;
     const count = node.tickCount === this.#tickCount ? this.#callCount + 1 : 1;
@@ -47,7 +47,7 @@ export class CallCounter {
     return isTimed ? settings.clock.monotonicMs() : undefined;
   }
 
-  /** Counts a call that the service has answered, or else that has ended with an error. */
+  /** Counts a finished call. Only successes and the service's own refusals are timed. */
   end(startMs: number | undefined, fault?: Fault): void {
     const { outcomes, duration, machine, name } = this.#meter;
     if (fault === undefined) outcomes.succeeded += 1;

@@ -12,7 +12,7 @@ import { newMeters } from './meters.ts';
 
 /** After each tick of the node's timer, this many writes and this many reads are all timed. */
 export const timedPerTick = 5;
-/** One in so many further calls is timed. It is prime, so that no caller in a cycle is missed. */
+/** After those, every nth call is timed. n is prime, so a periodic workload is sampled evenly. */
 export const timedStride = 1_009;
 
 export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {

@@ -1,6 +1,6 @@
 // A mark is a time watermark that a node stores with every write to its log store. Marks never go
-// back, even across restarts: they tell an older copy of a data directory from the newest one, and
-// they number requests.
+// back, even across restarts: they distinguish an older copy of a data directory from the newest
+// one, and request ids start above them.
 //
 // A mark is normally the present timestamp. In two cases the store also keeps a second, lower
 // timestamp (`clockSetBack`), from which the next start resumes its clock. One is after a wrong
@@ -42,9 +42,12 @@ interface Marking {
   readonly start: { readonly floor: Timestamp; readonly use: string } | undefined;
 }
 
-/** Slower than time, so that timestamps catch up, but faster than a node can make requests. */
+/**
+ * How fast marks advance while they are ahead of the clock: slower than the clock, so that
+ * timestamps catch up, but faster than a node can use request ids.
+ */
 const leadingMarksPerMs = timestampsPerMs / 4;
-/** Skips the numbers of the requests that the previous run made after its last write. */
+/** Added at a restart, to skip the request ids that the last process used after its last write. */
 const restartMarks = 2 ** 32;
 
 /**
@@ -76,6 +79,7 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   if (time.highest > now) meta.set(metaKeys.clockHighest, encodeNumber(time.highest));
   if (mark === now) time.leadingMark = undefined;
   const { start } = time;
+  // While this start's clock is unconfirmed and unused, do not store its time as the floor.
   const floor = start === undefined || start.use === 'stamped' ? now : Math.min(start.floor, now);
   if (floor < mark) {
     meta.set(metaKeys.clockSetBack, encodeNumber(floor));

@@ -19,9 +19,9 @@ export function momentOf(clock: Clock): ClockReading {
 }
 
 /**
- * The most milliseconds that any node's clock has counted since `moment`. The monotonic clock
- * stands still while a host is suspended, and the wall clock may be set back, so the one that
- * has counted more is used.
+ * An upper bound, allowing for drift, on the time that any node has measured since `moment`. The
+ * monotonic clock stands still while a host is suspended, and the wall clock may be set back, so
+ * the one that has counted more is used.
  */
 export function ageMs(clock: Clock, moment: ClockReading): number {
   const monotonicMs = clock.monotonicMs() - moment.monotonicMs;

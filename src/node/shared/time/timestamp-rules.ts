@@ -18,7 +18,7 @@ interface Timed {
   readonly observe: Observer;
 }
 
-/** Election timeouts for which the first entries of a node wait for a comparison. */
+/** How many election timeouts a node's first entries wait for the comparison of clocks. */
 const holdElections = 2;
 
 /** Merges a peer's timestamp into this node's clock, unless it is too far ahead. */
@@ -65,8 +65,9 @@ export function confirmStart(time: Timekeeping): void {
 }
 
 /**
- * Moves the time. Timestamps go back with it only if none was given yet, or if they would stand
- * still for more than a minute.
+ * Corrects the node's time. If it moves back, timestamps normally stall until it has caught up.
+ * They move back too only if no entry has been stamped since the start, or if they would stall for
+ * more than a minute.
  */
 export function moveTime({ time, observe }: Timed, toMs: number): void {
   const { steady, hybrid, start } = time;

@@ -1,7 +1,8 @@
-// Finds the messages that a schema would convert a second time. A command gets its input converted,
-// say from euros to cents, and may pass it on. Nothing tells such a number from one in euros, so
-// only the plain case is caught: the message has the sender's own value under the same name, and
-// both schemas convert it alike (docs/internals/messages.md#schemas).
+// Finds the messages that a schema would convert a second time. A command's schema may convert its
+// input, say from euros to cents. If the command sends that value on, the receiver's schema may
+// convert it again. A number does not show its unit, so only the simple case is caught: the message
+// has the sender's own value under the same name, and both schemas convert it alike
+// (docs/internals/messages.md#schemas).
 
 import { isDeepStrictEqual } from 'node:util';
 import { isObject } from '../../../base/plain-object.ts';
@@ -71,7 +72,7 @@ export function* convertsUnrepeatably(schema: Schema | undefined, input: string)
   return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
 }
 
-/** The conversions that would do harm if they were made twice, unlike trimming or a default. */
+/** The conversions that are not idempotent, unlike trimming or a default. */
 function* unrepeatableConversions(
   schema: Schema | undefined,
   texts: { readonly input: string; readonly output: string },
@@ -80,14 +81,14 @@ function* unrepeatableConversions(
   const all = conversionsBetween(decodeValue(texts.input), decodeValue(texts.output));
   // The items of a list share a schema, so one item stands for all.
   const byField = new Map(all.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
-  const found: Conversion[] = [];
+  const conversions: Conversion[] = [];
   for (const conversion of [...byField.values()].slice(0, conversionsMax)) {
     // Each conversion is tried alone, because a schema may reject other parts of its own output.
     const secondOutput = yield* outputIfValid(schema, withConversion(texts.input, conversion));
     if (!isDeepStrictEqual(valueAt(secondOutput, conversion.path), conversion.output))
-      found.push(conversion);
+      conversions.push(conversion);
   }
-  return found;
+  return conversions;
 }
 
 /**
@@ -111,21 +112,21 @@ function* outputIfValid(schema: Schema | undefined, text: string): Parsing<unkno
 }
 
 function conversionsBetween(input: unknown, output: unknown): Conversion[] {
-  const found: Conversion[] = [];
+  const conversions: Conversion[] = [];
   const pairs = [{ path: [] as string[], input, output }];
   // Data may have cycles.
   const seen = new Set<object>();
   for (const { path, input: before, output: after } of pairs) {
     if (typeOf(before) !== typeOf(after)) continue;
     if (!isComparedByParts(before, after)) {
-      if (!isDeepStrictEqual(before, after)) found.push({ path, input: before, output: after });
+      if (!isDeepStrictEqual(before, after)) conversions.push({ path, input: before, output: after });
     } else if (!seen.has(before)) {
       seen.add(before);
       for (const [name, value] of Object.entries(before))
         pairs.push({ path: [...path, name], input: value, output: propertyOf(after, name) });
     }
   }
-  return found;
+  return conversions;
 }
 
 function isComparedByParts(one: unknown, other: unknown): one is object {

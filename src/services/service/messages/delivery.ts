@@ -1,8 +1,8 @@
 // Applies the entries that deliver messages (commands sent by other commands). A batch runs the
 // messages that are above their watermarks (`../message-watermarks.ts`) and then raises the
 // watermarks, so a duplicate batch does no harm. A message that cannot run yet holds back only the
-// later ones from the same hash. A message that fails is answered, or kept as failed, in the same
-// entry.
+// later ones from the same hash. If a message fails, the same entry either sends a reply (an
+// "answer", which runs the sender's `onRefusal` or `onReply`) or stores it as a dead letter.
 //
 // Unsent and failed messages are records of the partition's journal. `space` identifies the sending
 // service, and a message's `fromHash` is the hash of the sender's key.
@@ -38,6 +38,7 @@ import type { Timer } from '../store.ts';
 import { editedVersionError } from '../versions.ts';
 import { addMessage, isOutboxFull } from './outgoing-messages.ts';
 
+/** The context in which an entry of messages is applied at the receiver. */
 export interface Arrival extends EntryContext {
   readonly entry: CommittedEntry;
   readonly instance: Instance<object>;
@@ -85,8 +86,8 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   const { space, range, messages } = batch;
   store.header.messages ??= noMessageMarks();
   const marks = store.header.messages;
-  // A full partition still takes messages from a fuller one. So among partitions that send to each
-  // other, the fullest can always send, and none waits for ever.
+  // Avoids deadlock: a partition with a full outbox still accepts messages from a fuller one. So
+  // among partitions that send to each other, the fullest can always send.
   const isCrowded =
     isOutboxFull(store, version) && store.journal.tally.bytes.message > batch.unsentBytes;
   const positions: Spans = batch.positions.map(({ endHash, value }) => ({ endHash, value }));
@@ -96,22 +97,25 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   let isLogged = false;
   for (const [at, message] of messages.entries()) {
     const { position, from, fromHash, onRefusal } = message;
+    // A duplicate is skipped. If its answer is still unsent, the sender must keep the message.
     if (isReceived(marks, space, message)) {
       if (onRefusal !== undefined) answers ??= unsentAnswers(arrival, batch);
       if (answers?.has(`${position} ${from}`)) report.answered.push(at);
       continue;
     }
-    const obstacle = obstacleTo(arrival, message, { lastVersion: batch.lastVersion, isCrowded });
-    if (obstacle !== undefined || heldHashes.has(fromHash)) {
+    const waitReason = reasonToWait(arrival, message, { lastVersion: batch.lastVersion, isCrowded });
+    if (waitReason !== undefined || heldHashes.has(fromHash)) {
       heldHashes.add(fromHash);
       update(positions, hashRange(fromHash), (old) => Math.min(old, Math.max(0, position - 1)));
       report.held.push(at);
-      report.reason ||= obstacle ?? '';
+      report.reason ||= waitReason ?? '';
       continue;
     }
     const fault = batch.skipped?.includes(at) ? skippedFault : runMessage(arrival, message, at);
+    // An answer has arrived, so the original message that it answers can be deleted.
     if (message.answers !== undefined)
       store.journal.deleteMessages([{ position: message.answers, key: message.key }]);
+    // A successful result for `onReply` is a `Fault` too, so undefined means no reply is due.
     if (fault === undefined) continue;
     if (onRefusal === undefined) keep(arrival, batch, message, fault);
     else {
@@ -134,19 +138,19 @@ function failureWith(report: BatchReport): Failure {
 }
 
 function unsentAnswers({ store }: Arrival, { service }: Batch): Set<string> {
-  const found = new Set<string>();
+  const answerIds = new Set<string>();
   for (const { name, data } of store.journal.after(0, 'message')) {
     const { answers, key } = JSON.parse(data) as Message;
-    if (name === service && answers !== undefined) found.add(`${answers} ${key}`);
+    if (name === service && answers !== undefined) answerIds.add(`${answers} ${key}`);
   }
-  return found;
+  return answerIds;
 }
 
 /**
  * Why a message must wait, if it must. An answer needs no free space, because it replaces the
  * message that it answers.
  */
-function obstacleTo(
+function reasonToWait(
   { store, version }: Arrival,
   { firstVersion, command, onRefusal, refusal }: Relayed,
   { lastVersion, isCrowded }: { readonly lastVersion: number; readonly isCrowded: boolean },
@@ -166,7 +170,7 @@ function obstacleTo(
 
 const skippedFault: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
 
-/** Runs a message, unless the version does not take it. */
+/** Runs a message's command, unless this version has rejected its input. */
 export function runMessage(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
   const { store, version, entry, instance } = arrival;
   const { command, caller, refusal, hops = 0 } = message;
@@ -237,7 +241,7 @@ export interface FailedMessageData extends Failed {
   readonly details?: unknown;
 }
 
-/** Keeps a message as failed, for an operator. */
+/** Stores a failed message as a dead letter, which an operator can retry or remove. */
 export function keep(
   arrival: Arrival,
   batch: Pick<Batch, 'service' | 'space'>,

@@ -34,14 +34,14 @@ export const originLimits = {
 
 export class Origins {
   /** By the positions of the messages. */
-  readonly #all = new Map<number, Origin>();
-  #sweptCount: number = originLimits.sweptCountMin;
+  readonly #byPosition = new Map<number, Origin>();
+  #nextSweepSize: number = originLimits.sweptCountMin;
 
   get size(): number {
-    return this.#all.size;
+    return this.#byPosition.size;
   }
 
-  /** Called when the journal has got the message. */
+  /** Called after the message was appended to the journal. */
   note(
     journal: JournalTable,
     { position, input }: Pick<Parsed, 'position' | 'input'>,
@@ -52,8 +52,8 @@ export class Origins {
     // An entry's bytes are a view into a larger buffer of the log. A copy lets that buffer be
     // freed.
     const copy = typeof given === 'string' ? given : new Uint8Array(given);
-    this.#all.set(position, { ...origin, given: copy });
-    if (this.#all.size >= this.#sweptCount) this.#sweep(journal);
+    this.#byPosition.set(position, { ...origin, given: copy });
+    if (this.#byPosition.size >= this.#nextSweepSize) this.#sweep(journal);
   }
 
   /**
@@ -61,18 +61,18 @@ export class Origins {
    * match too.
    */
   of({ position, timestamp }: Parsed): Origin | undefined {
-    const origin = this.#all.get(position);
+    const origin = this.#byPosition.get(position);
     return origin?.timestamp === timestamp ? origin : undefined;
   }
 
   #sweep(journal: JournalTable): void {
     const unsent = new Set(Array.from(journal.after(0, 'message'), ({ position }) => position));
-    for (const position of this.#all.keys()) if (!unsent.has(position)) this.#all.delete(position);
-    this.#sweptCount = this.#all.size + Math.max(originLimits.sweptCountMin, unsent.size);
+    for (const position of this.#byPosition.keys()) if (!unsent.has(position)) this.#byPosition.delete(position);
+    this.#nextSweepSize = this.#byPosition.size + Math.max(originLimits.sweptCountMin, unsent.size);
   }
 }
 
-/** The input as the command has got it. */
+/** The parsed input that the sending command received. */
 export function inputOf({ given, version }: Origin): unknown {
   return typeof given === 'string'
     ? decodeValue(given)

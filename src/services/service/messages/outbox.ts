@@ -21,7 +21,7 @@ const pageLengthMax = 1_048_576;
 
 export interface OutboxRequest {
   readonly after: number;
-  /** Asks which of these messages are gone. */
+  /** Messages read earlier; the page reports in `gone` which of them were deleted since. */
   readonly watched: readonly RecordPosition[];
 }
 
@@ -148,7 +148,7 @@ export function serviceNamed(
 ): { readonly receiver: Receiver; readonly versions: Versions } | undefined {
   const receiverOf = (versions: Versions, location: Pick<Receiver, 'machine'>) => {
     const [first, last] = [versions.all[0], versions.all.at(-1)];
-    // The messages wait for the partition map in which a build of this node has a number.
+    // The cluster has not yet given any of this node's builds a version number, so messages wait.
     if (first === undefined || last === undefined) return undefined;
     const numbers = { oldestVersion: first.number, newestVersion: last.number };
     return { receiver: { ...location, ...numbers }, versions };

@@ -1,5 +1,6 @@
-// Records the messages that a partition sends, and applies backpressure when too many are unsent.
-// They are records of the journal, like events, but are never dropped to keep it within its bounds.
+// The outbox of a partition: stores the messages (commands for other keys or services) that its
+// commands send, and applies backpressure when too many are undelivered. Messages are stored in the
+// partition's journal together with its events, but unlike events are never dropped to save space.
 // Like all records, they move with their sender's key, and their positions only grow.
 
 import { Failure } from '../../commands/outcome.ts';
@@ -19,20 +20,20 @@ export function addMessage(
   addRecord(context.store, context, { key, kind: 'message', name: service, data });
 }
 
-/** Records in the partition's metadata that this command sends messages. */
-export function noteSender({ header }: ServiceStore, command: string): void {
+/** Adds the command's name to `senders`, the names of all commands that have sent a message. */
+export function noteSender({ header }: ServiceStore, commandName: string): void {
   header.messages ??= noMessageMarks();
   const { senders } = header.messages;
-  if (!senders.includes(command)) header.messages.senders = [...senders, command].sort();
+  if (!senders.includes(commandName)) header.messages.senders = [...senders, commandName].sort();
 }
 
 /**
  * Whether a command must not run, because the unsent messages have reached their bound and it may
- * send more. A command in memory cannot be rolled back, so this is decided before it runs, by
- * whether it has ever sent a message.
+ * send more. Changes to an in-memory state cannot be rolled back, so this must be decided before
+ * the command runs. It is assumed to send if a command of that name has ever sent a message.
  */
-export function isBlockedByOutbox(store: ServiceStore, version: Version, command: string): boolean {
-  return store.header.messages?.senders.includes(command) === true && isOutboxFull(store, version);
+export function isBlockedByOutbox(store: ServiceStore, version: Version, commandName: string): boolean {
+  return store.header.messages?.senders.includes(commandName) === true && isOutboxFull(store, version);
 }
 
 export function isOutboxFull({ journal }: ServiceStore, version: Version): boolean {

@@ -1,7 +1,7 @@
-// Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The deduplication watermarks of
-// `../message-watermarks.ts` tell which ones it has really lost. Those are kept as failed messages,
-// because only an operator knows what was done about them meanwhile.
+// Applies what `kommander recover` has appended to a log: messages that their senders have already
+// deleted as delivered, but whose delivery this partition may have lost. The deduplication
+// watermarks of `../message-watermarks.ts` tell which ones it has really lost. Those are kept as
+// failed messages, because only an operator knows what was done about them meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
@@ -24,21 +24,21 @@ const lostFault: Fault = { code: lostInRecovery, details: undefined, text: undef
 
 export function applyRecovery(arrival: Arrival, versions: Versions, step: RecoveryStep): undefined {
   const { store, version, entry } = arrival;
-  const command = afterRecoveryOf(versions.newest.definition);
+  const commandName = afterRecoveryOf(versions.newest.definition);
   if (step.messages.length > 0) upgradeMarks(store.header.marks);
   for (const [at, lostMessage] of step.messages.entries()) {
     store.header.messages ??= noMessageMarks();
     if (isReceived(store.header.messages, lostMessage.space, lostMessage)) continue;
     const message = { ...lostMessage, timestamp: entry.timestamp, firstVersion: version.number };
-    const runs = command !== undefined && canRunUnparsed(arrival, lostMessage);
-    const fault = runs ? runMessage(arrival, { ...message, tag: undefined }, at) : lostFault;
+    const canRunNow = commandName !== undefined && canRunUnparsed(arrival, lostMessage);
+    const fault = canRunNow ? runMessage(arrival, { ...message, tag: undefined }, at) : lostFault;
     // Half of the space for failed messages stays free, or later messages would have to wait. The
     // recovery's plan lists the messages that are left out.
     const hasRoom = store.journal.tally.bytes.failed < journalBoundsOf(version).bytesMax / 2;
     if (fault !== undefined && hasRoom) keep(arrival, lostMessage, message, fault);
   }
-  if (command !== undefined && step.hasLostWrites !== undefined)
-    runForEachKey(arrival, command, step);
+  if (commandName !== undefined && step.hasLostWrites !== undefined)
+    runForEachKey(arrival, commandName, step);
 }
 
 function afterRecoveryOf(definition: AnyDefinition): string | undefined {
@@ -49,14 +49,14 @@ function afterRecoveryOf(definition: AnyDefinition): string | undefined {
  * Schemas run only when a message is relayed, so a message that needs a schema cannot run here. It
  * is kept as failed, for an operator to retry.
  */
-function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage): boolean {
-  const operation = version.commands.get(command);
+function canRunUnparsed({ version }: Arrival, { command: commandName, refusal }: LostMessage): boolean {
+  const operation = version.commands.get(commandName);
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);
 }
 
-function runForEachKey(arrival: Arrival, command: string, step: RecoveryStep): void {
+function runForEachKey(arrival: Arrival, commandName: string, step: RecoveryStep): void {
   const { store, version, entry } = arrival;
-  if (!version.commands.has(command)) return;
+  if (!version.commands.has(commandName)) return;
   const { timeMs } = store.header;
   // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
   const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
@@ -64,7 +64,7 @@ function runForEachKey(arrival: Arrival, command: string, step: RecoveryStep): v
     const input = encodeValue({ key, hasLostWrites: step.hasLostWrites });
     arrival.run(
       { version, entry, ordinal: step.messages.length + at, key, timeMs },
-      { key, id: command, dueMs: timeMs, command, input },
+      { key, id: commandName, dueMs: timeMs, command: commandName, input },
     );
   }
 }
