@@ -45,9 +45,9 @@ export async function listBundles(objects: Objects): Promise<Bundle[]> {
   const bundles: Bundle[] = [];
   for await (const name of namesIn(objects, bundlesPrefix)) {
     const [, from, through, bytes] = /^merged\/(\d{12})-(\d{12})-(\d{1,9})$/.exec(name) ?? [];
-    const row = { fromSequence: Number(from), throughSequence: Number(through) };
-    if (recordCountOf(row) > 0 && recordCountOf(row) <= bundleRecordsMax)
-      bundles.push({ ...row, name, byteLength: Number(bytes) });
+    const range = { fromSequence: Number(from), throughSequence: Number(through) };
+    if (recordCountOf(range) > 0 && recordCountOf(range) <= bundleRecordsMax)
+      bundles.push({ ...range, name, byteLength: Number(bytes) });
   }
   return bundles;
 }

@@ -43,7 +43,7 @@ export interface Head extends BackupRecord {
  */
 export interface Chain {
   readonly origin: Origin;
-  /** Writes and deletes only while the destination is as `expected`. */
+  /** The store. It writes and deletes only while the destination has the `expected` record. */
   readonly objects: Objects;
   readonly expected: Expectation;
   /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
@@ -68,9 +68,9 @@ export interface Chain {
    */
   readonly awaited: Set<Upload>;
   spans: readonly Span[];
-  /** Whether the last span ends with the last cut, so that the next cut may extend it. */
+  /** Whether the last span ends with the last cut, so that the next cut may extend that span. */
   isJoined: boolean;
-  /** These two have the same meaning as in a `BackupRecord`. */
+  /** `timeMs` is the time of the last cut, and `changedMs` that of the first write after it. */
   timeMs: number;
   changedMs: number | undefined;
   /** The last cut that this shipper has added, and the last one that can also be restored. */
@@ -120,8 +120,9 @@ export async function loadChain(
   const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isIntact;
   const { bases = [], map } = layout ?? {};
   const { spans = [], tails = [], runMs = 0, writtenMs = Infinity } = record ?? {};
-  // No shipper has measured the time since the last record. The wall clock may be years off, so it
-  // counts for at most a tenth of `keep`.
+  // Retention goes by the backup's running time, but no shipper has measured the time since the
+  // last record. The wall clock estimates it. That clock may be years off, so the estimate is
+  // capped at a tenth of the retention period `keep`.
   const unmeasuredMs = Math.max(0, Math.min(origin.clock.wallMs() - writtenMs, keepMs / 10));
   return {
     ...options,
@@ -221,7 +222,8 @@ export async function tryAppend(
   chain.head = { ...record, logs: [], bases, nextPartitionId: map.nextPartitionId };
   chain.expected.mark = markOf(objects.title, record);
   rememberHead(chain, draft.cuts.at(-1)?.cut);
-  // If a lost object was found during the write, `lastCut` was reset: the cut cannot be restored.
+  // The cut counts as restorable only if `lastCut` is unchanged: the shipper resets it when it
+  // finds a lost object, which may have happened during the write.
   if (areBasesStored && chain.lastCut === lastCut) chain.storedCut = lastCut;
   if (floor !== undefined) chain.spans = spansFromCut(chain.spans, floor);
   if (chain.floor === floor) chain.floor = undefined;

@@ -11,22 +11,28 @@ import type { Origin } from './origin.ts';
 
 /** A cut in the queue of a shipper. */
 export interface TakenCut extends KeptCut {
-  /** The number of the last attempt that found the cluster at this cut; 0 for another shipper's. */
+  /**
+   * The `attemptCount` of the last attempt to take a cut that found the cluster still at this one;
+   * 0 if another shipper took the cut.
+   */
   seenNumber: number;
   /** When that attempt began, on the monotonic clock. */
   seenMs: number | undefined;
-  /** When the cluster was last seen at the cut before this one, as a time of day, if known. */
+  /** When the cluster was last seen at the cut before this one, as a wall-clock time, if known. */
   sinceMs: number | undefined;
 }
 
 /** The queue of one shipper, and its attempts to add to it. */
 export interface Cuts {
-  /** Oldest first. Invariant: the cluster remembers all but the first, which is being written. */
+  /**
+   * Oldest first. Invariant: all are in `origin.memory`, except perhaps the first, which is being
+   * written.
+   */
   waiting: TakenCut[];
   attemptCount: number;
   /** The last cut. No other is taken until something is committed. */
   known: TakenCut | undefined;
-  /** When the last successful attempt began, as a time of day. */
+  /** When the last successful attempt began, as a wall-clock time. */
   lookedMs: number | undefined;
 }
 

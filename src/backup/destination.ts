@@ -127,7 +127,8 @@ export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Prom
 }
 
 /**
- * Fetches a record and makes its mark. A shipper of an earlier release reports only the number.
+ * Fetches a record and makes its mark. That is needed if the shipper runs an earlier release, which
+ * reports only the record's number, without a digest.
  * @throws as `checkMark`
  */
 export async function fetchMark(
@@ -177,9 +178,9 @@ export async function checkDestination(
   const { title, clock } = objects;
   const { mark } = expected;
   const startMs = clock.monotonicMs();
-  const isLate = startMs - expected.agreedMs > fencedMsMax;
-  const isListed = isThorough || isLate || mark === undefined || mark.isLarge;
-  const listed = isListed ? await newestSequences(objects) : [];
+  const isCheckOverdue = startMs - expected.agreedMs > fencedMsMax;
+  const mustList = isThorough || isCheckOverdue || mark === undefined || mark.isLarge;
+  const listed = mustList ? await newestSequences(objects) : [];
   if ((listed[0] ?? 0) > expected.sequenceMax) throw overtakenError(title);
   if (mark !== undefined && !(mark.isLarge && listed.includes(mark.sequence))) {
     const difference = await differenceFrom(objects, mark);
@@ -214,7 +215,7 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
   // A failed check is not retried here, because the caller retries the whole call of the store.
   const check = ({ signal }: StoreCall): Promise<void> =>
     checkDestination({ ...objects, signal, mayRepeat: () => false }, expected);
-  /** Deletions come in batches, which share one comparison. */
+  /** The check in progress. Deletions come in batches, and each batch shares one check. */
   let checking: Promise<void> | undefined;
   return {
     get: (name, call) => store.get(name, call),
@@ -237,7 +238,10 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
   };
 }
 
-/** Reads a small object, and lists a large one: a listing costs as much as ten small reads. */
+/**
+ * Whether the object exists. A small one is fetched, because a listing costs as much as ten small
+ * reads. A large one is looked up by a listing.
+ */
 async function hasObject(
   store: BackupStore,
   { name, bytes }: { readonly name: string; readonly bytes: Uint8Array },

@@ -24,13 +24,13 @@ interface Gap {
 export interface Position {
   readonly index: LogIndex;
   readonly term: Term;
-  /** Not below the timestamp of any entry up to `index`. */
+  /** An upper bound on the timestamps of all entries up to `index`. */
   readonly timestamp: Timestamp;
   /** The indexes that the log has skipped, if its cluster was restored or recovered. */
   readonly gaps: readonly Gap[];
 }
 
-/** What the pieces of a base hold, as in a single backup. */
+/** What the pieces of a base hold: a snapshot (`state`) or a log, as in a single backup. */
 export type BaseContent =
   | {
       readonly kind: 'state';
@@ -66,7 +66,7 @@ export interface Tail {
   readonly partitionId: PartitionId;
   /** The first record that may have any of these entries. */
   readonly fromSequence: number;
-  /** The `runMs` of that record. */
+  /** The backup's running time (`runMs`) at that record. */
   readonly fromRunMs: number;
   readonly byteLength: number;
   /** The index of the last entry, and the CRC-32 of its payload. */
@@ -82,14 +82,19 @@ export interface RecordedCut {
   readonly indexes: readonly LogIndex[];
 }
 
-/** Consecutive cuts that can all be restored. Each write in that time was soon in one of them. */
+/**
+ * Consecutive cuts that can all be restored. No write in that time waited long for a cut that
+ * includes it (see `gapMsMin`).
+ */
 export interface Span {
   /** The records and the times of its first and last cut. */
   readonly fromSequence: number;
   readonly fromMs: number;
   readonly throughSequence: number;
   readonly throughMs: number;
-  /** The cluster took no write from `throughMs` to this time, so the last cut stands for it too. */
+  /**
+   * There was no write from `throughMs` until this time, so the last cut covers that period too.
+   */
   readonly untilMs: number;
 }
 

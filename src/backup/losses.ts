@@ -23,9 +23,9 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
 }
 
 /**
- * Whether one listing of the whole destination shows all that the newest recovery point needs, and
- * no later record. Listings are the main cost of an idle backup, and this listing replaces three
- * others.
+ * A shortcut for the periodic check: lists the whole destination once, instead of making three
+ * separate listings, which are the main cost of an idle backup. Returns whether the destination has
+ * every object that the newest recovery point needs, and no record from a later shipper.
  *
  * @returns undefined if one listing cannot tell
  */

@@ -17,7 +17,7 @@ const digestsMax = 8;
 /** To check that a record larger than this exists, a listing is used instead of fetching it. */
 export const markLimits = { smallBytesMax: 262_144 } as const;
 
-/** @param record with its `logs`, which a `Head` lacks */
+/** @param record must include its `logs`, so a `Head`, whose `logs` are empty, will not do */
 export function markOf(place: string, record: BackupRecord): Mark {
   const { sequence, timeMs, logs } = record;
   const byteLength = logs.reduce((sum, { runs }) => sum + runs.byteLength, 0);

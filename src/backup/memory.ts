@@ -16,11 +16,11 @@ export interface Cut {
   readonly map: PartitionMap;
   /** The last entry of each partition of `map`, as a stored index. */
   readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
-  /** Taken after the cut's moment. */
+  /** A timestamp that was taken after the moment that the cut represents. */
   readonly timestamp: Timestamp;
 }
 
-/** Orders what the shippers have remembered: by the term of partition 0, then by `count`. */
+/** A logical time that orders the changes to the memory: by partition 0's term, then by `count`. */
 export interface Stamp {
   readonly term: Term;
   readonly count: number;
@@ -39,7 +39,7 @@ export interface Mark {
   readonly isLarge: boolean;
 }
 
-/** The oldest versions of a service that restores need. */
+/** The oldest version of a service's code needed to restore the newest cut, and any cut. */
 export interface VersionNeed {
   readonly machine: string;
   readonly ofNewestCut: number;
@@ -63,7 +63,10 @@ export interface KeptCut extends Cut {
 
 /** What the other running members have answered to `Memory.gather`. */
 export interface Gathered {
-  /** The destinations in their options; undefined for a member of an earlier release. */
+  /**
+   * The backup destination that each member is configured with; undefined for a member of an
+   * earlier release.
+   */
   readonly places: ReadonlyMap<NodeId, string | undefined>;
   /** Whether a majority has answered. If there was an earlier backup, one of them knows of it. */
   readonly isMajority: boolean;

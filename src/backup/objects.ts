@@ -23,8 +23,9 @@ export interface Objects extends OpenedStore {
   /** Whether to retry a failed call. @param count 1 after its first failure */
   mayRepeat(error: KommanderError, count: number): boolean;
   /**
-   * The name of the newest record. An object that cannot be read, while that record can, counts as
-   * damaged. Without this function, it is a failure of the store.
+   * The name of the newest record, which is read to test the store. If that record is readable and
+   * another object is not, that object counts as damaged. If this function is absent, every failed
+   * read counts as a failure of the store.
    */
   readonly newestName?: () => string | undefined;
 }
@@ -43,9 +44,9 @@ const deletionsMax = 8;
 const damagedRecordsMax = 1_000;
 const retryPauseMs = { min: 100, max: 2_000 } as const;
 /**
- * After so many failed reads of an object in a row, each followed by a successful read of the
- * newest record, the object counts as damaged. A refusal is the store's own verdict, and is only
- * confirmed once, because keys may have been renewed in between.
+ * An object counts as damaged after this many failed reads in a row, provided that the newest
+ * record could be read after each (so the store itself is up). An explicit refusal, such as access
+ * denied, is retried only once, in case the credentials were renewed in between.
  */
 export const failedReadsMax = { refused: 2, other: 8 } as const;
 
@@ -87,8 +88,8 @@ export async function getObject<Value>(
 }
 
 /**
- * Asks the store for the first byte of an object. A store of the user's own has no such call, and
- * is not asked.
+ * Asks the store for the first byte of an object. Does nothing for a custom store, which has no
+ * such method.
  *
  * @throws as `getObject`
  */
@@ -156,8 +157,8 @@ export async function newestSound(objects: Objects): Promise<IntactRecord | unde
       if (!isDamage(error)) throw error;
       damaged.push({ sequence, error });
       // A wrong key fails for every record, and must be reported at once.
-      const isOfKey = damaged.every((each) => each.error.code === 'INVALID_OPTION');
-      if (damaged.length >= (isOfKey ? 2 : damagedRecordsMax)) break;
+      const areAllKeyErrors = damaged.every((each) => each.error.code === 'INVALID_OPTION');
+      if (damaged.length >= (areAllKeyErrors ? 2 : damagedRecordsMax)) break;
     }
   }
   if (damaged[0] !== undefined) throw damaged[0].error;
@@ -174,7 +175,7 @@ export function isDamage(error: unknown): error is KommanderError {
   return isKommanderError(error, 'BACKUP_CORRUPT');
 }
 
-/** Undefined if the reading meets a missing or damaged object. */
+/** Resolves to undefined if the read hits a missing or damaged object. */
 export function unlessDamaged<Value>(reading: Promise<Value>): Promise<Value | undefined> {
   return reading.catch((error: unknown) => {
     if (!isDamage(error)) throw error;

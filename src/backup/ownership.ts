@@ -19,7 +19,7 @@ import { matchesMark } from './marks.ts';
 import type { Cut, Gathered, KeptCut } from './memory.ts';
 import { RecordReader } from './record-reader.ts';
 
-/** How far from the end of a stored log a write is looked for, in entries. */
+/** How many entries on each side of a stored log's end `timesAgreeAtEnd` checks. */
 const searchedEntriesMax = 8;
 /** A write may have been appended this long before a cut that lacks it. */
 const commitMsMax = 1_000;
@@ -32,13 +32,13 @@ const commitMsMax = 1_000;
 export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
   const { title } = objects;
   const { marks } = origin.memory.summary();
-  const [present] = marks;
+  const [currentMark] = marks;
   const destinationMark = marks.find(({ place }) => place === title);
   if (destinationMark !== undefined) throw destinationError(title, 'empty', destinationMark);
   // All running members must name the new destination. Otherwise each node with a directory of its
   // own would begin another backup when it becomes the shipper.
-  if (present !== undefined && [...places.values()].some((place) => place !== title))
-    throw destinationError(title, 'empty', present);
+  if (currentMark !== undefined && [...places.values()].some((place) => place !== title))
+    throw destinationError(title, 'empty', currentMark);
   if (isMajority) return;
   throw new KommanderError(
     `${title} is empty, and too few members have told whether this cluster has had a backup; a majority must run`,
@@ -50,7 +50,7 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
  * Proves that the backup is this cluster's.
  *
  * @param cut was taken after `head` was read
- * @returns the last cut of the backup, if the cluster still remembers it as unstored
+ * @returns the last cut of the backup, if the cluster's memory still lists it as not yet stored
  * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export async function checkOwnership(
@@ -62,17 +62,17 @@ export async function checkOwnership(
   const { title } = objects;
   const { marks } = origin.memory.summary();
   const destinationMark = marks.find(({ place }) => place === title);
-  const foreign = foreignError(
+  const foreignBackupError = foreignError(
     title,
     'is that of another cluster with the same members, was continued by a copy of this cluster, or is from before its data was deleted',
   );
   if (head.clusterId !== origin.clusterId)
     throw foreignError(title, `is that of cluster ${head.clusterId}`);
-  if (isBehind(chain, cut)) throw foreign;
+  if (isBehind(chain, cut)) throw foreignBackupError;
   if (destinationMark !== undefined && expected.sequenceMax < destinationMark.sequence)
     throw destinationError(title, 'shorter', destinationMark);
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
-  if (destinationMark !== undefined && head.sequence <= destinationMark.sequence) throw foreign;
+  if (destinationMark !== undefined && head.sequence <= destinationMark.sequence) throw foreignBackupError;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   const hasLayout = chain.map !== undefined;
   const hasMarkedCut = marks.some(
@@ -82,7 +82,7 @@ export async function checkOwnership(
   const kept = await keptLastCut(chain, head);
   if (kept !== undefined) return kept;
   if (hasLayout && (await isInLogs(chain, head, cut))) return undefined;
-  throw foreign;
+  throw foreignBackupError;
 }
 
 /**
@@ -110,9 +110,12 @@ async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<Kept
  */
 async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
   const tails = new Map(head.tails.map((tail) => [tail.partitionId, tail]));
-  /** The stored logs that end with a base, or with an entry that any cluster may have. */
-  const plainEnds: LogEnd[] = [];
-  let hasOwnWrite = false;
+  /**
+   * The stored logs whose end does not identify the cluster: they end with a base (a full copy), or
+   * with an empty entry. For these, only the times of nearby entries can be compared.
+   */
+  const inconclusiveEnds: LogEnd[] = [];
+  let hasMatchingWrite = false;
   for (const { partitionId, index: baseIndex, timestamp } of head.bases) {
     const lastIndex = cut.indexes.get(partitionId);
     if (lastIndex === undefined) continue;
@@ -120,15 +123,15 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
     const entry = tail && (await entryAt(chain, partitionId, tail.index));
     if (tail && (entry === undefined || crc32(payloadOf(entry)) !== tail.checksum)) return false;
     // A payload contains a timestamp, so no other cluster has the same one.
-    if (entry !== undefined && payloadOf(entry).byteLength > 0) hasOwnWrite = true;
+    if (entry !== undefined && payloadOf(entry).byteLength > 0) hasMatchingWrite = true;
     else {
       const storedMs = Math.max(head.timeMs, timestampWallMs(timestamp));
-      plainEnds.push({ partitionId, index: tail?.index ?? baseIndex, lastIndex, storedMs });
+      inconclusiveEnds.push({ partitionId, index: tail?.index ?? baseIndex, lastIndex, storedMs });
     }
   }
-  if (!hasOwnWrite && chain.origin.isForeignName(head.layout)) return false;
-  const sinceMs = hasOwnWrite ? 0 : head.timeMs - commitMsMax;
-  for (const end of plainEnds) if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
+  if (!hasMatchingWrite && chain.origin.isForeignName(head.layout)) return false;
+  const sinceMs = hasMatchingWrite ? 0 : head.timeMs - commitMsMax;
+  for (const end of inconclusiveEnds) if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
   return true;
 }
 

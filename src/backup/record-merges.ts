@@ -44,7 +44,10 @@ export const mergeLimits = {
 };
 assert(mergeLimits.wideBlockRecords % mergeLimits.blockRecords === 0, 'the blocks are aligned');
 
-/** The newest record describes the backup, and the one before it stands in if that is damaged. */
+/**
+ * The newest records are never merged: the last describes the whole backup, and the one before it
+ * is the fallback if the last is damaged.
+ */
 const unmergedCount = 2;
 
 /** What a shipper remembers from one pass to the next, only in order to save requests. */
@@ -52,7 +55,7 @@ export interface Merging {
   readonly objects: Objects;
   /** Called once for a bundle that cannot be read back. The objects that it should replace stay. */
   readonly onDamage: (error: KommanderError) => void;
-  /** The last record that it has merged or decided to leave. */
+  /** The last record that the shipper has merged, or has decided not to merge. */
   throughSequence: number;
   /** The same for wide blocks. Invariant: not above `throughSequence`. */
   wideThroughSequence: number;
@@ -77,8 +80,8 @@ export function newMerging(objects: Objects, onDamage: Merging['onDamage']): Mer
 export async function merge(merging: Merging, head: BackupRecord): Promise<number | undefined> {
   const { objects } = merging;
   const lastSequence = blockEndUpTo(head.sequence - unmergedCount, mergeLimits.blockRecords);
-  const isCleared = [...merging.bundles.values()].every((state) => state === 'cleared');
-  if (isCleared && lastSequence <= merging.throughSequence) return undefined;
+  const areAllCleared = [...merging.bundles.values()].every((state) => state === 'cleared');
+  if (areAllCleared && lastSequence <= merging.throughSequence) return undefined;
   const bundles = await listBundles(objects);
   await deleteReplacedObjects(merging, bundles, head);
   const remaining = bundles.filter(({ name }) => merging.bundles.has(name));
@@ -117,7 +120,7 @@ async function deleteReplacedObjects(
   for (const name of names) if (!states.has(name)) states.set(name, nowMs);
   const due = bundles.filter(({ name, throughSequence }) => {
     const seenMs = states.get(name);
-    // A bundle beyond the head is that of a later shipper.
+    // A bundle that includes this shipper's newest records was made by a later shipper.
     if (throughSequence > head.sequence - unmergedCount) return false;
     return typeof seenMs === 'number' && nowMs - seenMs >= mergeLimits.graceMs;
   });
@@ -204,8 +207,8 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
     const { fromSequence, throughSequence, byteLength } = bundle;
     const last = groups.at(-1);
     if (last !== undefined && throughSequence <= last.row.throughSequence) continue;
-    const isNext = last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
-    if (isNext && last.byteLength + byteLength <= bytesMax) {
+    const isAdjacentInBlock = last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
+    if (isAdjacentInBlock && last.byteLength + byteLength <= bytesMax) {
       last.row = { fromSequence: last.row.fromSequence, throughSequence };
       last.byteLength += byteLength;
       last.count += 1;

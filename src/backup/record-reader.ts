@@ -64,7 +64,7 @@ export class RecordReader {
     assert(sequence > 0, 'records are numbered from 1');
     let damage: unknown;
     const tried = new Set<string>();
-    const note = (error: unknown): undefined => {
+    const noteDamage = (error: unknown): undefined => {
       if (!isDamage(error)) throw error;
       damage ??= error;
     };
@@ -78,24 +78,25 @@ export class RecordReader {
         .sort((a, b) => recordCountOf(b) - recordCountOf(a));
       for (const bundle of bundles) {
         tried.add(bundle.name);
-        const bytes = (await this.#recordsOf(bundle).catch(note))?.[sequence - bundle.fromSequence];
+        const bytes = (await this.#recordsOf(bundle).catch(noteDamage))?.[sequence - bundle.fromSequence];
         if (bytes !== undefined) return bytes;
       }
       if (count === 1) {
         const name = recordName(sequence);
-        const bytes = await getObject(this.#objects, name, wholeContent).catch(note);
+        const bytes = await getObject(this.#objects, name, wholeContent).catch(noteDamage);
         if (bytes !== undefined) return bytes;
       } else if (bundles.length === 0 && count > 2) break;
-      // Concurrent fetches share a listing, so the second listing may be older than the miss. The
-      // third cannot be: if it shows no other bundle, the record is lost.
+      // List again, because the record may have been merged meanwhile. Concurrent fetches share a
+      // listing, so the second one may predate the failed read. The third cannot: if it shows no
+      // new bundle, the record is lost.
       if (this.#listing === listing) this.#listing = undefined;
     }
     throw damage;
   }
 
   /** The records of a range, in order. The next few are always being fetched. */
-  each(row: SequenceRange): Generator<Promise<BackupRecord>, undefined> {
-    return fetchedAhead(row, (sequence) => this.get(sequence));
+  each(range: SequenceRange): Generator<Promise<BackupRecord>, undefined> {
+    return fetchedAhead(range, (sequence) => this.get(sequence));
   }
 
   /**
@@ -105,11 +106,11 @@ export class RecordReader {
    * @param passes holds for the records up to some point, and for none after it
    */
   async findLast(
-    row: SequenceRange,
+    range: SequenceRange,
     passes: (record: BackupRecord) => boolean,
   ): Promise<BackupRecord | undefined> {
     let found: BackupRecord | undefined;
-    for (let { fromSequence: low, throughSequence: high } = row; low <= high; ) {
+    for (let { fromSequence: low, throughSequence: high } = range; low <= high; ) {
       const middle = Math.floor((low + high) / 2);
       const record = await this.#readableAmong({ fromSequence: middle, throughSequence: high });
       if (record === undefined) high = middle - 1;
@@ -155,7 +156,7 @@ export function* fetchedAhead<Value>(
   yield* fetching;
 }
 
-/** A failure reaches whoever awaits the promise, and is dropped if the reading ends before. */
+/** Prevents an unhandled rejection if the promise is never awaited. `await` still throws. */
 export function awaitedLater<Value>(promise: Promise<Value>): Promise<Value> {
   promise.catch(() => {});
   return promise;

@@ -42,24 +42,24 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
   reviewUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
     if (isBehind(chain, cut)) {
-      // The node that wrote the backup before has stored more. If this was the last cut, a new one
-      // must be taken.
+      // The previous shipper (the node that wrote the backup) has already stored more than this
+      // cut, so drop it. If it was the last cut, a new one must be taken.
       dequeue(cuts, cut);
       if (cut === cuts.known) forceNextCut(cuts);
       continue;
     }
-    const isBegun = draft.cuts.length > 0 || draft.logs.length > 0;
+    const hasContent = draft.cuts.length > 0 || draft.logs.length > 0;
     const timeMs = nextCutTimeMs(chain.timeMs, timestampWallMs(cut.timestamp));
-    const needed = beginNeededUploads(chain, cut);
-    const isOtherLayout = needed.length > 0 || cut.map.version !== chain.map?.version;
-    if (isBegun && (isOtherLayout || timeMs < chain.timeMs)) break;
-    if (!(await areBasesUsable(chain, cut, needed))) {
+    const neededUploads = beginNeededUploads(chain, cut);
+    const needsNewLayout = neededUploads.length > 0 || cut.map.version !== chain.map?.version;
+    if (hasContent && (needsNewLayout || timeMs < chain.timeMs)) break;
+    if (!(await areBasesUsable(chain, cut, neededUploads))) {
       noteChange(chain, cut.sinceMs);
       dequeue(cuts, cut);
       forceNextCut(cuts);
       continue;
     }
-    if (!isBegun) adoptLayout(chain, cut, needed);
+    if (!hasContent) adoptLayout(chain, cut, neededUploads);
     if ((await tryAddEntries(chain, draft, cut)) && chain.broken.size === 0) {
       addCut(chain, draft, { cut, timeMs });
       dequeue(cuts, cut);
@@ -84,7 +84,7 @@ function reviewUploads(chain: Chain): void {
   }
 }
 
-/** Whether `draftRecord` has something to note even without a cut. */
+/** Whether an upload that cuts depend on has ended, which `draftRecord` must then process. */
 export function hasEndedUpload({ awaited }: Chain): boolean {
   return [...awaited].some(({ state }) => state !== 'uploading');
 }
@@ -101,14 +101,14 @@ export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
 
 function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
   const { rangeVersion } = must(cut.map.entries.get(partitionId), 'it is in the cut');
-  // After a split or merge, the snapshot that the change itself has written is good enough for this
-  // cut. A new snapshot could be used only by later cuts, and would have to wait until the change's
-  // own snapshot is written.
-  const isMoved =
+  // After a split or merge, do not demand a snapshot at the cut's index: the one that the split or
+  // merge has written is good enough. A new snapshot would serve only later cuts, and would have to
+  // wait until the first one is written.
+  const hasRangeChanged =
     chain.map !== undefined &&
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
     !chain.broken.has(partitionId);
-  const cutIndex = isMoved ? 0 : (cut.indexes.get(partitionId) ?? 0);
+  const cutIndex = hasRangeChanged ? 0 : (cut.indexes.get(partitionId) ?? 0);
   return findOrBeginUpload(chain.uploads, {
     partitionId,
     rangeVersion,
@@ -127,15 +127,15 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
 async function areBasesUsable(
   chain: Chain,
   cut: TakenCut,
-  needed: readonly Upload[],
+  neededUploads: readonly Upload[],
 ): Promise<boolean> {
-  for (const upload of needed) {
+  for (const upload of neededUploads) {
     await upload.held;
     if (upload.state === 'failed') throw upload.failure;
     // The replica may only have been behind, so the next cut tries again.
     if (upload.state === 'gone') chain.uploads.unused.delete(uploadKeyOf(upload));
   }
-  return needed.every((upload) => isBaseWithinCut(upload, cut));
+  return neededUploads.every((upload) => isBaseWithinCut(upload, cut));
 }
 
 function isBaseWithinCut({ base, partitionId }: Upload, cut: TakenCut): boolean {
@@ -143,7 +143,7 @@ function isBaseWithinCut({ base, partitionId }: Upload, cut: TakenCut): boolean 
 }
 
 /** Gives the next record the map of the cut, the bases that it needs, and any that are renewed. */
-function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): void {
+function adoptLayout(chain: Chain, cut: TakenCut, neededUploads: readonly Upload[]): void {
   const { map } = cut;
   if (map.version !== chain.map?.version) {
     chain.map = map;
@@ -153,12 +153,13 @@ function adoptLayout(chain: Chain, cut: TakenCut, needed: readonly Upload[]): vo
       for (const each of [chain.bases, chain.tails, chain.broken]) each.delete(id);
     }
   }
-  for (const upload of needed) {
+  for (const upload of neededUploads) {
     adoptBase(chain, upload);
     chain.tails.delete(upload.partitionId);
     chain.broken.delete(upload.partitionId);
     if (upload.state !== 'stored') chain.awaited.add(upload);
-    // The entries before the base are not read, so their times are unknown.
+    // The entries before the new base are not read, so the time of the first write since the last
+    // cut is unknown. Assume the earliest possible time.
     noteChange(chain, cut.sinceMs);
   }
   reviewRenewals(chain, cut);
@@ -185,7 +186,7 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
   const tailMsMax = Math.min(recordLimits.tailMsMax, chain.keepMs / 4);
   for (const [key, upload] of unused) {
     const { partitionId, rangeVersion, state, base, failure: error } = upload;
-    // An upload for a later map is no renewal.
+    // Skip unfinished uploads, and those for a later partition map, which are not renewals.
     if (state === 'holding' || state === 'uploading' || upload.mapVersion > cut.map.version)
       continue;
     const tail = chain.tails.get(partitionId);
@@ -199,9 +200,9 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
       unused.delete(key);
     else if (index >= base.index) {
       adoptBase(chain, upload);
-      const rest = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
+      const restartedTail = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
       if (!tail || index === base.index) chain.tails.delete(partitionId);
-      else chain.tails.set(partitionId, { ...tail, ...rest });
+      else chain.tails.set(partitionId, { ...tail, ...restartedTail });
     }
   }
   for (const { partitionId } of oldBases(chain))
@@ -222,8 +223,8 @@ function oldBases({ bases, oldSequence }: Chain): Base[] {
 }
 
 /**
- * Whether the renewal of an old base waits for a cut. Only a cut begins it and puts it into the
- * layout, and an idle cluster would take none.
+ * Whether a cut must be forced so that an old base gets renewed. A renewal begins, and enters the
+ * layout, only while a cut is written, and an idle cluster takes no cuts.
  */
 export function isRenewalDue(chain: Chain): boolean {
   return oldBases(chain).some((base) => {

@@ -1,6 +1,6 @@
-// Tells which times of a backup can be restored: those that its newest record lists, less those
-// that need an object which is gone, as after a lifecycle rule of the bucket. It reads listings,
-// layouts, and little else (docs/internals/backups.md#listed-times).
+// Tells which times of a backup can be restored: those that its newest record lists, minus those
+// that need a missing object (for example, one that a lifecycle rule of the bucket has deleted). It
+// reads listings, layouts, and little else (docs/internals/backups.md#listed-times).
 //
 // The backup is a chain of numbered records with cuts (recovery points); the newest is the head. A
 // cut needs its record's layout (the partition map with its bases), the pieces (chunks) of each
@@ -100,7 +100,7 @@ export async function restorableTimes(
     objects,
     head,
     findings,
-    ...(await surveyRecords(objects, head)),
+    ...(await listRecords(objects, head)),
     losses: [],
   };
   const listed = { fromSequence, throughSequence };
@@ -112,15 +112,15 @@ export async function restorableTimes(
     .sort((a, b) => a.fromSequence - b.fromSequence);
   const periods: Period[] = [];
   // Each range has periods of its own, because `periodsOf` would join them across a short loss.
-  for (const row of subtractRanges(listed, losses)) {
+  for (const range of subtractRanges(listed, losses)) {
     const parts: Period[] = [];
-    for (const span of spans) parts.push(...(await partWithin(survey, span, row)));
+    for (const span of spans) parts.push(...(await partWithin(survey, span, range)));
     periods.push(...periodsOf(parts));
   }
   return { periods, loss: losses.at(-1)?.error };
 }
 
-async function surveyRecords(
+async function listRecords(
   objects: Objects,
   { sequence: throughSequence }: BackupRecord,
 ): Promise<Pick<Survey, 'reader' | 'holes'>> {
@@ -133,8 +133,8 @@ async function surveyRecords(
     else stored.push({ fromSequence: sequence, throughSequence: sequence });
   }
   const bundles = await listBundles(objects);
-  const rows = [...stored, ...bundles].sort((a, b) => a.fromSequence - b.fromSequence);
-  return { reader: new RecordReader(objects, bundles), holes: subtractRanges(all, rows) };
+  const ranges = [...stored, ...bundles].sort((a, b) => a.fromSequence - b.fromSequence);
+  return { reader: new RecordReader(objects, bundles), holes: subtractRanges(all, ranges) };
 }
 
 /** Divides the records by their layouts, from the newest down. */
@@ -143,17 +143,18 @@ async function stretchesOf(survey: Survey, listed: SequenceRange): Promise<Recor
   const layouts = [...findings.names].filter((name) => name.includes('-layout-'));
   const bySequence = Map.groupBy(layouts, sequenceIn);
   const stretches: RecordRange[] = [];
-  let previous: string | undefined;
+  let previousLayout: string | undefined;
   for (let throughSequence = listed.throughSequence; throughSequence >= listed.fromSequence; ) {
     const hole = holes.find((each) => hasRecord(each, throughSequence));
-    const layout = previous ?? (hole ? undefined : await layoutAt(survey, throughSequence));
+    const layout = previousLayout ?? (hole ? undefined : await layoutAt(survey, throughSequence));
     const start = layout === undefined ? hole?.fromSequence : sequenceIn(layout);
     const fromSequence = Math.min(start ?? Infinity, throughSequence);
     if (layout !== undefined) stretches.push({ fromSequence, throughSequence, layout });
-    // If a deposed shipper has left a second layout with that sequence, only the record can tell.
-    const named = previousLayoutSequence(layout ?? '');
-    const candidates = named === undefined ? [] : bySequence.get(named);
-    previous = candidates?.length === 1 ? candidates[0] : undefined;
+    // A layout's name gives the sequence of the previous layout, which saves reading a record. But
+    // if a deposed shipper has left a second layout with that sequence, the record must be read.
+    const previousSequence = previousLayoutSequence(layout ?? '');
+    const candidates = previousSequence === undefined ? [] : bySequence.get(previousSequence);
+    previousLayout = candidates?.length === 1 ? candidates[0] : undefined;
     throughSequence = fromSequence - 1;
   }
   return stretches;
@@ -190,8 +191,9 @@ async function findLostBases(survey: Survey, stretches: readonly RecordRange[]):
 }
 
 /**
- * The first record that a cut needs never falls from one cut to the next. So the stretches are read
- * from the oldest up, and only while a hole may still lie after that record.
+ * Finds the cuts that need entries from a missing record. The oldest record that a cut needs never
+ * decreases from one cut to the next. So the stretches are visited oldest first, and a stretch is
+ * read only if a hole may lie between that oldest needed record and the stretch's end.
  */
 async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { objects, holes, losses } = survey;
@@ -237,7 +239,7 @@ async function checkBase({ objects, findings: { names } }: Survey, base: Base): 
     throw damagedObject(objects, pieceName(base, at + 1), 'is missing');
 }
 
-/** The damage that `check` throws. It runs once for each key. */
+/** Runs `check` once for each key, and caches the damage error that it throws, if any. */
 function lossOf(
   { findings: { losses } }: Survey,
   key: string,
@@ -253,8 +255,8 @@ function lossOf(
 }
 
 /** The times of those cuts of a span that are in a range of records; at most one period. */
-async function partWithin({ reader }: Survey, span: Span, row: SequenceRange): Promise<Period[]> {
-  const part = overlap(span, row);
+async function partWithin({ reader }: Survey, span: Span, range: SequenceRange): Promise<Period[]> {
+  const part = overlap(span, range);
   if (part === undefined) return [];
   let fromMs = part.fromSequence === span.fromSequence ? span.fromMs : undefined;
   for (let at = part.fromSequence; fromMs === undefined && at <= part.throughSequence; at++)
@@ -277,15 +279,15 @@ function overlap(one: SequenceRange, other: SequenceRange): SequenceRange | unde
 
 /** @param others by ascending first record; they may overlap */
 function subtractRanges(all: SequenceRange, others: readonly SequenceRange[]): SequenceRange[] {
-  const rows: SequenceRange[] = [];
+  const ranges: SequenceRange[] = [];
   let { fromSequence } = all;
   let lastStart = 0;
   for (const other of [...others, { fromSequence: Infinity, throughSequence: Infinity }]) {
     assert(other.fromSequence >= lastStart, 'the rows are in order');
     lastStart = other.fromSequence;
-    const row = overlap(all, { fromSequence, throughSequence: other.fromSequence - 1 });
-    if (row !== undefined) rows.push(row);
+    const range = overlap(all, { fromSequence, throughSequence: other.fromSequence - 1 });
+    if (range !== undefined) ranges.push(range);
     fromSequence = Math.max(fromSequence, other.throughSequence + 1);
   }
-  return rows;
+  return ranges;
 }

@@ -36,23 +36,23 @@ export async function deleteBefore(objects: Objects, firstSequence: number): Pro
   if (first === undefined || layout === undefined) return;
   const { neededSequence } = first;
   assert(neededSequence <= firstSequence, 'a cut needs its own record');
-  const isNeedless = needlessRule(first, layout.bases);
-  // The names are not gathered, because a backup may have millions.
-  async function* needless(): AsyncGenerator<string, undefined> {
-    for await (const name of namesIn(objects, statesPrefix)) if (isNeedless(name)) yield name;
+  const isObsolete = needlessRule(first, layout.bases);
+  // The names are streamed, because a backup may have millions.
+  async function* obsoleteNames(): AsyncGenerator<string, undefined> {
+    for await (const name of namesIn(objects, statesPrefix)) if (isObsolete(name)) yield name;
     for (const { name, throughSequence } of bundles)
       if (throughSequence < neededSequence) yield name;
     const older = { fromSequence: 1, throughSequence: neededSequence - 1 };
     for await (const sequence of singleRecordsIn(objects, older)) yield recordName(sequence);
   }
-  await deleteObjects(objects, needless());
+  await deleteObjects(objects, obsoleteNames());
 }
 
 /** A test for the layouts and pieces that neither `first` nor a later record needs. */
 function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: string) => boolean {
-  const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
+  const referencedNames = new Set([first.layout, ...bases.map(({ name }) => name)]);
   return (name) =>
-    (sequenceIn(name) ?? Infinity) < first.neededSequence && !named.has(name.replace(/\/\d+$/, ''));
+    (sequenceIn(name) ?? Infinity) < first.neededSequence && !referencedNames.has(name.replace(/\/\d+$/, ''));
 }
 
 /** The first record whose entries the newest recovery point needs. */
@@ -72,8 +72,8 @@ export async function missingObject(objects: Objects, head: Head): Promise<strin
   const fromSequence = firstNeededSequence(head);
   const isStored = new Uint8Array(head.sequence + 1 - fromSequence);
   // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
-  const row = { fromSequence, throughSequence: head.sequence };
-  for await (const sequence of singleRecordsIn(objects, row)) isStored[sequence - fromSequence] = 1;
+  const range = { fromSequence, throughSequence: head.sequence };
+  for await (const sequence of singleRecordsIn(objects, range)) isStored[sequence - fromSequence] = 1;
   if (!isStored.includes(0)) return undefined;
   for (const bundle of await listBundles(objects)) {
     const end = bundle.throughSequence + 1 - fromSequence;
@@ -116,8 +116,8 @@ export async function firstCutToKeep(chain: Chain, head: Head): Promise<CutPosit
 
 /**
  * The highest sequence in the name of a base that is older than `keep`; 0 if no base is. A base is
- * as old as the record with that sequence. Either clock suffices here, because a needless renewal
- * loses nothing.
+ * as old as the record with that sequence. It counts as old if either the running time or the wall
+ * clock says so, because a needless renewal loses nothing.
  *
  * @throws BACKUP_STORE_FAILED, ABORTED
  */

@@ -32,7 +32,7 @@ export interface Shipped {
   readonly currentMs: number | undefined;
   /** What keeps the backup from advancing. */
   readonly failure: string | undefined;
-  /** The failure will not pass by itself. */
+  /** The failure is permanent until an operator acts. */
   readonly isRefused: boolean;
   /** The newest recovery point lacks an object. New bases are on their way. */
   readonly isDamaged: boolean;
@@ -47,9 +47,10 @@ export interface Shipper {
 }
 
 /**
- * The kinds of work that can fail: writing, the periodic look at the destination, repairing a lost
- * object, reading objects back whole or by their first byte, and taking a cut. If several
- * fail, the first in this list is reported.
+ * The kinds of work that can fail: writing (`write`), the periodic check of the destination
+ * (`look`), repairing a lost object (`damage`), reading objects back whole (`verify`) or by their
+ * first byte (`probe`), and taking a cut (`cut`). If several fail, the first in this list is
+ * reported.
  */
 const tasks = ['write', 'look', 'damage', 'verify', 'probe', 'cut'] as const;
 type ShipperTask = (typeof tasks)[number];
@@ -62,7 +63,7 @@ interface Shipping {
   /** Undefined until it is loaded, and proved to be this cluster's. */
   chain: Chain | undefined;
   readonly failures: Map<ShipperTask, unknown>;
-  /** The waits that end when anything has happened. */
+  /** The callbacks that wake the sleeping loops whenever the state changes. */
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
@@ -85,7 +86,10 @@ const sleepMsMax = 1_000;
  * within 30 s.
  */
 const lookIntervalMs = 20_000;
-/** After being stuck for so long, old cuts are deleted although the newest record lists them. */
+/**
+ * If writes have failed for this long, the store may be full. Expired cuts are then deleted even
+ * though the newest record still lists them.
+ */
 const stuckMsMax = 10_000;
 /**
  * If the destination was too large for one listing, that shortcut is not tried again for so long.
@@ -220,8 +224,8 @@ async function ship(
 ): Promise<void> {
   const { origin } = shipping;
   const { keepMs, intervalMs } = shipping.settings;
-  // The memory is gathered before the store is read, so that the store already has every record
-  // that a member remembers.
+  // Ask the other members what they remember before reading the store. In this order, every record
+  // that a member remembers is already in the store when it is read.
   const gathered = await origin.memory.gather();
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
@@ -242,7 +246,7 @@ async function ship(
   void keepVerifying(chain, reporting('verify'));
   void keepProbing(chain, reporting('probe'));
   void keepRenewing(shipping, chain);
-  void keepVersions(shipping, chain);
+  void keepReviewingVersions(shipping, chain);
   keepCheckingDestination(shipping, chain).catch(fail);
   try {
     await writeRecords(shipping, chain);
@@ -299,8 +303,8 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
     }
     const { size } = chain.awaited;
     const draft = await draftRecord(chain, cuts);
-    const hasNews = chain.awaited.size !== size || chain.floor !== undefined;
-    if (chain.map === undefined || (draft.cuts.length + draft.logs.length === 0 && !hasNews))
+    const hasMetadataChange = chain.awaited.size !== size || chain.floor !== undefined;
+    if (chain.map === undefined || (draft.cuts.length + draft.logs.length === 0 && !hasMetadataChange))
       continue;
     // The cut goes to disk first, so that after a crash it proves that the record is ours.
     await origin.memory.sync(signal);
@@ -325,16 +329,16 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
   const { origin, failures } = shipping;
   const { signal } = chain.objects;
   const objects = { ...chain.objects, mayRepeat: () => false };
-  let nextTryMs = -Infinity;
+  let nextWholeListingMs = -Infinity;
   for (;;) {
     await pause(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, { signal });
     if (signal.aborted) return;
     try {
       const nowMs = origin.clock.monotonicMs();
-      const isWhole = nowMs >= nextTryMs && (await seemsComplete(chain, objects));
-      if (isWhole === undefined) nextTryMs = nowMs + wholeListingPauseMs;
-      await checkDestination(objects, chain.expected, !isWhole);
-      if (!isWhole) noteDamage(shipping, chain, await findLoss(chain, objects));
+      const isComplete = nowMs >= nextWholeListingMs && (await seemsComplete(chain, objects));
+      if (isComplete === undefined) nextWholeListingMs = nowMs + wholeListingPauseMs;
+      await checkDestination(objects, chain.expected, !isComplete);
+      if (!isComplete) noteDamage(shipping, chain, await findLoss(chain, objects));
       failures.delete('look');
     } catch (error) {
       if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
@@ -349,7 +353,7 @@ async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<v
     if (cuts.waiting.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
 }
 
-async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
+async function keepReviewingVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   const known: KnownBases = new Map();
   for (; !signal.aborted; await pause(origin.clock, versionsIntervalMs, { signal })) {
@@ -361,7 +365,7 @@ async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<v
   }
 }
 
-/** The backup is not current from a read that has failed until that read succeeds. */
+/** Records a read-back's result. From a failure until a success, `currentMs` does not advance. */
 function noteRead(shipping: Shipping, work: 'verify' | 'probe', error: unknown): void {
   const { origin, failures } = shipping;
   if (error === undefined) failures.delete(work);
@@ -373,7 +377,7 @@ function noteRead(shipping: Shipping, work: 'verify' | 'probe', error: unknown):
 /**
  * Begins the repair of a lost object: no cut counts as stored until all bases are new.
  *
- * @param known what a reading has found wrong with that object
+ * @param known the error from reading that object, if there was one
  */
 function noteDamage(
   shipping: Shipping,

@@ -9,7 +9,7 @@ export interface CutPosition {
   readonly timeMs: number;
 }
 
-/** If the clock goes back by less than this, the following cuts merely seem a little later. */
+/** If the clock goes back by less than this, cut times keep rising, slightly ahead of the clock. */
 const backMsMax = 60_000;
 
 /** The time to give a cut taken at `wallMs`. It is after `lastMs`, unless the clock leapt back. */

@@ -26,7 +26,7 @@ const weekdays = 'sunday monday tuesday wednesday thursday friday saturday'.spli
 type Zone = number | string;
 type Refuse = (what: string) => never;
 
-/** The format of the zone that was used last. It takes far longer to make than to use. */
+/** Caches the formatter of the last zone, because creating one is far slower than using it. */
 let lastFormat: { readonly zone: string; readonly format: Intl.DateTimeFormat } | undefined;
 
 /**
@@ -132,10 +132,10 @@ function calendarTime(
 
 function timeOfDay(clock: readonly (string | undefined)[], refuse: Refuse): number {
   const [hour = 0, minute = 0, second = 0] = clock.slice(1, 4).map((part) => Number(part ?? 0));
-  const [fraction = '', half] = clock.slice(4);
-  if (minute > 59 || second > 59 || (half ? hour < 1 || hour > 12 : hour > 23))
+  const [fraction = '', meridiem] = clock.slice(4);
+  if (minute > 59 || second > 59 || (meridiem ? hour < 1 || hour > 12 : hour > 23))
     refuse('has a time of day that does not exist');
-  const hours = half ? (hour % 12) + (half.toLowerCase() === 'p' ? 12 : 0) : hour;
+  const hours = meridiem ? (hour % 12) + (meridiem.toLowerCase() === 'p' ? 12 : 0) : hour;
   return (
     ((hours * 60 + minute) * 60 + second) * 1_000 + Number(fraction.padEnd(3, '0').slice(0, 3))
   );
@@ -153,15 +153,15 @@ function dateOf(words: readonly string[], todayMs: number, refuse: Refuse): numb
   if (weekday < 0 && /^(?:today|yesterday)?$/.test(text))
     return text === 'yesterday' ? todayMs - dayMs : todayMs;
   const parts = text.replace(/(?<=\d)(?:st|nd|rd|th)\b/, '').split(/[\s./-]+/);
-  const named = parts.find((part) => indexIn(months, part) >= 0);
-  const numbers = parts.filter((part) => part !== named);
+  const monthName = parts.find((part) => indexIn(months, part) >= 0);
+  const numbers = parts.filter((part) => part !== monthName);
   const year = numbers.find((part) => /^\d{4}$/.test(part));
   const [first = 0, second = 0] = numbers.filter((part) => /^\d\d?$/.test(part)).map(Number);
-  const isComplete = first > 0 && (named !== undefined || (second > 0 && year !== parts[1]));
+  const isComplete = first > 0 && (monthName !== undefined || (second > 0 && year !== parts[1]));
   if (parts.length !== 3 || year === undefined || !isComplete)
     refuse(`is no date with a year of four digits; ${examples}`);
-  const readings = named ? [[indexIn(months, named) + 1, first]] : [[first, second]];
-  if (!named && year !== parts[0] && first !== second) readings.push([second, first]);
+  const readings = monthName ? [[indexIn(months, monthName) + 1, first]] : [[first, second]];
+  if (!monthName && year !== parts[0] && first !== second) readings.push([second, first]);
   const [dateMs, otherMs] = readings.flatMap(([month = 0, day = 0]) => {
     const date = new Date(Date.UTC(Number(year), month - 1, day));
     return date.getUTCMonth() === month - 1 && Number(year) >= 1970 ? date.getTime() : [];

@@ -38,15 +38,15 @@ export async function runMaintenance(
     // This comes first, so that bases (the full copies of the partitions) are renewed even in a
     // store that refuses to delete.
     chain.oldSequence = await oldSequenceOf({ ...chain, objects }, head);
-    // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
-    // that every listed time can be restored. But a full store takes no record until something is
-    // deleted. So if `floor`, the first cut to keep, still waits for its record, the objects before
-    // it are deleted all the same.
+    // Retention takes two sweeps, so that every listed time can be restored. The first sets `floor`
+    // (the first cut to keep), and the next record stops listing older cuts. The second deletes
+    // their objects. But a full store accepts no record until something is deleted. So if no record
+    // has applied `floor` yet, the objects before it are deleted anyway.
     const firstSequence = chain.floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
     const missing = await missingObject(objects, head);
-    // While the newest recovery point cannot be restored, no further cut is given up: only older
-    // ones work.
+    // While the newest recovery point cannot be restored, no more cuts are expired, because only
+    // the older ones can still be restored.
     if (missing !== undefined) onMissing(missing);
     else {
       const floor = await firstCutToKeep({ ...chain, objects }, head);
@@ -64,11 +64,11 @@ export async function runMaintenance(
   let isFloorNew = false;
   for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
     if (chain.head === undefined) continue;
-    const wasUnlisted = chain.floor !== undefined;
-    if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasUnlisted)) {
+    const wasFloorPending = chain.floor !== undefined;
+    if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasFloorPending)) {
       sweepAtMs = clock.monotonicMs() + sweepMs;
       await loggingFailure(chain, 'backup-not-swept', sweep(chain.head));
-      isFloorNew = !wasUnlisted && chain.floor !== undefined;
+      isFloorNew = !wasFloorPending && chain.floor !== undefined;
     }
     // An earlier release would treat merged records as lost.
     if (origin.mayMerge()) await loggingFailure(chain, 'backup-not-merged', mergeOnce(chain.head));

@@ -23,8 +23,8 @@ export interface Upload extends WantedUpload {
   /** Resolves when `state` has left `holding`. */
   readonly held: Promise<void>;
   /**
-   * `holding`: the copy is being taken. `gone`: the partition's range or version has changed
-   * meanwhile.
+   * In order: `holding` (the copy is being taken), `uploading`, `stored`. An upload ends early as
+   * `failed`, or as `gone` if the partition's range or version changed before the copy was taken.
    */
   state: 'holding' | 'uploading' | 'stored' | 'gone' | 'failed';
   /** From `uploading` on. */
@@ -73,10 +73,10 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     );
     upload.state = copy === undefined ? 'gone' : 'uploading';
     if (copy === undefined) return;
-    const { pieces: _, free, ...facts } = copy;
+    const { pieces: _, free, ...metadata } = copy;
     const name = stateName(wanted.sequence, `p${partitionId}-${origin.unique()}`);
     const sizes = { pieceCount: 0, byteLength: 0 };
-    const base = { ...facts, partitionId, rangeVersion, name, ...sizes };
+    const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
     const stored = await uploads.sending(() => uploadPieces(objects, base, copy)).finally(free);
@@ -97,9 +97,9 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
 }
 
 /**
- * Waits until the store returns the first piece. If it refuses even a new base, another one
- * would not help. A piece that it has lost or damaged is left to the periodic checks
- * (`verification.ts`).
+ * Waits until the first piece can be read back. A refused read is retried instead of counting as
+ * damage: if the store refuses even a new base, uploading another would not help. A lost or damaged
+ * piece is left to the periodic checks (`verification.ts`).
  */
 async function awaitReadable(given: Objects, base: Base): Promise<void> {
   const objects = { ...given, newestName: () => undefined };

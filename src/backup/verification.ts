@@ -22,7 +22,7 @@ const pauses = {
   /** About 10 GB in 30 days, unless `msMax` ends the pause. */
   bytesPerMs: 4,
   msMax: 7 * 86_400_000,
-  /** After a pass that has not come to its end. */
+  /** The longest pause after a pass that ended early. */
   unfinishedMsMax: 3_600_000,
 } as const;
 
@@ -58,8 +58,8 @@ export async function keepVerifying(chain: Chain, reporting: Reporting): Promise
 }
 
 /**
- * Asks for the first byte of the layout and of each base, in turns. That finds an archived object,
- * or a lost key or permission, long before the next pass over a large backup. Runs as
+ * Asks for the first byte of the layout and of each base, round-robin. That finds an archived
+ * object, or a lost key or permission, long before the next pass over a large backup. Runs as
  * `keepVerifying` does.
  */
 export async function keepProbing(chain: Chain, reporting: Reporting): Promise<void> {

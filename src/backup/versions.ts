@@ -24,12 +24,12 @@ export type KnownBases = Map<number, readonly Base[] | undefined>;
  *
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
-export async function reviewVersions(chain: Chain, cuts: Cuts, known: KnownBases): Promise<void> {
+export async function reviewVersions(chain: Chain, cuts: Cuts, knownBases: KnownBases): Promise<void> {
   const { origin, objects } = chain;
   const services = await origin.versions(objects.signal);
   objects.signal.throwIfAborted();
   renewOutdated(chain, cuts, services);
-  const needs = await needsOf(chain, services, known);
+  const needs = await needsOf(chain, services, knownBases);
   objects.signal.throwIfAborted();
   if (!isDeepStrictEqual(needs, origin.memory.summary().needs)) origin.memory.note({ needs });
 }
@@ -49,17 +49,17 @@ function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
 async function needsOf(
   chain: Chain,
   services: Services,
-  known: KnownBases,
+  knownBases: KnownBases,
 ): Promise<VersionNeed[] | undefined> {
   const { head } = chain;
   const [first, last] = [head?.spans[0]?.fromSequence, head?.spans.at(-1)?.throughSequence];
   if (head === undefined || first === undefined || last === undefined) return undefined;
   if (services.size === 0) return [];
-  for (const sequence of known.keys())
-    if (sequence !== first && sequence !== last) known.delete(sequence);
-  const newest = await basesAt(chain, { head, sequence: last, known });
+  for (const sequence of knownBases.keys())
+    if (sequence !== first && sequence !== last) knownBases.delete(sequence);
+  const newest = await basesAt(chain, { head, sequence: last, known: knownBases });
   // Versions only rise, so the bases of the first cut have the oldest that any cut needs.
-  const oldest = await basesAt(chain, { head, sequence: first, known });
+  const oldest = await basesAt(chain, { head, sequence: first, known: knownBases });
   if (newest === undefined) return undefined;
   const byMachine = Map.groupBy(services, ([, { machine }]) => machine);
   return [...byMachine].map(([machine, partitions]) => {
@@ -75,15 +75,15 @@ async function needsOf(
 
 async function basesAt(
   { objects }: Chain,
-  { head, sequence, known }: { head: Head; sequence: number; known: KnownBases },
+  { head, sequence, known: knownBases }: { head: Head; sequence: number; known: KnownBases },
 ): Promise<readonly Base[] | undefined> {
-  if (sequence === head.sequence) known.set(sequence, head.bases);
-  if (!known.has(sequence)) {
+  if (sequence === head.sequence) knownBases.set(sequence, head.bases);
+  if (!knownBases.has(sequence)) {
     const record = await unlessDamaged(new RecordReader(objects).get(sequence));
     const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
-    known.set(sequence, layout?.bases);
+    knownBases.set(sequence, layout?.bases);
   }
-  return known.get(sequence);
+  return knownBases.get(sequence);
 }
 
 /**

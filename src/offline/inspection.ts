@@ -74,7 +74,7 @@ export interface BaseFacts {
   readonly snapshot: NamedSnapshot | undefined;
   /** The version of the last split or merge in the state; 0 if there was none. */
   readonly rangeVersion: number;
-  /** The partition into which this final state is merged. */
+  /** Set if this partition is frozen as the source of a merge: the id of the merge's target. */
   readonly sealedFor: PartitionId | undefined;
   /**
    * The node has given up the state: the replica was moved away, or the partition has left the map.
@@ -97,7 +97,9 @@ export interface EntryFacts {
    * Bytes are a view of the entry.
    */
   readonly data: Uint8Array | string;
-  /** Set for a merge: a log may have the entry only if the same store has this base. */
+  /**
+   * Set for a merge: the source's final state, which the store needs in order to apply the entry.
+   */
   readonly neededBase?: { readonly partitionId: PartitionId; readonly rangeVersion: number };
 }
 
@@ -218,7 +220,10 @@ function callText(type: string, data: Uint8Array): string | undefined {
   return escapeControlCharacters(`${name}(${given})${keyText}${from}, ${versionsText(call)}`);
 }
 
-/** A caller who does not know the number of its build names the beginning of the build's hash. */
+/**
+ * A caller that does not know the version number of its build sends an alias instead: `aliasMin`
+ * plus the first digits of the build's hash.
+ */
 function versionsText({ firstVersion: first, lastVersion: last }: Call): string {
   if (last < aliasMin) return first === last ? `version ${first}` : `versions ${first} … ${last}`;
   const build = `build ${(last - aliasMin).toString(16).padStart(12, '0')}…`;

@@ -22,8 +22,8 @@ import type { StoredPartition, Wal } from '../ports/wal.ts';
 
 /**
  * Makes a stopped node skip the entry at which it has stopped. If that entry is a split or merge,
- * the node gives that up. This is what `kommander wal skip` does, for any log store. It is
- * idempotent.
+ * the node abandons the split or merge. This is what `kommander wal skip` does, for any log store.
+ * It is idempotent.
  *
  * @param options `wal` is the node's store, which must be closed. `entry` is the name that the node
  *   has given the entry, such as `1:42:3`. `evidenceDirectory` is the node's directory in which a
@@ -107,7 +107,10 @@ function chosenStop(stops: readonly Stop[], entry: string): Stop {
   return stop;
 }
 
-/** Whether the target of a split has more than its first state and the entries of its leaders. */
+/**
+ * Whether the target of a split has taken writes: anything beyond its initial state and its
+ * leaders' empty entries.
+ */
 async function hasWrites(wal: Wal, target: StoredPartition, split: Stop): Promise<boolean> {
   const { partitionId, base, lastIndex } = target;
   if ((descriptorOf(base.data)?.machineIndex ?? 0) > split.index) return true;

@@ -32,7 +32,10 @@ export interface Opened extends open.OpenDatabase {
 }
 
 export class DatabaseFile implements OwnStore {
-  /** The header of the state that was open last. It serves during a restore and after a failure. */
+  /**
+   * The header of the last open state. It is used while none is open: in a restore, or after a
+   * failure.
+   */
   lastHeader: Header | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
@@ -60,7 +63,7 @@ export class DatabaseFile implements OwnStore {
     if (this.#failure !== undefined) throw this.#failure as Error;
   }
 
-  /** The database, if there is a file. An error of opening it is kept for `check`. */
+  /** Opens the database if its file exists. If that fails, `check` throws the error later. */
   found(): Opened | undefined {
     if (this.#hasLookedForFile || this.#failure !== undefined) return this.#database;
     const { home } = this.#instance;
@@ -79,7 +82,7 @@ export class DatabaseFile implements OwnStore {
     return this.#database;
   }
 
-  /** @throws APPLY_FAILED, NODE_CLOSED */
+  /** The database, whose file is created if there is none. @throws APPLY_FAILED, NODE_CLOSED */
   created(): Opened {
     const found = this.found();
     this.check();
@@ -167,7 +170,7 @@ export class DatabaseFile implements OwnStore {
       if (clock.monotonicMs() >= reportMs)
         this.#health.begin('locked', files, 'another program holds its write lock');
     };
-    const again = async (): Promise<Result> => {
+    const retryLoop = async (): Promise<Result> => {
       for (let attempt = 0; ; attempt++) {
         onWait?.();
         this.#health.end(isLock ? 'full' : 'locked');
@@ -180,7 +183,7 @@ export class DatabaseFile implements OwnStore {
         }
       }
     };
-    return again().finally(() => this.#health.end('full', 'locked'));
+    return retryLoop().finally(() => this.#health.end('full', 'locked'));
   }
 
   /**

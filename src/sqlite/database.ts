@@ -20,7 +20,7 @@ type Method = 'run' | 'get' | 'all';
 type BindValues = readonly unknown[];
 
 const defaultRowFormat: RowFormat = { readsBigInts: false, returnsArrays: false };
-/** Otherwise Node.js rounds a large rowid or throws, depending on its version. */
+/** For `run`. Without bigints, Node.js rounds a large rowid or throws, depending on its version. */
 const bigIntRowFormat: RowFormat = { readsBigInts: true, returnsArrays: false };
 
 /** @param current the connection on which the application's code runs, if it does */
@@ -33,40 +33,40 @@ export function databaseOf(current: () => Connection | undefined): Database {
     );
   }
 
-  function call(method: Method, sql: string, given: BindValues, reading = defaultRowFormat): never {
+  function call(method: Method, sql: string, given: BindValues, rowFormat = defaultRowFormat): never {
     const connection = active();
     const { runner } = connection.scope;
-    if (runner !== undefined) return runBy(runner, method, selectOf(sql, given, reading)) as never;
+    if (runner !== undefined) return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
     return connection.timed(sql, () => {
       const prepared = connection.prepared(sql, connection.scope.role);
-      const run = (): unknown => execute(prepared, method, given.map(bound), reading);
-      return prepared.setsSequence ? keepingSequences(connection, run) : run();
+      const run = (): unknown => execute(prepared, method, given.map(bound), rowFormat);
+      return prepared.setsSequence ? guardingSequences(connection, run) : run();
     }) as never;
   }
 
   function iterateDirectly(sql: string, given: BindValues, wanted: RowFormat): Iterator<object> {
     const connection = active();
-    const reading = { ...wanted };
+    const rowFormat = { ...wanted };
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
-      configuredStatement(prepared, reading).iterate(...given.map(bound)),
+      configuredStatement(prepared, rowFormat).iterate(...given.map(bound)),
     );
     return {
       next() {
         const next = connection.timed(sql, () => rows.next());
         // This use of `prepared` keeps its statement from the garbage collector.
-        return next.done === true ? next : { value: rowIn(prepared, reading, next.value) };
+        return next.done === true ? next : { value: rowIn(prepared, rowFormat, next.value) };
       },
       return: () => rows.return?.() as IteratorResult<object>,
     };
   }
 
-  function iterate(sql: string, given: BindValues, reading: RowFormat): IterableIterator<never> {
+  function iterate(sql: string, given: BindValues, rowFormat: RowFormat): IterableIterator<never> {
     const connection = active();
     const { scope } = connection;
     const rows =
-      scope.runner?.iterate(selectOf(sql, given, reading)) ?? iterateDirectly(sql, given, reading);
+      scope.runner?.iterate(selectOf(sql, given, rowFormat)) ?? iterateDirectly(sql, given, rowFormat);
     scope.iterators ??= new Set();
     scope.iterators.add(rows);
     const end = (): IteratorResult<never> => {
@@ -85,7 +85,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     return iterator;
   }
 
-  const short =
+  const shorthandFor =
     (method: Method) =>
     (query: string | CompilableQuery, ...given: BindValues): never => {
       if (typeof query === 'string') return call(method, query, given);
@@ -94,16 +94,16 @@ export function databaseOf(current: () => Connection | undefined): Database {
     };
 
   return Object.freeze({
-    run: short('run'),
-    get: short('get'),
-    all: short('all'),
+    run: shorthandFor('run'),
+    get: shorthandFor('get'),
+    all: shorthandFor('all'),
     prepare<Row>(sql: string): Statement<Row> {
-      const reading = { ...defaultRowFormat };
+      const rowFormat = { ...defaultRowFormat };
       return {
-        run: (...given): SqlChanges => call('run', sql, given, reading),
-        get: (...given) => call('get', sql, given, reading),
-        all: (...given) => call('all', sql, given, reading),
-        iterate: (...given) => iterate(sql, given, reading),
+        run: (...given): SqlChanges => call('run', sql, given, rowFormat),
+        get: (...given) => call('get', sql, given, rowFormat),
+        all: (...given) => call('all', sql, given, rowFormat),
+        iterate: (...given) => iterate(sql, given, rowFormat),
         columns() {
           const connection = active();
           const { role } = connection.scope;
@@ -111,10 +111,10 @@ export function databaseOf(current: () => Connection | undefined): Database {
           return columnNames.map((name) => ({ name }));
         },
         setReadBigInts(isOn) {
-          reading.readsBigInts = isOn;
+          rowFormat.readsBigInts = isOn;
         },
         setReturnArrays(isOn) {
-          reading.returnsArrays = isOn;
+          rowFormat.returnsArrays = isOn;
         },
       };
     },
@@ -131,7 +131,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
     },
     transaction<Result>(run: () => Result): Result {
       const connection = active();
-      // A query has nothing to undo, and may be ended where it could not release a savepoint.
+      // A query gets no savepoint: it has nothing to undo, and may be terminated before the
+      // release.
       if (connection.scope.role === 'query') return checkedSynchronous(run());
       return connection.atomically(() => checkedSynchronous(run()));
     },
@@ -146,7 +147,7 @@ function selectOf(
   return { sql, values: given.map(bound).map(copiedValue), readsBigInts, returnsArrays };
 }
 
-/** A runner may use a value later, when the query has already changed its bytes. */
+/** Copies byte arrays, because a runner may use a value after the query's code has modified it. */
 function copiedValue(value: SQLInputValue): SQLInputValue {
   if (typeof value !== 'object' || value === null || value === noBytes) return value;
   if (ArrayBuffer.isView(value))
@@ -170,40 +171,44 @@ function execute(
   prepared: Prepared,
   method: Method,
   values: readonly SQLInputValue[],
-  reading: RowFormat,
+  rowFormat: RowFormat,
 ): unknown {
   if (method === 'run') {
     const { changes, lastInsertRowid } = configuredStatement(prepared, bigIntRowFormat).run(
       ...values,
     );
-    if (reading.readsBigInts) return { changes, lastInsertRowid };
+    if (rowFormat.readsBigInts) return { changes, lastInsertRowid };
     return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
   }
-  const statement = configuredStatement(prepared, reading);
+  const statement = configuredStatement(prepared, rowFormat);
   if (method === 'all')
-    return statement.all(...values).map((cells) => rowIn(prepared, reading, cells));
-  // A write that has given its first row may still violate a foreign key.
+    return statement.all(...values).map((cells) => rowIn(prepared, rowFormat, cells));
+  // Run a write to its end even for `get`: after its first row, it may still violate a foreign key.
   const row = prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
-  return row && rowIn(prepared, reading, row);
+  return row && rowIn(prepared, rowFormat, row);
 }
 
-/** After the last rowid, AUTOINCREMENT fails with the error of a full disk. */
-function keepingSequences(connection: Connection, run: () => unknown): unknown {
+/**
+ * Runs a write to `sqlite_sequence`, and undoes it if it sets a counter to the largest rowid. The
+ * next AUTOINCREMENT would fail with SQLITE_FULL, which looks like a full disk.
+ */
+function guardingSequences(connection: Connection, run: () => unknown): unknown {
   return connection.atomically(() => {
     const result = run();
     const sql = `SELECT name FROM sqlite_sequence WHERE CAST(seq AS INTEGER) = ${lastRowid}`;
     const hasSequences = connection.own(
       "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'",
     );
-    const spent = hasSequences.get() && connection.own(sql).get();
-    if (spent === undefined) return result;
-    throw new Error(`the sequence of "${String(spent.name)}" must be below ${lastRowid}`);
+    const exhaustedSequence = hasSequences.get() && connection.own(sql).get();
+    if (exhaustedSequence === undefined) return result;
+    throw new Error(`the sequence of "${String(exhaustedSequence.name)}" must be below ${lastRowid}`);
   });
 }
 
 /**
- * An async function passes if it has run to its end without waiting. Only `inspect` shows the state
- * of a promise at once.
+ * Throws if a transaction's function has returned a pending or rejected promise. A fulfilled one is
+ * accepted, because the function never waited. Only `inspect` can read a promise's state
+ * synchronously.
  */
 function checkedSynchronous<Result>(result: Result): Result {
   if (!types.isPromise(result)) return result;

@@ -15,7 +15,10 @@ import { lastRowid, libraryPrefix, quoted } from './sql.ts';
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 
-/** As floats, which reach JavaScript more quickly than integers, and have the same hash. */
+/**
+ * Codes for the kinds of change. They are floats, which reach JavaScript more quickly than
+ * integers, and have the same hash.
+ */
 const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
 /** SQLite's default, which the library does not change. */
@@ -43,9 +46,9 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   );
   for (const [at, table] of tables.entries()) {
     const isOwn = keyedTables.includes(table);
-    const of = (row: string, columns: readonly string[]): string =>
+    const qualifiedColumns = (row: string, columns: readonly string[]): string =>
       columns.map((column) => `${row}.${column}`).join();
-    const row = of('NEW', hashedColumns(table));
+    const row = qualifiedColumns('NEW', hashedColumns(table));
     const [newKey, oldKey] = ['NEW', 'OLD'].map((each) => `CAST(${each}.${table.key} AS TEXT)`);
     const [key, former] = [newKey, oldKey].map((each) =>
       table.key === undefined || isOwn ? 'NULL' : `coalesce(${each}, 0)`,
@@ -53,7 +56,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     const argumentsByChange = {
       insert: `${key}, NULL, ${changes.insert}, ${row}`,
       update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
-      delete: `NULL, ${former}, ${changes.delete}, ${of('OLD', table.identity)}`,
+      delete: `NULL, ${former}, ${changes.delete}, ${qualifiedColumns('OLD', table.identity)}`,
     };
     for (const [change, values] of Object.entries(argumentsByChange).slice(
       0,
@@ -138,7 +141,10 @@ function otherKeyChange({ name }: Table): Connection['otherKeyChange'] {
   return { table: name, error };
 }
 
-/** Replicas of different releases compare the result. @returns about the bytes of the values */
+/**
+ * Adds values to a hash. This must not change, because replicas of different releases compare the
+ * result. @returns the approximate size of the values in bytes
+ */
 function addValues(target: Hash, values: readonly SQLOutputValue[]): number {
   let byteCount = 0;
   for (const value of values) {

@@ -14,7 +14,9 @@ type Row = Readonly<Record<string, unknown>> | undefined;
 interface RunOptions {
   /** Called just before the statements run, after any wait for the thread. */
   readonly onTurn?: () => void;
-  /** A thread ends the run before any statement at which the write-ahead log is another file. */
+  /**
+   * The inode of the write-ahead log. A thread stops before a statement if that file was replaced.
+   */
   readonly logInode?: bigint;
 }
 
@@ -26,7 +28,7 @@ type StatementRunner = (
 ) => Promise<Row[]>;
 
 export interface Disk {
-  /** For checkpoints, for which entries may wait. */
+  /** Runs SQLite's WAL checkpoints, which can block the applying of entries. */
   readonly run: StatementRunner;
   /** These two take long, and hold up neither the checkpoints nor each other. */
   readonly copy: StatementRunner;
@@ -72,7 +74,7 @@ export const backgroundDisk: Disk = {
 interface DiskThreadResponse {
   readonly rows?: Row[];
   readonly error: Error;
-  /** The copy of an error lacks this property. */
+  /** Sent separately, because the structured clone of an error drops it. */
   readonly errcode?: number;
 }
 

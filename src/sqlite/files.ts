@@ -26,9 +26,9 @@ export interface Files {
   readonly scratchPath: string;
   /** The database without its free pages, while that is being read. A start removes it. */
   readonly copyPath: string;
-  /** Likewise, while it replaces the pages of a database that cannot shrink. */
+  /** A temporary copy that replaces the pages of a database that cannot shrink. */
   readonly rewritePath: string;
-  /** Likewise, while a migration is tried on it. */
+  /** A temporary copy for the dry run of a migration. */
   readonly triedPath: string;
   /** Whether the database outlives its node. Otherwise it is temporary, and never synced. */
   readonly isKept: boolean;
@@ -39,11 +39,11 @@ const pieceBytes = 1_048_576;
 /** A file is synced in parts, because one long sync would delay those of the log. */
 const unsyncedBytesMax = 8_388_608;
 /** More than SQLite needs to open a database. */
-const dryRunBytes = 131_072;
+const probeBytes = 131_072;
 
 let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
-/** The machines of tests are often dropped without being closed. */
+/** Removes the temporary files of state machines that tests drop without closing them. */
 const abandoned = new FinalizationRegistry(removeAtOnce);
 
 export function filesOf(instance: Instance<object>): Files {
@@ -77,7 +77,10 @@ export async function syncNames({ path, disk }: Files): Promise<void> {
   });
 }
 
-/** Removes a closed database. Without its write-ahead log it would be older, so it goes first. */
+/**
+ * Removes a closed database. The main file goes first: after a crash, it would be a valid but
+ * outdated database if it were left without its write-ahead log.
+ */
 export async function removeDatabase(files: Files): Promise<void> {
   for (const each of withCompanions(files.path)) {
     await files.disk.remove(each);
@@ -119,7 +122,7 @@ export async function receive(files: Files, data: SnapshotData, insist: Insistin
     for await (const piece of data) {
       const { size } = fstatSync(descriptor);
       await insist(() => {
-        // A full disk may have taken a part of the piece.
+        // An attempt that hit a full disk may have written part of the chunk, so truncate that.
         if (fstatSync(descriptor).size > size) ftruncateSync(descriptor, size);
         return disk.append(descriptor, piece);
       });
@@ -173,12 +176,12 @@ export function isDiskFullError(error: unknown): boolean {
 
 /** Whether there is space for a small file beside the database. */
 export function canWriteSmallFile({ path }: Files): boolean {
-  const dryRunPath = `${path}.trial`;
+  const probePath = `${path}.trial`;
   try {
     try {
-      writeFileSync(dryRunPath, Buffer.alloc(dryRunBytes, 1));
+      writeFileSync(probePath, Buffer.alloc(probeBytes, 1));
     } finally {
-      rmSync(dryRunPath, { force: true });
+      rmSync(probePath, { force: true });
     }
     return true;
   } catch (error) {

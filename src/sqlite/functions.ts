@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, SQLOutputValue, StatementSync } from 'node:sqlite';
 
-/** Without `random`, the numbers need not be equal on all replicas. */
+/** The time and random numbers for SQL. If `random` is absent, SQLite's own generator is used. */
 export interface SqlSources {
   readonly timeMs: number;
   readonly random?: () => number;
@@ -43,8 +43,9 @@ export function deterministicNameOf(name: string): string {
 }
 
 /**
- * The replacements do not count as deterministic, so SQLite refuses them in indexes and generated
- * columns. There a stored `'now'` would damage the index. The application cannot name their twins.
+ * Registers the replacements as non-deterministic, so that SQLite refuses them in indexes and
+ * generated columns, where a stored `'now'` would damage the index. Each time function also gets a
+ * deterministic twin, which the application's SQL is not allowed to name.
  *
  * @param isReader the connection runs only queries, so its time functions can be deterministic
  */
@@ -70,23 +71,23 @@ export function replaceFunctions(
 function timeFunction(
   name: string,
   sources: () => SqlSources,
-): (...given: SQLOutputValue[]) => SQLOutputValue {
+): (...args: SQLOutputValue[]) => SQLOutputValue {
   let last: { timeMs: number; given: SQLOutputValue[]; result: SQLOutputValue } | undefined;
-  return (...given) => {
+  return (...args) => {
     const { timeMs } = sources();
     if (
       last?.timeMs !== timeMs ||
-      last.given.length !== given.length ||
-      last.given.some((value, at) => !Object.is(value, given[at]))
+      last.given.length !== args.length ||
+      last.given.some((value, at) => !Object.is(value, args[at]))
     )
-      last = { timeMs, given, result: timeCall(name, [...given], timeMs) };
+      last = { timeMs, given: args, result: timeCall(name, [...args], timeMs) };
     return last.result;
   };
 }
 
-function timeCall(name: string, given: SQLOutputValue[], timeMs: number): SQLOutputValue {
+function timeCall(name: string, args: SQLOutputValue[], timeMs: number): SQLOutputValue {
   const positions = timeArguments[name] as readonly number[];
-  const values = given.length === positions[0] ? [...given, 'now'] : given;
+  const values = args.length === positions[0] ? [...args, 'now'] : args;
   for (const [at, value] of [...values].entries()) {
     const word = wordIn(value);
     if (!positions.includes(at)) {

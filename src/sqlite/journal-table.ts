@@ -25,8 +25,8 @@ export class SqliteJournal implements JournalTable {
   }
 
   get tally(): JournalTally {
-    // The node still asks for the pending work of a replica that has stopped, so this must not
-    // throw.
+    // This must not throw after a failure: the node still asks a stopped replica for its pending
+    // work.
     if (this.#connection.failure !== undefined) return new JournalTally();
     if (this.#tally !== undefined) return this.#tally;
     const tally = new JournalTally();
@@ -50,7 +50,7 @@ export class SqliteJournal implements JournalTable {
     this.forgetTally();
   }
 
-  /** Called after a rollback too. */
+  /** Drops the cached counts, after a rollback or a `recount`. */
   forgetTally(): void {
     this.#tally = undefined;
   }
@@ -66,7 +66,7 @@ export class SqliteJournal implements JournalTable {
   *after(position: number, kind?: RecordKind): Iterable<JournalRecord> {
     const start = kind === undefined ? position : this.tally.startOf(position, kind);
     if (start === undefined) return;
-    // A statement of its own lets iterations overlap.
+    // A new statement instead of a cached one, so that several iterations can run at once.
     const statement = this.#connection.raw.prepare(
       `SELECT json FROM _kommander_journal WHERE position > ?${this.#kindCondition(kind)} ORDER BY position, key`,
     );

@@ -1,5 +1,5 @@
 // Reads from the statements of a migration which foreign keys they can have broken. Only those are
-// checked, because a check reads every row of a table. In doubt a table counts as changed: a
+// checked, because a check reads every row of a table. When in doubt, a table counts as changed: a
 // needless check only costs time.
 
 import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
@@ -61,7 +61,7 @@ export class Changes {
   /** Whether the rows or the columns of a table may have changed. */
   concerns(table: string): boolean {
     this.#followTriggers();
-    return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSame(each, table));
+    return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSameName(each, table));
   }
 
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
@@ -151,21 +151,21 @@ export class Changes {
   }
 
   #changesOf(table: string): Change[] {
-    return [...this.#changes].flatMap(([name, each]) => (this.#isSame(name, table) ? each : []));
+    return [...this.#changes].flatMap(([name, each]) => (this.#isSameName(name, table) ? each : []));
   }
 
   #updates({ updatedColumns }: Change, { columns }: KeySide): boolean {
     if (columns === undefined) return updatedColumns.size > 0;
     const keyNames = [...columns, ...rowidNames];
-    return [...updatedColumns].some((each) => keyNames.some((key) => this.#isSame(each, key)));
+    return [...updatedColumns].some((each) => keyNames.some((key) => this.#isSameName(each, key)));
   }
 
   #addAlias(one: string, other: string): void {
-    if (!this.#isSame(one, other))
+    if (!this.#isSameName(one, other))
       this.#aliases.set(this.#canonicalName(one), this.#canonicalName(other));
   }
 
-  #isSame(one: string, other: string): boolean {
+  #isSameName(one: string, other: string): boolean {
     return this.#canonicalName(normalizedName(one)) === this.#canonicalName(normalizedName(other));
   }
 

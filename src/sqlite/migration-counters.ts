@@ -28,8 +28,9 @@ export function counterChecks(
   const note = (rows: readonly CheckedRow[]): undefined => {
     for (const row of rows) earlier.set(String(row.name).toLowerCase(), row);
   };
-  // A copy of no rows leaves a counter too. A table without one was made again and is empty, or the
-  // migration has deleted its counter on purpose.
+  // Only tables that have a counter afterwards are checked. Copying rows leaves one, even if there
+  // are no rows. So a table without a counter was recreated empty, or the migration has deleted its
+  // counter on purpose.
   const problemOf = ({ name, counter }: CheckedRow): string[] => {
     const old = earlier.get(String(name).toLowerCase());
     const isLower = old !== undefined && BigInt(String(counter)) < BigInt(String(old.counter));
@@ -89,7 +90,7 @@ function hasCounter(definition: string): boolean {
   );
 }
 
-/** The statements fit every way to rebuild a table. */
+/** The error text. The statements that it suggests work however the table is rebuilt. */
 function advice(table: string, oldTable: string): string {
   const [name, old] = [table, oldTable].map((each) => `'${each.replaceAll("'", "''")}'`);
   const saved = `'old ${old?.slice(1)}`;

@@ -1,6 +1,7 @@
 // Reports a command that updates or deletes a row whose partition key is not the command's own.
 // Such a command works only until a split takes that row away. The command keeps its effect, but
-// counts as a bug, and its partition is not split while it runs this version of the service.
+// counts as a bug, and its partition is not split as long as the partition runs this version of the
+// service.
 
 import type { CommandEntry } from '../services/definition.ts';
 import type { Instance } from '../services/instance.ts';

@@ -17,7 +17,7 @@ import type { Table } from './schema.ts';
 /** What is stored once for the whole database. */
 export interface Summary {
   readonly format: number;
-  /** Identifies the log whose entries the database has. */
+  /** Identifies the Raft log whose entries the database has applied. */
   logId: string;
   /** The last entry that is applied. */
   index: LogIndex;
@@ -59,13 +59,15 @@ const definitions = `
     PRIMARY KEY (key, id)) WITHOUT ROWID;
   CREATE INDEX _kommander_due ON _kommander_timers (due_ms, key, id)`;
 
-/** The tables whose rows follow their keys, and are compared. */
+/**
+ * The library's tables whose rows move with their keys in a split or merge, and are in the digest.
+ */
 export const keyedTables: readonly Table[] = [
   keyedTable('_kommander_journal', ['position', 'key', 'bytes', 'json']),
   keyedTable('_kommander_timers', ['key', 'id', 'due_ms', 'json']),
 ];
 
-/** The writes that the process of a migration makes too. */
+/** The library's writes that a migration's child process must also make. */
 export const ownStatements = {
   saveSummary: 'REPLACE INTO _kommander_summary VALUES (1, ?)',
   resetCounters: 'REPLACE INTO _kommander_summary VALUES (0, NULL)',
@@ -142,7 +144,7 @@ export class OwnTables {
     this.#connection.step(ownStatements.resetCounters);
   }
 
-  /** Called when rows of `keyedTables` have come or gone with their keys. */
+  /** Called after a split or merge has added or removed rows of `keyedTables`. */
   recount(): void {
     this.journal.recount();
     this.#timerCount = undefined;
@@ -203,7 +205,10 @@ export class OwnTables {
     }
   }
 
-  /** The results of some entries, and of others near them. `undefined` is not stored. */
+  /**
+   * The stored results in a range of entries, and perhaps some outside it. A result of `undefined`
+   * is not stored.
+   */
   results(fromIndex: LogIndex, throughIndex: LogIndex): Map<LogIndex, Uint8Array> {
     const unsaved = this.#unsavedResults.map(withBytes);
     const found = new Map(unsaved.map(({ index, bytes }) => [index, bytes]));

@@ -8,7 +8,7 @@ import { quoted } from './sql.ts';
 
 /**
  * The primary codes that every replica gets, including all their extended codes. The other codes
- * belong to one node:
+ * are specific to one node, and are due:
  *
  * - IOERR, FULL, CANTOPEN, READONLY, PERM, NOLFS, CORRUPT and NOTADB to its disk. AUTOINCREMENT
  *   reports FULL too, but only after the last rowid, which no table may reach;
@@ -45,9 +45,9 @@ export function areVirtualTablesIntact(database: DatabaseSync): boolean {
     const tables = database
       .prepare("SELECT name FROM pragma_table_list WHERE type IN ('virtual', 'shadow')")
       .all();
-    const isSound = (name: string): boolean =>
+    const isIntact = (name: string): boolean =>
       database.prepare(`PRAGMA quick_check(${quoted(name)})`).get()?.quick_check === 'ok';
-    return tables.length > 0 && tables.every(({ name }) => isSound(name as string));
+    return tables.length > 0 && tables.every(({ name }) => isIntact(name as string));
   });
 }
 

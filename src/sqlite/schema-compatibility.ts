@@ -34,27 +34,27 @@ export function incompatibilityOf(
   presentSchema: Schema,
   code: string,
 ): string | undefined {
-  const [known, found] = [columnsOf(codeSchema), columnsOf(presentSchema)];
+  const [expectedColumns, presentColumns] = [columnsOf(codeSchema), columnsOf(presentSchema)];
   const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
-  const [knownTitles, foundTitles] = [known, found].map((all) => new Set(all.map(titleOf)));
-  const gone = known.find((each) => !foundTitles?.has(titleOf(each)));
-  if (gone !== undefined)
-    return `it needs the column ${gone.table}.${gone.name}, which a later migration has removed. ${advice}`;
+  const [knownTitles, foundTitles] = [expectedColumns, presentColumns].map((all) => new Set(all.map(titleOf)));
+  const removedColumn = expectedColumns.find((each) => !foundTitles?.has(titleOf(each)));
+  if (removedColumn !== undefined)
+    return `it needs the column ${removedColumn.table}.${removedColumn.name}, which a later migration has removed. ${advice}`;
   const namesIn = (all: readonly Column[], table: string): string =>
     all
       .flatMap((each) => (each.table.toLowerCase() === table.toLowerCase() ? each.name : []))
       .join();
   for (const [, table = ''] of code.matchAll(positionalInsert))
-    if (namesIn(known, table) !== '' && namesIn(known, table) !== namesIn(found, table))
-      return `it inserts into ${table} without naming the columns, which are now ${namesIn(found, table)}. Name them in that INSERT, and freeze that`;
-  const tables = new Set(known.map(({ table }) => table.toLowerCase()));
-  const unfilled = found.find(
+    if (namesIn(expectedColumns, table) !== '' && namesIn(expectedColumns, table) !== namesIn(presentColumns, table))
+      return `it inserts into ${table} without naming the columns, which are now ${namesIn(presentColumns, table)}. Name them in that INSERT, and freeze that`;
+  const tables = new Set(expectedColumns.map(({ table }) => table.toLowerCase()));
+  const newRequiredColumn = presentColumns.find(
     (each) =>
       each.isRequired && tables.has(each.table.toLowerCase()) && !knownTitles?.has(titleOf(each)),
   );
   return (
-    unfilled &&
-    `it cannot insert a row without the column ${unfilled.table}.${unfilled.name}, which a later migration has added as NOT NULL without a default. ${advice}`
+    newRequiredColumn &&
+    `it cannot insert a row without the column ${newRequiredColumn.table}.${newRequiredColumn.name}, which a later migration has added as NOT NULL without a default. ${advice}`
   );
 }
 

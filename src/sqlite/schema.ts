@@ -67,10 +67,16 @@ export interface Table {
 }
 
 export const rowid = '_rowid_';
-/** The triggers of `digest.ts` give a row and five more values to a function, which takes 1,000. */
+/**
+ * The triggers of `digest.ts` give a row and five more values to a function, which takes at most
+ * 1,000 arguments.
+ */
 export const columnCountMax = 995;
 
-/** For a database that is not replicated. The numbers differ, as unique columns need them to. */
+/**
+ * The time and random numbers for a throwaway database. Each number differs from the others, so
+ * that unique columns accept them.
+ */
 export function dryRunSources(onUse: () => void = () => {}): Sources {
   let drawCount = 0;
   return {
@@ -170,7 +176,7 @@ export function migrate(
   runStages(connection, stagesOf(versions, span), sources);
 }
 
-/** The stages of one run of a migration. A version without one reads no table. */
+/** The stages of one run of a migration. A version without a `migrate` reads no table. */
 export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stage[] {
   if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
   const stages = versionsBetween(versions, from, to).map((version): Stage => {
@@ -207,7 +213,10 @@ function definitionsCheck(version: Version): Check {
   };
 }
 
-/** SQLite computes a new generated column only when a row is read or moved. */
+/**
+ * Checks that no row has the largest rowid, and that virtual generated columns can be computed.
+ * SQLite computes them only on a read, so a bad one would otherwise fail later, in a split.
+ */
 function rowChecks({ name, identity, key, computedColumns = [] }: Table): Check[] {
   const from = `FROM ${quoted(name)}`;
   const subject = `the rows of "${name}"`;
@@ -346,7 +355,7 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
     const columns = columnsOf(connection, table);
     if (!columns.some(({ name }) => name === key))
       throw mistake(`names "${key}", which is no ordinary column of "${table}"`);
-    const [loose] = rows<Index>(
+    const [violation] = rows<Index>(
       connection,
       `SELECT name, origin FROM pragma_index_list(?) list WHERE "unique" AND NOT EXISTS (SELECT 1
         FROM pragma_index_xinfo(list.name) WHERE key AND name = ? AND coll = 'BINARY' COLLATE NOCASE)`,
@@ -356,10 +365,10 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
     const primary = columns.filter(({ pk }) => pk > 0).map(({ name }) => name);
     if (primary.length > 0 && !primary.includes(key))
       throw mistake(collision({ table, key, origin: 'pk', name: '' }, primary));
-    if (loose !== undefined) {
+    if (violation !== undefined) {
       const parts = "SELECT coalesce(name, '…') AS name FROM pragma_index_info(?)";
-      const names = rows<NameRow>(connection, parts, loose.name).map(({ name }) => name);
-      throw mistake(collision({ table, key, ...loose }, names));
+      const names = rows<NameRow>(connection, parts, violation.name).map(({ name }) => name);
+      throw mistake(collision({ table, key, ...violation }, names));
     }
     const parent = unpairedParent(connection, keys, table);
     if (parent !== undefined)
@@ -394,7 +403,7 @@ function unpairedParent(
   keys: Readonly<Record<string, string>>,
   table: string,
 ): string | undefined {
-  const [loose] = rows<NameRow>(
+  const [violation] = rows<NameRow>(
     connection,
     `SELECT "table" AS name FROM pragma_foreign_key_list(?) pair GROUP BY id HAVING NOT max(
       "from" = ? COLLATE NOCASE AND coalesce(
@@ -404,5 +413,5 @@ function unpairedParent(
     keys[table] as string,
     JSON.stringify(keys),
   );
-  return loose?.name;
+  return violation?.name;
 }

@@ -130,7 +130,7 @@ function isInTrigger(tokens: readonly Token[]): boolean {
 
 function effectOf(tokens: readonly Token[]): SqlStatement['effect'] {
   const words = tokens.map(wordOf);
-  // Tools write these into their migrations. The library has turned foreign keys off there.
+  // Migration generators emit these pragmas. They are ignored: foreign keys are already off there.
   if (words[0] === 'pragma' && /^(?:defer_)?foreign_keys$/.test(words[1] ?? '')) return 'none';
   if (schemaVerbs.includes(words[0] ?? '')) return 'define';
   // These words are reserved, so they are no names. REPLACE is also a function, but needs INTO.

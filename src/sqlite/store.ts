@@ -246,7 +246,9 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
-  /** One transaction saves each statement the system calls that lock the database. */
+  /**
+   * Runs many queries in one read transaction, so that the file is locked once and not for each.
+   */
   readingAll(run: () => void): void {
     const database = this.#file.found();
     if (database === undefined || database.transaction.isOpen) return run();
@@ -301,15 +303,15 @@ export class SqliteStore implements ServiceStore {
       this.#applyEntry(database, entry, outcomeOf, isRepeated);
     const lastIndex = files.isKept ? own.summary.index : 0;
     if ((entries[0]?.index ?? 0) > lastIndex) return transaction.apply(entries, run);
-    const known = entries.filter(({ index }) => index <= lastIndex);
-    let recalled: unknown[];
+    const appliedEntries = entries.filter(({ index }) => index <= lastIndex);
+    let storedOutcomes: unknown[];
     try {
-      recalled = this.#storedOutcomes(own, known);
+      storedOutcomes = this.#storedOutcomes(own, appliedEntries);
     } catch (error) {
       throw abandonTransaction(connection, error);
     }
-    if (known.length === entries.length) return recalled;
-    return recalled.concat(transaction.apply(entries.slice(known.length), run));
+    if (appliedEntries.length === entries.length) return storedOutcomes;
+    return storedOutcomes.concat(transaction.apply(entries.slice(appliedEntries.length), run));
   }
 
   #applyEntry(
@@ -324,11 +326,12 @@ export class SqliteStore implements ServiceStore {
     this.#areForeignKeysOff = false;
     own.settledIndex = this.#settledIndex;
     const outcome = outcomeOf(entry, isRepeated);
-    // SQLite may have ended the transaction, after which a write would be committed alone.
+    // After an error, SQLite may have ended the transaction. A further write would then autocommit.
     connection.check();
     own.summary.index = index;
     if (files.isKept && outcome !== undefined) {
-      // No caller can change such a result, and encoding many in a row is quicker.
+      // A number or boolean is immutable, so it can be encoded at the commit, which is quicker in
+      // bulk.
       const isEncodedLater = typeof outcome === 'number' || typeof outcome === 'boolean';
       const encoded = (): Uint8Array => this.#encoded(index, outcome);
       own.keepResult(index, isEncodedLater ? encoded : encoded());
@@ -361,7 +364,7 @@ export class SqliteStore implements ServiceStore {
 
   async #durableIndex(settledIndex: LogIndex = 0): Promise<LogIndex> {
     this.#settledIndex = settledIndex;
-    // Only a start can afford to rewrite a large database.
+    // Rewriting a large database blocks entries for long, so it is allowed only at startup.
     if (this.#isStarting) await this.#file.found()?.upkeep.shrink(Number.POSITIVE_INFINITY);
     this.#isStarting = false;
     for (;;) {
@@ -379,7 +382,7 @@ export class SqliteStore implements ServiceStore {
         this.#file.noteFailure(database.connection);
         throw error;
       }
-      // A log that was deleted meanwhile has made nothing durable.
+      // If the write-ahead log was deleted meanwhile, its sync has made nothing durable, so retry.
       if (database.log.isAttached()) return index;
     }
   }
@@ -426,7 +429,10 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
-  /** The old state goes first, so that the disk need not hold both. The snapshot is durable. */
+  /**
+   * Removes the old state first, so that the disk need not hold both. That is safe, because the
+   * snapshot is already durable.
+   */
   async #restore(data: SnapshotData): Promise<void> {
     const insist: disk.Insisting = (step) => this.#file.insist(step);
     const setting = await insist(() => this.#file.remove());

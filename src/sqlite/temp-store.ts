@@ -1,7 +1,7 @@
-// Decides whether SQLite keeps a connection's temporary data in files or in memory. In a file, the
-// undo data of a busy state is more than all else that it writes. In memory, SQLite knows no bound
-// for it, nor for a sort. So memory is used only while all commands are small, and one that is not
-// begins again with files (docs/internals/state-machines.md#memory).
+// Decides whether SQLite keeps a connection's temporary data in files or in memory. With files, a
+// busy database writes more undo data than anything else. With memory, SQLite puts no bound on undo
+// data or sorts. So memory is used only while all commands are small, and one that is not begins
+// again with files (docs/internals/state-machines.md#memory).
 
 import type { DatabaseSync } from 'node:sqlite';
 import { doubled } from '../base/backoff.ts';
@@ -17,7 +17,10 @@ export const tempStoreLimits = {
   commandCountMin: 4,
   /** The new statements that one transaction may examine, each at the cost of two preparations. */
   examinedCountMax: 256,
-  /** The transactions that use files after large work. It doubles with each exit from memory. */
+  /**
+   * The transactions that use files after large work. The number doubles each time that memory has
+   * to be given up.
+   */
   fileCountMin: 4,
   fileCountMax: 4_096,
 };
@@ -77,13 +80,13 @@ export class TempStore {
     const program = database.prepare(`EXPLAIN ${sql}`).all();
     // The programs of triggers follow that of the statement, and are not in its plan.
     const isOwn = (at: number): boolean => program[at]?.addr === at;
-    let hasTable = false;
+    let hasEphemeralTable = false;
     for (const [at, { opcode }] of program.entries()) {
       if (!temporaryOpcodes.test(String(opcode))) continue;
       if (opcode !== 'OpenEphemeral' || !isOwn(at)) return false;
-      hasTable = true;
+      hasEphemeralTable = true;
     }
-    if (!hasTable) return true;
+    if (!hasEphemeralTable) return true;
     return !copiesRows(sql) && planOf(database, sql).every((step) => narrowStep.test(step));
   }
 }

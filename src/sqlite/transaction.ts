@@ -1,8 +1,8 @@
 // The transaction in which a database applies its entries. It may span several batches, and SQLite
 // may undo it as a whole: on a full disk, even during a query, and after a full-text search that
-// has spoiled it. The callers of its entries have their answers by then. So the entries are kept
-// until the commit, and after such a rollback they are run again before anything reads the state
-// (docs/internals/state-machines.md#commits).
+// has spoiled it. By then, the results of its entries have already been returned to their callers
+// (the entries are "answered"). So the entries are kept until the commit, and after such a rollback
+// they are run again before anything reads the state (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
@@ -29,7 +29,10 @@ export const transactionLimits = {
   bytesMax: 4_194_304,
 };
 
-/** What the changed pages may take of the cache, so that a repetition seldom needs the disk. */
+/**
+ * What the changed pages may take of the cache, so that running the entries again seldom needs the
+ * disk.
+ */
 const cacheShare = 7 / 8;
 
 /** What an entry takes in memory beside its data. */
@@ -76,7 +79,10 @@ export class Transaction {
    * would be mistaken for a full disk.
    */
   #hasFailed = false;
-  /** Set while the connection lacks the entries, because even running them has hit a full disk. */
+  /**
+   * Set while the connection lacks the answered entries, because even running them again without a
+   * commit has hit a full disk. Queries wait meanwhile.
+   */
   #behind: PromiseWithResolvers<void> | undefined;
 
   constructor(database: open.OpenDatabase, host: Host) {
@@ -111,8 +117,8 @@ export class Transaction {
         this.#byteCount += entryBytes + entry.data.byteLength;
       }
       // Other connections must see the tables of the version whose code reads them.
-      const isWanted = own.summary.header.version !== version || log.hold !== undefined;
-      if (!this.#pace.tryPostpone() || isWanted || this.#isLarge()) this.#commit();
+      const mustCommitNow = own.summary.header.version !== version || log.hold !== undefined;
+      if (!this.#pace.tryPostpone() || mustCommitNow || this.#isLarge()) this.#commit();
       return outcomes;
     } catch (error) {
       this.#entries = this.#entries.slice(0, answeredCount);
@@ -160,7 +166,10 @@ export class Transaction {
     if (this.#behind !== undefined) throw this.#diskFullError();
   }
 
-  /** Called before a read whose time is not bounded, and so neither are its sorts. */
+  /**
+   * Moves temporary data to files before a read without a time limit, whose sorts may be of any
+   * size.
+   */
   useTemporaryFiles(): void {
     const { connection } = this.#database;
     connection.tempStore.noteLargeWork();
@@ -214,7 +223,10 @@ export class Transaction {
     }
   }
 
-  /** Under the clock of a test, no query has a time limit, so memory would be given up at each. */
+  /**
+   * Temporary data stays in memory only under a real clock. Under a simulated one, queries have no
+   * time limit, so each query would force a change back to files.
+   */
   #begin(): void {
     const { tempStore } = this.#database.connection;
     const usesMemory = this.#host.instance.home?.isRealTime === true && tempStore.choose();
@@ -320,7 +332,7 @@ export class Transaction {
     } catch (error) {
       abandonTransaction(connection, error);
       if (isTransientError(connection.failure, files)) {
-        // Another program may take the lock between a rollback and the repetition.
+        // Another program may take the lock between a rollback and the rerun.
         const kind = isLocked(connection.failure) ? 'locked' : 'full';
         this.#host.health.begin(kind, files, connection.failure);
         connection.failure = undefined;

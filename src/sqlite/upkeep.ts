@@ -158,7 +158,7 @@ export class Upkeep {
       while (log.hold !== undefined) await log.hold;
       connection.check();
       log.commitEntries();
-      // A split or merge is under way, whose end begins this work again.
+      // An open transaction is that of a split or merge, which calls `shrink` again when it ends.
       if (connection.raw.isTransaction || log.pragma('freelist_count') === 0) return;
       connection.raw.exec(`PRAGMA incremental_vacuum(${upkeepLimits.pagesPerTurn})`);
       log.noteCommit();

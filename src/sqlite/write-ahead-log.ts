@@ -45,7 +45,7 @@ export const walLimits = {
   freeBytesMin: 1_073_741_824,
 };
 
-/** What the log tells its store, because no caller would hear of it. */
+/** Callbacks to the store, for events that have no caller to report to. */
 export interface LogListener {
   /** See `commitEntries`. */
   commitWanted(): void;
@@ -53,7 +53,7 @@ export interface LogListener {
   failed(): void;
   /** The log's file was deleted, so that `detach` is due. */
   deleted(): void;
-  /** @param bytes of a log that another program keeps long; undefined when it is short again */
+  /** @param bytes the log's size while another program blocks checkpoints; else undefined */
   held(bytes: number | undefined): void;
 }
 
@@ -69,7 +69,7 @@ export function walSettings(
   const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
   return [
     `PRAGMA busy_timeout = ${lockLimits.busyMs}`,
-    // In this mode SQLite syncs only in checkpoints, and when the log begins again.
+    // In this mode SQLite syncs only in checkpoints, and when it resets the log.
     `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
     // On macOS, a plain sync leaves the data in the cache of the disk.
     'PRAGMA fullfsync = ON',
@@ -88,9 +88,9 @@ export class WriteAheadLog {
   /** Stays open with the connection: closing it would end this process's locks on the file. */
   readonly #fileDescriptor: number;
   readonly #logDescriptor: number;
-  /** Its transaction keeps SQLite from going past the present end of the log. */
+  /** Its read transaction stops checkpoints at the present end of the log. */
   #pinnedConnection: DatabaseSync | undefined;
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #lockQueue: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
   /** The size to which a checkpoint cuts the log's file. */
   #keptBytes: number = walLimits.usualBytes;
@@ -220,9 +220,9 @@ export class WriteAheadLog {
     }
   }
 
-  /** Runs `work` when no checkpoint or snapshot does. */
+  /** Runs `work` while no checkpoint or snapshot is running. */
   async exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
-    const end = await this.#turn();
+    const end = await this.#acquireLock();
     return work().finally(end);
   }
 
@@ -268,15 +268,15 @@ export class WriteAheadLog {
    * @throws PARTITION_BUSY the file had a flaw that is no damage; the next snapshot succeeds
    */
   async *snapshot(): AsyncGenerator<Uint8Array> {
-    const end = await this.#turn();
+    const end = await this.#acquireLock();
     const files = this.#files;
     const { disk, path, scratchPath, copyPath } = files;
     let hasAllCommits = true;
     let descriptor = this.#fileDescriptor;
-    let hasTurn = true;
-    const endTurn = async (): Promise<void> => {
-      if (!hasTurn) return;
-      hasTurn = false;
+    let hasLock = true;
+    const releaseLock = async (): Promise<void> => {
+      if (!hasLock) return;
+      hasLock = false;
       if (descriptor !== this.#fileDescriptor) closeSync(descriptor);
       this.#unpin();
       await (hasAllCommits ? Promise.resolve() : removeScratch(files)).finally(end);
@@ -303,10 +303,10 @@ export class WriteAheadLog {
           `the database ${path} gave no snapshot: its pages must be copied in another way; try again`,
           { code: 'PARTITION_BUSY' },
         );
-      if (isCopied) await endTurn();
+      if (isCopied) await releaseLock();
       yield* isCopied ? piecesAt(files, copyPath) : piecesOf({ read }, descriptor);
     } finally {
-      await endTurn();
+      await releaseLock();
       await removeFile(files, copyPath);
     }
   }
@@ -416,7 +416,7 @@ export class WriteAheadLog {
     }
   }
 
-  /** The copy is written once more: to the store of snapshots, or to the log. */
+  /** Two copies must fit: the temporary one, and its copy in the snapshot store or log. */
   hasRoomForCopies(): boolean {
     return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
   }
@@ -458,7 +458,7 @@ export class WriteAheadLog {
     let copiedPages = 0;
     for (let pass = 0; pass < passesMax; pass++) {
       const commitCount = this.#commitCount;
-      // Without the pinned connection, the next commit could begin the log again, and sync on the
+      // Without the pinned connection, the next commit could reset the log, and sync on the
       // event loop.
       this.#pin();
       const { log, checkpointed } = await this.#copy([]);
@@ -477,7 +477,7 @@ export class WriteAheadLog {
     const { promise: hold, resolve } = Promise.withResolvers<void>();
     const wasReading = this.#readingCount > 0;
     try {
-      // This write changes nothing, but begins the log again.
+      // This no-op write makes SQLite reset the log to its start.
       const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
       const { busy, log, checkpointed } = await this.#copy(write, () => {
         this.commitEntries();
@@ -538,10 +538,10 @@ export class WriteAheadLog {
    * Waits for exclusive use, which checkpoints and snapshots take in turn. @returns the function
    * that releases it
    */
-  async #turn(): Promise<() => void> {
-    const before = this.#lastTurn;
+  async #acquireLock(): Promise<() => void> {
+    const before = this.#lockQueue;
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#lastTurn = promise;
+    this.#lockQueue = promise;
     await before;
     return resolve;
   }

@@ -17,7 +17,10 @@ import { type Dialect, signed } from './s3-signature.ts';
 
 /** Attempts of one request. */
 export const attemptsMax = 4;
-/** Room for a store's own reason, which may name a user, a right and a resource. */
+/**
+ * The longest error text. It must fit the store's own reason, which may name a user, a right and a
+ * resource.
+ */
 const reasonLengthMax = 1_000;
 const pauses = { msMin: 100, msMax: 1_000 } as const;
 
@@ -33,7 +36,7 @@ export interface S3Request<Result> {
   readonly method: 'GET' | 'PUT' | 'DELETE';
   /** Follows the URL of the bucket, and is encoded. */
   readonly target: string;
-  /** Written only if the name is free. */
+  /** Written only if no object has that name yet. */
   readonly body?: Uint8Array;
   /** Besides those of the condition, the checksum and the signature. */
   readonly headers?: Readonly<Record<string, string>>;
@@ -78,7 +81,7 @@ export async function requestS3<Result>(link: S3Link, request: S3Request<Result>
   }
 }
 
-/** @param status of a refusal that will not pass by itself */
+/** @param status the HTTP status, if the refusal is permanent */
 export function s3Failure(address: S3Address, reason: string, status?: number): KommanderError {
   const { bucketUrl, bucket, path } = address;
   return new KommanderError(

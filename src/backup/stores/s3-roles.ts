@@ -21,7 +21,7 @@ export type Role = () => Promise<S3Credentials>;
 /** It has no literal type, so that neither the compiler nor a bundler looks for the package. */
 const packageName: string = '@aws-sdk/credential-providers';
 /** Keys are renewed this long before they expire. */
-const earlyMs = 300_000;
+const renewalLeadMs = 300_000;
 /** While the old keys last, renewals are at least this far apart. */
 const renewalPauseMs = 30_000;
 const requestTimeoutMs = 5_000;
@@ -29,7 +29,7 @@ const requestTimeoutMs = 5_000;
 /**
  * The role that the variables name. It makes no request yet.
  *
- * @returns undefined if they name none, or have keys, which come first
+ * @returns undefined if the environment names no role, or has static keys, which take precedence
  * @throws MISSING_DEPENDENCY, INVALID_OPTION
  */
 export async function roleOf(
@@ -49,7 +49,8 @@ export async function roleOf(
   if (isWebIdentity && !environment.AWS_ROLE_ARN)
     throw invalidOption(option, `is in S3, and ${variable} is set without AWS_ROLE_ARN; set both`);
   const providers = await importProviders(variable, load);
-  // A provider is made for each renewal, because only some versions of the package keep keys.
+  // A provider is made for each renewal, because some versions of the package cache keys and others
+  // do not.
   return renewing(clock, () =>
     isWebIdentity
       ? providers.fromTokenFile(webIdentityOptions(environment, region))()
@@ -94,7 +95,7 @@ function containerOptions(environment: Environment): object {
     awsContainerCredentialsFullUri: environment.AWS_CONTAINER_CREDENTIALS_FULL_URI,
     awsContainerAuthorizationToken: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN,
     awsContainerAuthorizationTokenFile: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE,
-    // The backup repeats its calls itself.
+    // The backup does its own retries.
     maxRetries: 0,
     timeout: requestTimeoutMs,
   };
@@ -102,24 +103,24 @@ function containerOptions(environment: Environment): object {
 
 /** Keeps the keys until shortly before they expire. Concurrent calls share one request. */
 function renewing(clock: Clock, provider: Provider): Role {
-  let kept: { readonly keys: S3Credentials; readonly expiresMs: number } | undefined;
+  let cached: { readonly keys: S3Credentials; readonly expiresMs: number } | undefined;
   let renewal: Promise<S3Credentials> | undefined;
   let triedMs = -Infinity;
   const renew = (): Promise<S3Credentials> => {
     triedMs = clock.monotonicMs();
     renewal ??= (async () => {
       const keys = await provider();
-      kept = { keys, expiresMs: keys.expiration?.getTime() ?? 0 };
+      cached = { keys, expiresMs: keys.expiration?.getTime() ?? 0 };
       return keys;
     })().finally(() => (renewal = undefined));
     return renewal;
   };
   return async () => {
-    const restMs = (kept?.expiresMs ?? 0) - clock.wallMs();
-    if (kept === undefined || restMs <= 0) return renew();
+    const restMs = (cached?.expiresMs ?? 0) - clock.wallMs();
+    if (cached === undefined || restMs <= 0) return renew();
     // The old keys still work, so a failure is reported only once they have expired.
-    if (restMs <= earlyMs && clock.monotonicMs() - triedMs >= renewalPauseMs)
+    if (restMs <= renewalLeadMs && clock.monotonicMs() - triedMs >= renewalPauseMs)
       renew().catch(() => {});
-    return kept.keys;
+    return cached.keys;
   };
 }

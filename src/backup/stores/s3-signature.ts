@@ -10,7 +10,7 @@ import { AwsV4Signer } from 'aws4fetch';
 import { assert } from '../../base/assert.ts';
 import type { S3Credentials } from '../../ports/backup-store.ts';
 
-/** Whose header says that a name must be free. */
+/** Which vendor's header makes a write conditional on the object not existing yet. */
 export type Dialect = 'amazon' | 'google';
 
 /** What a signature covers. */

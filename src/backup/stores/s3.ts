@@ -1,5 +1,6 @@
 // Keeps objects in a bucket of S3, or of a store with the same API. One request writes an object,
-// since S3 takes 5 GB without parts. The store must refuse to overwrite, which a probe finds out.
+// since S3 takes 5 GB without parts. The store must support conditional writes (refuse to
+// overwrite), which is tested with a probe object before the first write.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
@@ -137,19 +138,20 @@ function put(link: S3Link, write: Write): Promise<boolean> {
  */
 async function probedDialect(link: S3Link, probe: Omit<Write, 'dialect'>): Promise<Dialect> {
   // The first write may be the one that creates the object; then the second must be refused.
-  const isObeyed = async (dialect: Dialect): Promise<boolean> =>
+  const refusesOverwrite = async (dialect: Dialect): Promise<boolean> =>
     !(await put(link, { ...probe, dialect })) || !(await put(link, { ...probe, dialect }));
   const isGoogle = new URL(link.address.bucketUrl).hostname.endsWith('.googleapis.com');
-  if (!isGoogle && (await isObeyed('amazon'))) return 'amazon';
-  // Google's store may be behind another name. Any other store refuses Google's signature.
-  const isOfOtherStore = (error: unknown): boolean =>
+  if (!isGoogle && (await refusesOverwrite('amazon'))) return 'amazon';
+  // Google Cloud Storage may be behind another host name, so try its dialect too. Any other store
+  // refuses Google's signature.
+  const isRefusalByOtherStore = (error: unknown): boolean =>
     !isGoogle &&
     isKommanderError(error, 'BACKUP_STORE_FAILED') &&
     error.details.status !== undefined;
   try {
-    if (await isObeyed('google')) return 'google';
+    if (await refusesOverwrite('google')) return 'google';
   } catch (error) {
-    if (!isOfOtherStore(error)) throw error;
+    if (!isRefusalByOtherStore(error)) throw error;
   }
   throw s3Failure(
     link.address,
@@ -166,7 +168,8 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   let position =
     after !== undefined && after >= prefix ? `&start-after=${encoded(path + after)}` : '';
   for (let count = 0; count < pagesMax; count++) {
-    // One name more tells whether there are more. Further pages are for skipping other objects.
+    // Ask for one extra name, to learn whether more follow. Further pages are needed only to skip
+    // objects that do not belong to the backup.
     const keysMax = count === 0 ? Math.min(limit + 1, 1_000) : 1_000;
     const target = `?list-type=2&max-keys=${keysMax}&prefix=${encoded(path + prefix)}${position}`;
     const { keys, token } = await requestS3(link, {
@@ -197,7 +200,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   );
 }
 
-/** A function is called for every request, and may keep its keys in between. */
+/** Chooses the source of the keys. A function is called for every request, so it may cache them. */
 function credentialsOf(
   { access, role, option }: S3Opening,
   address: S3Address,

@@ -43,12 +43,12 @@ export async function findCut(
   if (span === undefined) throw notRestorable(spans, timeMs ?? 0);
   const wantedMs = Math.min(timeMs ?? Infinity, span.throughMs);
   const reader = new RecordReader(objects);
-  const isEarlier = ({ timeMs }: { readonly timeMs: number }): boolean => timeMs <= wantedMs;
+  const isUpToWantedTime = ({ timeMs }: { readonly timeMs: number }): boolean => timeMs <= wantedMs;
   // The `timeMs` of a record is that of its last cut.
   const before =
     wantedMs === span.throughMs
       ? await reader.get(span.throughSequence)
-      : await reader.findLast(span, isEarlier);
+      : await reader.findLast(span, isUpToWantedTime);
   let record = before;
   if (record?.timeMs !== wantedMs && wantedMs < span.throughMs) {
     // The last cut of the next record is after the wanted time, but its first cuts may be before.
@@ -57,10 +57,10 @@ export async function findCut(
         ? span.fromSequence
         : Math.min(before.sequence + 1, span.throughSequence),
     );
-    if (next.cuts.some(isEarlier)) record = next;
+    if (next.cuts.some(isUpToWantedTime)) record = next;
   }
   if (record?.cuts.length === 0) record = await reader.get(record.previousSequence);
-  const cut = record?.cuts.findLast(isEarlier);
+  const cut = record?.cuts.findLast(isUpToWantedTime);
   if (record === undefined || cut === undefined)
     throw damagedObject(objects, recordName(span.fromSequence), 'lacks a listed recovery point');
   return { record, cut };
@@ -78,7 +78,7 @@ function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
 /**
  * All partitions at a cut.
  *
- * @param onProgress is called with the share that has been read
+ * @param onProgress is called with the fraction that has been read
  */
 export async function continuousSource(
   objects: Objects,

@@ -220,7 +220,7 @@ export async function openBackup(directory: string): Promise<SingleBackup> {
 /**
  * Checks the whole backup first, so that a restore has nothing to undo.
  *
- * @param onProgress gets the first half from this check, and the second from the restore's reading
+ * @param onProgress goes from 0 to 0.5 during this check, and on to 1 while the restore reads
  */
 export async function openCheckedSingleBackup(
   directory: string,

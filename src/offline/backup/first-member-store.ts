@@ -1,4 +1,4 @@
-// Restores a backup into the log store of one first member of a new cluster. All members get the
+// Restores a backup into the log store of one initial member of a new cluster. All members get the
 // same logs (start positions, terms and entries), with the new members as voters. The bootstrap
 // record (`genesis`) contains the source's `origin`, which identifies its recovery point. So the
 // new cluster gets its own id, and only nodes restored from the same recovery point can form it.
@@ -86,8 +86,8 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
   const { origin, copies } = source;
   for (const copy of copies) checkParts(copy);
   const system = { ...genesisState(members, 1), map: withoutHistory(source.map) };
-  // Members are restored independently and must get the same seed, so only a cluster of one member
-  // may use the clock.
+  // The seed determines where the index gap ends. Members are restored independently and must get
+  // the same seed, so only a cluster of one member may use the clock.
   const seed =
     members.size === 1 ? systemClock.wallMs() : JSON.stringify([origin, system.members, attempt]);
   const gapEnd = gapEndAfter(copies.map(lastIndexOf), seed);
@@ -136,7 +136,7 @@ function withoutHistory(map: PartitionMap): PartitionMap {
   return { ...map, ...indexEntries(entries), version: 0, changes: [], mergedIds: [], sites: [] };
 }
 
-/** The state of a machine with its own store may be ahead of the log. */
+/** The highest index in use. A state machine with its own store may be ahead of the log. */
 function lastIndexOf({ index, state }: SourceCopy): LogIndex {
   return Math.max(index, state?.machineIndex ?? 0);
 }
@@ -199,8 +199,9 @@ async function fillState(
 ): Promise<void> {
   const { partitionId, gaps, baseIndex, baseTerm: term } = copy;
   const endIndex = target.gapEnd - (copy.index - baseIndex);
-  // The entries after the last command were the library's own. Empty entries take their place, so
-  // that a change feed that has read all commands can continue.
+  // The snapshot may cover internal entries after the last command. A change feed that has read all
+  // commands is positioned before those entries, and would find them compacted. So the log begins
+  // earlier, with empty entries in their place.
   const libraryEntryCount =
     partitionId === 0 ? 0 : baseIndex - (storedIndex(gaps, state.machineIndex) ?? baseIndex);
   const index = endIndex - Math.max(0, Math.min(libraryEntryCount, emptyEntriesMax));

@@ -42,26 +42,26 @@ export interface HistoryFilter {
 interface Followed {
   readonly copy: SourceCopy;
   readonly rangeVersion: number;
-  /** The last entry that was produced. */
+  /** The index of the last entry that was yielded. */
   index: LogIndex;
 }
 
 /** Begins with the last cut up to `sinceMs`, or else with the first cut. @throws BACKUP_CORRUPT */
 export async function* historyContents(
   history: History,
-  wanted: HistoryFilter,
+  filter: HistoryFilter,
 ): AsyncGenerator<HistoryContent, undefined> {
   const { objects, spans, last } = history;
   const followed = new Map<PartitionId, Followed>();
-  const fromSequence = await sequenceAt(history, wanted.sinceMs);
-  let known: { readonly name: string; readonly layout: Layout } | undefined;
+  const fromSequence = await sequenceAt(history, filter.sinceMs);
+  let cachedLayout: { readonly name: string; readonly layout: Layout } | undefined;
   const sequences = { fromSequence, throughSequence: last.record.sequence };
   for (const fetched of new RecordReader(objects).each(sequences)) {
     const record = await fetched;
     const { sequence, layout: name } = record;
-    if (known?.name !== name) {
-      known = { name, layout: await getObject(objects, name, layoutCodec) };
-      yield* dropOutdated(followed, known.layout);
+    if (cachedLayout?.name !== name) {
+      cachedLayout = { name, layout: await getObject(objects, name, layoutCodec) };
+      yield* dropOutdated(followed, cachedLayout.layout);
     }
     const isLast = sequence === last.record.sequence;
     const cut = {
@@ -69,14 +69,15 @@ export async function* historyContents(
       ...(!isLast && { indexes: record.tails.map(({ index }) => index) }),
     };
     yield* followedEntries(followed, { record, cut });
-    // Only the bases of listed cuts are certain to exist: other uploads may have been given up.
+    // Only the bases of cuts within a span (a restorable period) are certain to exist: other
+    // uploads may have been abandoned.
     const isListed = spans.some(
       (span) => span.fromSequence <= sequence && sequence <= span.throughSequence,
     );
     if (!isListed || record.cuts.length === 0) continue;
-    const { layout } = known;
+    const { layout } = cachedLayout;
     const bases = layout.bases.filter(
-      (base) => !followed.has(base.partitionId) && wanted.takes(base, layout, isLast),
+      (base) => !followed.has(base.partitionId) && filter.takes(base, layout, isLast),
     );
     if (bases.length === 0) continue;
     const source = sourceOfLayout(objects, { ...layout, bases }, { record, cut });

@@ -36,7 +36,7 @@ export function buildsFrom(map: PartitionMap, states: readonly PartitionVersion[
   });
 }
 
-/** A single backup does not tell the versions of its states, but the history bounds them. */
+/** A single backup does not record the versions of its states, so use the history's lower bound. */
 function oldestOf({ versions }: BuildHistory, { machineVersion }: PartitionVersion): number {
   return machineVersion ?? versions.at(-1)?.since ?? 0;
 }

@@ -128,7 +128,8 @@ export async function openSource(
   }
   const { objects, head, damage } = backup;
   const untilMs = head.spans.at(-1)?.untilMs ?? 0;
-  // Only the operator can decide to do without the writes of the damaged records.
+  // Do not silently fall back to an older recovery point: the operator must accept losing the
+  // writes in the damaged records.
   if (damage !== undefined && (atMs ?? Infinity) > untilMs)
     throw new KommanderError(
       `the newest recovery points of the backup in ${objects.title} are lost: ${damage}; restore the last intact one, with --at ${new Date(untilMs).toISOString()}`,

@@ -44,7 +44,10 @@ export interface Check extends Listing {
   readonly damagedCount: number;
   /** The first `problemsMax` problems. */
   readonly problems: readonly string[];
-  /** The builds of frozen services that its times need, all together; absent if there are none. */
+  /**
+   * The builds (bundled service code) that any of its recovery points needs; absent if there are
+   * none.
+   */
   readonly builds?: readonly NeededBuilds[];
 }
 
@@ -54,8 +57,8 @@ const problemsMax = 20;
  * The times that the newest record lists, and whose objects are there.
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
-export function listBackup(place: BackupSource): Promise<Listing> {
-  return keptAlive(async () => listingOf(await openBackupAt(place)));
+export function listBackup(backupSource: BackupSource): Promise<Listing> {
+  return keptAlive(async () => listingOf(await openBackupAt(backupSource)));
 }
 
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
@@ -72,11 +75,11 @@ async function listingOf(backup: OpenedBackup): Promise<Listing> {
 
 /** @throws as `listBackup`; BACKUP_CORRUPT also for any damage to a single backup */
 export function checkBackup(
-  place: BackupSource,
+  backupSource: BackupSource,
   onProgress?: (share: number) => void,
 ): Promise<Check> {
   return keptAlive(async () => {
-    const backup = await openBackupAt(place);
+    const backup = await openBackupAt(backupSource);
     if (backup.kind === 'continuous') {
       const { head, damage } = backup;
       const objects = { ...backup.objects, newestName: () => recordName(head.sequence) };
@@ -105,7 +108,7 @@ interface CheckProgress {
   layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
   /** Whether each base is intact, by its name. */
   readonly bases: Map<string, boolean>;
-  /** What the intact layouts need. */
+  /** The builds that the intact layouts need. */
   builds: readonly NeededBuilds[];
 }
 
@@ -155,8 +158,8 @@ export async function checkSpans(
       const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
       const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
         const { afterIndex = Infinity, index = 0 } = progress.logs.get(partitionId) ?? {};
-        const isWhole = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
-        return from > progress.lostSequence && isWhole && index >= (indexes[at] ?? Infinity);
+        const reachesBase = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
+        return from > progress.lostSequence && reachesBase && index >= (indexes[at] ?? Infinity);
       });
       cutCount += 1;
       const last = periods.at(-1);
@@ -170,9 +173,9 @@ export async function checkSpans(
   }
   const { problems, builds } = progress;
   if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
-  const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
+  const intactPeriods = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
   return {
-    periods: problems.length > 0 ? sound : periodsOf(sound),
+    periods: problems.length > 0 ? intactPeriods : periodsOf(intactPeriods),
     cutCount,
     damagedCount,
     problems,
@@ -198,16 +201,16 @@ function noteRun(
 
 async function intactLayout(progress: CheckProgress, name: string): Promise<Layout | undefined> {
   if (progress.layout?.name === name) return progress.layout.sound;
-  let sound = await notingDamage(progress, () => getObject(progress.objects, name, layoutCodec));
-  for (const base of sound?.bases ?? [])
-    if (!(await isBaseIntact(progress, base))) sound = undefined;
-  progress.layout = { name, sound };
-  if (sound)
+  let layout = await notingDamage(progress, () => getObject(progress.objects, name, layoutCodec));
+  for (const base of layout?.bases ?? [])
+    if (!(await isBaseIntact(progress, base))) layout = undefined;
+  progress.layout = { name, sound: layout };
+  if (layout)
     progress.builds = mergeNeededBuilds([
       ...progress.builds,
-      ...buildsFrom(sound.map, sound.bases),
+      ...buildsFrom(layout.map, layout.bases),
     ]);
-  return sound;
+  return layout;
 }
 
 async function isBaseIntact(progress: CheckProgress, base: Base): Promise<boolean> {
@@ -215,12 +218,12 @@ async function isBaseIntact(progress: CheckProgress, base: Base): Promise<boolea
     for await (const _ of basePieces(progress.objects, base, (bytes) => bytes));
     return true;
   };
-  const isWhole = progress.bases.get(base.name) ?? (await notingDamage(progress, read)) ?? false;
-  progress.bases.set(base.name, isWhole);
-  return isWhole;
+  const isIntact = progress.bases.get(base.name) ?? (await notingDamage(progress, read)) ?? false;
+  progress.bases.set(base.name, isIntact);
+  return isIntact;
 }
 
-/** The result of `read`. If that meets damage, notes the problem and returns undefined. */
+/** The result of `read`. If that hits damage, notes the problem and returns undefined. */
 async function notingDamage<Value>(
   { problems }: CheckProgress,
   read: () => Promise<Value>,

@@ -39,15 +39,15 @@ export interface RestoreOptions extends BackupAccess {
    */
   readonly members: NonNullable<NodeOptions['members']>;
   /**
-   * Counts the clusters that are made from this backup with these members, from 1 (the default),
-   * and is the same for all members. Each gets other log indexes, and so refuses the positions of
-   * the others. A single member does not need it.
+   * Numbers the clusters that are restored from this backup with these members, from 1 (the
+   * default). It must be the same for all members. Each attempt gets different log indexes, so its
+   * cluster refuses log positions from the other attempts. A single member does not need it.
    */
   readonly attempt?: number;
   /**
    * Makes a copy for reading the past, which keeps the state of the recovery point permanently. It
    * refuses every write with READ_ONLY, and no timer, message, migration, schedule, consumer or
-   * worker acts on it. Default: false, and the new cluster goes on from the recovery point.
+   * worker acts on it. Default: false, and the new cluster continues from the recovery point.
    */
   readonly readOnly?: boolean;
   /** Called often with the share of the work that is done, 0 … 1. */
@@ -59,8 +59,8 @@ export interface RestoreResult {
   /** The id of the new cluster. */
   readonly clusterId: string;
   /**
-   * Number of application partitions, to pass to the nodes as the option `partitions`. Beside a
-   * `stateMachine`, the partitions of named machines do not count.
+   * Number of application partitions, to pass to the nodes as the option `partitions`. If the
+   * cluster has a `stateMachine`, only its partitions count, not those of named machines.
    */
   readonly partitions: number;
   /** The time of the recovery point. */
@@ -79,7 +79,8 @@ export interface RestoreResult {
  *
  * @throws INVALID_OPTION the store is not empty or not durable, or the members are not valid
  * @throws INVALID_OPTION `at` is before the first recovery point, or within a gap
- * @throws BACKUP_CORRUPT the backup is damaged or incomplete. Of a single one, nothing was written
+ * @throws BACKUP_CORRUPT the backup is damaged or incomplete. For a single backup, nothing was
+ * written
  * @throws BACKUP_STORE_FAILED
  * @throws errors of the store; the store is then empty, or nodes refuse to open it
  */
@@ -92,14 +93,14 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
   const fill = async ({ source, timeMs }: ChosenSource): Promise<RestoreResult> => {
-    const noting = notingVersions(source);
-    const clusterId = await fillStore(noting.source, { wal, nodeId, members, attempt, isReadOnly });
+    const versionTracker = notingVersions(source);
+    const clusterId = await fillStore(versionTracker.source, { wal, nodeId, members, attempt, isReadOnly });
     const ids = [...source.map.entries.keys()];
     const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
     const partitions = unnamed.length || ids.length;
     const machines = source.map.machines.filter((name) => name !== undefined);
-    const versions = noting.versions();
-    const builds = buildsFrom(source.map, noting.oldestStates());
+    const versions = versionTracker.versions();
+    const builds = buildsFrom(source.map, versionTracker.oldestStates());
     const cut = { time: new Date(timeMs), versions, ...(builds.length > 0 && { builds }) };
     return { clusterId, partitions, ...cut, ...(machines.length > 0 && { machines }) };
   };
@@ -109,6 +110,6 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     throw invalidOption('directory', 'is given and from too: leave one of them out');
   const { keptAlive, openSource } = await import('./open-backup.ts');
   const { members: _, ...access } = others;
-  const place = { ...access, from: from ?? directory ?? '', at };
-  return keptAlive(async () => fill(await openSource(place, onProgress)));
+  const backupSource = { ...access, from: from ?? directory ?? '', at };
+  return keptAlive(async () => fill(await openSource(backupSource, onProgress)));
 }

@@ -60,18 +60,19 @@ async function mapIn(backup: SingleBackup): Promise<PartitionMap> {
   return decodeOrCorrupt(file, () => decodeSystemState(Buffer.concat(pieces))).map;
 }
 
-function copyOf(given: BackupPartition): SourceCopy {
-  const { partition: partitionId, file, index, timestamp, gaps = noGaps } = given;
-  const { baseIndex = index, baseTerm = given.term } = given;
-  const place = { partitionId, file, gaps, baseIndex, baseTerm, index, timestamp };
-  if (given.kind === 'log') return { ...place, state: undefined };
-  if (bytesIn(given.parts) !== given.byteLength)
+function copyOf(stored: BackupPartition): SourceCopy {
+  const { partition: partitionId, file, index, timestamp, gaps = noGaps } = stored;
+  const { baseIndex = index, baseTerm = stored.term } = stored;
+  const commonFields = { partitionId, file, gaps, baseIndex, baseTerm, index, timestamp };
+  if (stored.kind === 'log') return { ...commonFields, state: undefined };
+  if (bytesIn(stored.parts) !== stored.byteLength)
     throw corruptBackup(
       `${file} cannot be read: the sizes of the parts of a snapshot do not add up`,
       { file },
     );
-  const parts = given.baseIndex === undefined ? given.parts : given.parts.slice(0, -1);
-  return { ...place, state: { machineIndex: given.machineIndex, parts } };
+  // With a `baseIndex`, the file's last part holds the entries after the state.
+  const parts = stored.baseIndex === undefined ? stored.parts : stored.parts.slice(0, -1);
+  return { ...commonFields, state: { machineIndex: stored.machineIndex, parts } };
 }
 
 async function* contentsOf(

@@ -32,7 +32,7 @@ export interface SourceCopy {
   readonly baseTerm: Term;
   /** The index of the last entry. */
   readonly index: LogIndex;
-  /** Not below the timestamp of any entry in the state. */
+  /** An upper bound on the timestamps of the entries in the state. */
   readonly timestamp: Timestamp;
   /** The version of a service's state; 0 if it has none. */
   readonly machineVersion?: number;

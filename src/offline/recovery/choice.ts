@@ -29,7 +29,7 @@ export interface Choice {
    * Stages whose range no survivor knows, and that no later stage of the same partition replaces.
    */
   readonly unplaced: readonly Stage[];
-  /** Above all ids, and not below any version, that the survivors know. */
+  /** `nextPartitionId` is above every id that the survivors know; `version` is their highest. */
   readonly nextPartitionId: PartitionId;
   readonly version: number;
 }
@@ -45,24 +45,24 @@ interface Piece {
 
 export function choosePartitions(survivors: readonly Survivor[]): Choice {
   const stages = stagesOf(survivors);
-  const best = new Map(stages.toReversed().map((stage) => [stage.replica.partitionId, stage]));
-  const history = historyOf(survivors, best.get(0)?.survivor);
-  const keyless = keylessIds(history, best).map((partitionId) => ({
+  const bestStages = new Map(stages.toReversed().map((stage) => [stage.replica.partitionId, stage]));
+  const history = historyOf(survivors, bestStages.get(0)?.survivor);
+  const keyless = keylessIds(history, bestStages).map((partitionId) => ({
     partitionId,
     range: undefined,
-    stage: best.get(partitionId),
+    stage: bestStages.get(partitionId),
   }));
   const ids = [
     ...history.ranges.keys(),
     ...survivors.flatMap(({ replicas }) => [...replicas.keys()]),
   ];
   const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newest.nextPartitionId);
-  const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), { best, freeId });
+  const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), { best: bestStages, freeId });
   const partitions = [...keyless, ...keyed].sort((a, b) => a.partitionId - b.partitionId);
   return {
     history,
     partitions,
-    unplaced: [...best.values()].filter((stage) => isUnplaced(history, stage)),
+    unplaced: [...bestStages.values()].filter((stage) => isUnplaced(history, stage)),
     nextPartitionId: Math.max(
       freeId,
       must(partitions.at(-1), 'there are partitions').partitionId + 1,
@@ -80,15 +80,18 @@ function isUnplaced(history: History, stage: Stage): boolean {
   return stage.version > 0 && rangeOf(history, stage) === undefined;
 }
 
-/** A creation counts if it may be committed, a removal only if it is known to be. */
+/**
+ * The partitions to keep that own no keys. To lose nothing, a partition is kept if its creation may
+ * have been committed, and dropped only if its removal is known to be committed.
+ */
 function keylessIds(
   { committed, newest, ranges }: History,
-  best: ReadonlyMap<PartitionId, Stage>,
+  bestStages: ReadonlyMap<PartitionId, Stage>,
 ): PartitionId[] {
   const listed = [committed, newest].flatMap((map) =>
     [...map.entries.keys()].filter((id) => changeOf(map, id) === undefined),
   );
-  const unlisted = [...best.keys()].filter((id) => id >= committed.nextPartitionId);
+  const unlisted = [...bestStages.keys()].filter((id) => id >= committed.nextPartitionId);
   return [...new Set([0, ...listed, ...unlisted])].filter((id) => !ranges.has(id));
 }
 
@@ -110,31 +113,32 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
     }),
   );
   const positions = new Map(starts.map((hash, at) => [hash, at]));
-  const within = (range: Hashes): Piece[] =>
+  const piecesWithin = (range: Hashes): Piece[] =>
     pieces.slice(positions.get(range.fromHash), positions.get(range.endHash));
-  const everIn = ({ replica }: Stage): Piece[] =>
-    [...(history.ranges.get(replica.partitionId)?.values() ?? [])].flatMap(within);
+  const piecesEverOwnedBy = ({ replica }: Stage): Piece[] =>
+    [...(history.ranges.get(replica.partitionId)?.values() ?? [])].flatMap(piecesWithin);
   known.sort((a, b) => b.version - a.version);
-  const wasLastIn = ({ replica, version }: Stage, { fromHash }: Piece): boolean =>
+  const wasLastOwnedBy = ({ replica, version }: Stage, { fromHash }: Piece): boolean =>
     known.find(
       (each) => each.version <= version && each.fromHash <= fromHash && fromHash < each.endHash,
     )?.partitionId === replica.partitionId;
 
   for (const range of history.newest.ranges)
-    for (const piece of within(range)) piece.ownerId = range.partitionId;
-  // A stage of unknown range gets the hashes that were last seen in its partition, and in the end
-  // those that nobody else has.
+    for (const piece of piecesWithin(range)) piece.ownerId = range.partitionId;
+  // Stages claim pieces, the best stage first. A stage whose range is unknown claims the pieces
+  // that were last seen in its partition. In the second loop, it also gets any unclaimed piece that
+  // its partition has ever owned.
   for (const stage of stages) {
     const range = rangeOf(history, stage);
     const claimedPieces = range
-      ? within(range)
-      : everIn(stage).filter((piece) => !piece.stage && wasLastIn(stage, piece));
+      ? piecesWithin(range)
+      : piecesEverOwnedBy(stage).filter((piece) => !piece.stage && wasLastOwnedBy(stage, piece));
     for (const piece of claimedPieces) piece.stage ??= stage;
   }
   for (const stage of stages.filter((each) => isUnplaced(history, each))) {
-    for (const piece of everIn(stage)) piece.stage ??= stage;
+    for (const piece of piecesEverOwnedBy(stage)) piece.stage ??= stage;
   }
-  // The other pieces are in the hash spaces of state machines that the cluster has removed.
+  // A piece without an owner belongs to a state machine that the cluster has removed.
   return pieces.filter(({ ownerId }) => ownerId !== 0);
 }
 
@@ -153,13 +157,13 @@ function joinNeighbours(pieces: readonly Piece[]): Piece[] {
 }
 
 /**
- * An id stays with the best log that has it. Other pieces take the id of their log or of their last
- * owner if it is free.
+ * Gives each piece a partition id. The piece with a partition's best log keeps that partition's id.
+ * Any other piece takes the first free one of: its log's id, its last owner's id, a new id.
  */
 function assignPartitionIds(
   pieces: readonly Piece[],
   {
-    best,
+    best: bestStages,
     freeId,
   }: { readonly best: ReadonlyMap<PartitionId, Stage>; readonly freeId: PartitionId },
 ): Chosen[] {
@@ -168,7 +172,7 @@ function assignPartitionIds(
   let nextId = freeId;
   const idPreferences: ((piece: Piece) => PartitionId | undefined)[] = [
     ({ stage }) =>
-      stage && best.get(stage.replica.partitionId) === stage
+      stage && bestStages.get(stage.replica.partitionId) === stage
         ? stage.replica.partitionId
         : undefined,
     ({ stage }) => stage?.replica.partitionId,

@@ -60,16 +60,16 @@ export interface Contents {
   readonly gapEnd: LogIndex;
 }
 
-/** The gaps of all logs. */
+/** The index gaps of all logs: those of the old cluster, and the new one. */
 export function gapTableOf({ logs, gapEnd: throughIndex }: Contents): GapTable {
   return new Map(
     logs.map((log) => {
       const [first] = log.parts;
       const gaps = first ? gapsOf(first.survivor.genesis.gaps, first.replica.partitionId) : noGaps;
-      const isMoved = log.sealedFor === undefined;
+      const isShifted = log.sealedFor === undefined;
       return [
         log.partitionId,
-        isMoved ? withGap(gaps, { lastIndex: keptIndexOf(log), throughIndex }) : gaps,
+        isShifted ? withGap(gaps, { lastIndex: keptIndexOf(log), throughIndex }) : gaps,
       ];
     }),
   );
@@ -100,16 +100,16 @@ export async function writeSnapshots(contents: Contents, target: SnapshotStore):
  */
 export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
   // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
-  const shared = new Map<Survivor, Map<PartitionId, NewLog>>();
+  const logsBySurvivor = new Map<Survivor, Map<PartitionId, NewLog>>();
   for (const log of contents.logs) {
     yield* recordsOf(contents, log);
     const [first] = log.parts;
     if (first === undefined) continue;
     const { survivor, replica, throughIndex } = first;
     if (replica.partitionId === log.partitionId && throughIndex === log.lastIndex) {
-      shared.set(
+      logsBySurvivor.set(
         survivor,
-        (shared.get(survivor) ?? new Map<PartitionId, NewLog>()).set(log.partitionId, log),
+        (logsBySurvivor.get(survivor) ?? new Map<PartitionId, NewLog>()).set(log.partitionId, log),
       );
       continue;
     }
@@ -120,7 +120,7 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
     }
     yield* endOf(contents, log);
   }
-  for (const [{ store }, logs] of shared) {
+  for (const [{ store }, logs] of logsBySurvivor) {
     for await (const item of store.items()) {
       if (item.kind !== 'run') continue;
       const log = logs.get(item.partitionId);
@@ -234,8 +234,9 @@ function libraryEntry(
 }
 
 /**
- * A ticket (a write that awaits commit or rollback) is named after the partition that applies its
- * entry. Without the new name, a ticket that was decided would be open again.
+ * Renames the ticket (a write that awaits commit or rollback) that an entry refers to, if the log
+ * gets another partition id. A ticket's name contains the id of the partition that applies it, so
+ * after the replay the old name would match nothing, and a decided ticket would stay open.
  */
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
@@ -244,12 +245,12 @@ function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   const content = decode(sessionEntryCodec, payload.data);
   if (!('ticket' in content)) return entry;
   const [owner, index, ...rest] = content.ticket.split('-');
-  const isApplied = parts.some(
+  const isCreatedByReplay = parts.some(
     ({ survivor, replica: { partitionId: id, base } }) =>
       owner === `t${id}` &&
       Number(index) > originalIndex(gapsOf(survivor.genesis.gaps, id), base.index),
   );
-  if (!isApplied) return entry;
+  if (!isCreatedByReplay) return entry;
   const ticket = [`t${partitionId}`, index, ...rest].join('-');
   return entryOf(entry, { ...payload, data: encode(sessionEntryCodec, { ...content, ticket }) });
 }

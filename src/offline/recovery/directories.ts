@@ -77,7 +77,8 @@ export async function buildMember(
   { nodeId, path }: { readonly nodeId: string; readonly path: string },
   check: (survey: StoreSurvey) => readonly string[],
 ): Promise<void> {
-  // Only a run of this plan makes this name. A run that is still writing holds the lock.
+  // A draft with this name is left over from an earlier attempt at this plan, so it can be removed.
+  // Taking the lock first fails if that attempt is still writing.
   const draft = `${path}.unfinished-${plan.id}`;
   (await lockStoreForReading(draft)).unlock();
   await rm(draft, { recursive: true, force: true });

@@ -33,7 +33,7 @@ export interface History {
 export function historyOf(survivors: readonly Survivor[], leading: Survivor | undefined): History {
   const ranges: Ranges = new Map();
   let committed = must(survivors[0], 'there is a survivor').genesis.record.map;
-  const note = (map: PartitionMap): void => {
+  const noteMap = (map: PartitionMap): void => {
     noteChanges(ranges, map);
     if (map.version > committed.version) committed = map;
   };
@@ -41,9 +41,9 @@ export function historyOf(survivors: readonly Survivor[], leading: Survivor | un
   for (const survivor of survivors) {
     for (const map of [survivor.map, survivor.system.map]) {
       noteEntries(ranges, map.entries.values());
-      note(map);
+      noteMap(map);
     }
-    for (const map of mapsOf(survivor, survivor.replicas.get(0)?.commitIndex ?? 0)) note(map);
+    for (const map of mapsOf(survivor, survivor.replicas.get(0)?.commitIndex ?? 0)) noteMap(map);
   }
   noteSteps(ranges, survivors);
   // The uncommitted maps come last, so that they only fill gaps.
@@ -63,11 +63,12 @@ function* mapsOf(
 ): Generator<PartitionMap> {
   const replica = replicas.get(0);
   if (replica?.hasState !== true) return;
-  // The older maps tell the ranges of replicas that are behind.
-  const isWhole = originalIndex(gapsOf(genesis.gaps, 0), replica.start.index) === 0;
-  let system = isWhole ? genesis.record : atBase;
+  // If the log is uncompacted, replay it from the bootstrap record instead of from its snapshot:
+  // the older maps give the ranges of replicas that are behind.
+  const isUncompacted = originalIndex(gapsOf(genesis.gaps, 0), replica.start.index) === 0;
+  let system = isUncompacted ? genesis.record : atBase;
   for (const entry of replica.clusterEntries) {
-    if (!isWhole && entry.index <= replica.base.index) continue;
+    if (!isUncompacted && entry.index <= replica.base.index) continue;
     if (entry.index > throughIndex) return;
     system = nextSystem(system, entry);
     yield system.map;
@@ -95,7 +96,8 @@ function nextSystem(
 }
 
 function noteChanges(ranges: Ranges, map: PartitionMap): void {
-  // No survivor need have stored a map with the partitions of a new machine.
+  // The partitions of a newly added state machine may be in no stored map, only in this computed
+  // one.
   const lastId = map.nextPartitionId - 1;
   if (map.entries.get(lastId)?.range !== undefined && !ranges.has(lastId))
     noteEntries(ranges, map.entries.values());

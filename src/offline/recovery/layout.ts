@@ -32,8 +32,8 @@ export interface NewLog {
   /** The data of the entries of messages that the recovery adds. */
   readonly messageSteps?: ReadonlyMap<LogIndex, Uint8Array>;
   /**
-   * Set for the source of a merge, which is not in the map, and goes when its target has stored the
-   * result.
+   * For the source of a merge, the id of its target. Such a log is not in the map, and is removed
+   * once the target has stored the merged state.
    */
   readonly sealedFor: PartitionId | undefined;
 }
@@ -50,9 +50,12 @@ interface LayoutDraft {
   readonly logs: NewLog[];
   readonly spaces: Map<PartitionId, number>;
   readonly takenIds: Set<PartitionId>;
-  /** Partitions that continue their own logs. Feeds may follow splits between them. */
+  /**
+   * Partitions that keep their own log and id. A split between two of them keeps its real target,
+   * so that change feeds can follow it.
+   */
   readonly continuedIds: ReadonlySet<PartitionId>;
-  /** The target of all other splits: an id that no partition gets. */
+  /** A dummy target for all other splits, which only delete keys: an id that no partition gets. */
   nobodyId: PartitionId | undefined;
   nextPartitionId: PartitionId;
   version: number;
@@ -93,7 +96,7 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
   const { partitionId, range, stage } = chosen;
   const parts = partsOf(stage);
   const steps = stepsOf(draft, { partitionId, parts, sealedFor: undefined });
-  // No index is used again that a state machine may have seen.
+  // New entries go after every index that a state machine may have seen, so that none is reused.
   let lastIndex = Math.max(
     stage?.replica.last.index ?? 0,
     stage?.replica.descriptor?.machineIndex ?? 0,
@@ -123,10 +126,10 @@ function partsOf(prefix: Prefix | undefined): Prefix[] {
 function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
   if (range === undefined || stage === undefined) return [];
   const known = isRangeUncertain(history, stage) ? undefined : rangeOf(history, stage);
-  const had = known ?? hashesOfSpaceAt(range.fromHash);
+  const formerRange = known ?? hashesOfSpaceAt(range.fromHash);
   return [
-    { fromHash: had.fromHash, endHash: range.fromHash },
-    { fromHash: range.endHash, endHash: had.endHash },
+    { fromHash: formerRange.fromHash, endHash: range.fromHash },
+    { fromHash: range.endHash, endHash: formerRange.endHash },
   ].filter(({ fromHash, endHash }) => fromHash < endHash);
 }
 
@@ -138,7 +141,7 @@ function stepsOf(
   for (const part of parts) {
     for (const { index, step } of stepsThrough(part.replica, part.throughIndex)) {
       const source = part.sources.get(index);
-      const own = { ...step, sourceId: partitionId };
+      const localStep = { ...step, sourceId: partitionId };
       if (source !== undefined) {
         const sourceId = addSource(draft, source, partitionId);
         draft.spaces.set(sourceId, spaceOfHash(step.range.fromHash));
@@ -148,16 +151,16 @@ function stepsOf(
           targetId: partitionId,
         });
       } else if (isReopening(step)) {
-        steps.set(index, { ...own, targetId: partitionId });
-      } else if (own.kind !== 'split') {
-        if (sealedFor !== undefined) steps.set(index, { ...own, targetId: sealedFor });
+        steps.set(index, { ...localStep, targetId: partitionId });
+      } else if (localStep.kind !== 'split') {
+        if (sealedFor !== undefined) steps.set(index, { ...localStep, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
         // From here on it is the log of the split's target, which has the upper hashes.
         const range = { ...hashesOfSpaceAt(step.range.fromHash), endHash: step.range.fromHash };
-        steps.set(index, deletionStep(draft, { ...own, range }));
+        steps.set(index, deletionStep(draft, { ...localStep, range }));
       } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {
-        steps.set(index, { ...own, voters: [], learners: [] });
-      } else steps.set(index, deletionStep(draft, own));
+        steps.set(index, { ...localStep, voters: [], learners: [] });
+      } else steps.set(index, deletionStep(draft, localStep));
     }
   }
   return steps;

@@ -87,8 +87,9 @@ export function lossWarnings(prospects: readonly Prospect[], losses: Losses): Wa
 }
 
 /**
- * The messages whose lost sending command may itself have been a message with a lost receipt. No
- * kept entry tells for certain.
+ * Finds possible chains: message A's receipt is lost, and running A had sent message B, whose
+ * sending is therefore lost too. A retry of A would send B again. Returns the messages that may be
+ * such a B; the kept entries cannot prove it.
  */
 function chainedIn(unsettled: readonly UnsettledMessage[]): Set<UnsettledMessage> {
   const receipts = unsettled.filter(({ lost }) => lost === 'receipt');

@@ -101,22 +101,22 @@ export async function lossesOf(
       if (!firstTimes.has(log)) firstTimes.set(log, payloadTimestamp(entry));
       const step = messageStepIn(entry);
       hasMessages ||= step !== undefined;
-      for (const named of namedIn(step, { contents, space: spaceOfLog(contents, log) })) {
-        const partitionId = otherSidePartition(contents, named);
-        if (partitionId === undefined || !isLost(timelines.get(partitionId), named.timestamp))
+      for (const reference of referencesIn(step, { contents, space: spaceOfLog(contents, log) })) {
+        const partitionId = otherSidePartition(contents, reference);
+        if (partitionId === undefined || !isLost(timelines.get(partitionId), reference.timestamp))
           continue;
-        const id = idOf(named.lost, named.message);
+        const id = idOf(reference.lost, reference.message);
         isTruncated ||= found.size >= lossLimits.countMax || length >= lossLimits.lengthMax;
         if (isTruncated || found.has(id)) continue;
-        found.set(id, { ...named, partitionId });
-        length += (named.message.input?.length ?? 0) + (named.message.refusal?.length ?? 0);
+        found.set(id, { ...reference, partitionId });
+        length += (reference.message.input?.length ?? 0) + (reference.message.refusal?.length ?? 0);
       }
     }
   const all = [...found.values()].sort((one, other) => one.timestamp - other.timestamp);
-  const repeated = await keptReceipts(contents, all);
+  const keptAfterAll = await keptReceipts(contents, all);
   return {
     unsettled: all.flatMap((each) =>
-      repeated.has(each) ? [] : unsettledMessageOf(contents, each),
+      keptAfterAll.has(each) ? [] : unsettledMessageOf(contents, each),
     ),
     unreceived: unreceivedOf(all),
     hasMessages,
@@ -129,7 +129,7 @@ export async function lossesOf(
  * The messages that a kept entry names: either delivered ones that their sender now forgets, or a
  * batch that the entry's partition receives.
  */
-function namedIn(
+function referencesIn(
   step: MessageStep | undefined,
   logContext: { readonly contents: Contents; readonly space: number },
 ): MessageReference[] {
@@ -146,15 +146,16 @@ function forgotten(
   delivered: Delivered,
   sender: Pick<Batch, 'service' | 'space'>,
 ): MessageReference {
-  const [position, from, command, key, place, timestamp, content] = delivered;
-  const hashes = { hash: place % hashEnd, fromHash: 0 };
+  const [position, from, command, key, absoluteHash, timestamp, content] = delivered;
+  const hashes = { hash: absoluteHash % hashEnd, fromHash: 0 };
   const message = { ...sender, position, from, command, key, ...hashes, ...content };
-  return { lost: 'receipt', timestamp, message, receiverSpace: spaceOfHash(place) };
+  return { lost: 'receipt', timestamp, message, receiverSpace: spaceOfHash(absoluteHash) };
 }
 
 /**
- * A received message may have lost its sending. A received answer may instead have lost the receipt
- * of the message that it answers.
+ * The side that may be lost for a message in a received batch. For an ordinary message, that is its
+ * sending. For an answer that names the original message (`asked`), it is the receipt of that
+ * original.
  */
 function received(
   relayed: Relayed,
@@ -183,9 +184,9 @@ function received(
 /** The partition that has the other side of the message; undefined if its machine was removed. */
 function otherSidePartition(
   { system }: Contents,
-  named: MessageReference,
+  reference: MessageReference,
 ): PartitionId | undefined {
-  const { lost, message, receiverSpace } = named;
+  const { lost, message, receiverSpace } = reference;
   const [space, hash] =
     lost === 'sending' ? [message.space, message.fromHash] : [receiverSpace, message.hash];
   const { ranges } = system.map;
@@ -205,8 +206,8 @@ function idOf(
 }
 
 /**
- * The receipts that seem lost, but are in a kept log after all. A sender notes only the time of a
- * message's last delivery. That delivery may have repeated an earlier one, which is kept.
+ * The receipts that seem lost, but are in a kept log after all. A sender records only the time of a
+ * message's last delivery. That may have been a retry of an earlier delivery, which is kept.
  */
 async function keptReceipts(
   contents: Contents,

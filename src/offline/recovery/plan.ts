@@ -27,7 +27,7 @@ export interface Plan
   readonly newClusterId: string;
   readonly members: RestoreOptions['members'];
   readonly attempt?: number | undefined;
-  /** Absent without any. */
+  /** Messages of which only the sending or only the receipt is kept; absent if there are none. */
   readonly unsettledMessages?: Recovery['unsettledMessages'];
   /** The logs of the partitions, and of the sources that their merges read. */
   readonly logs: readonly PlannedLog[];

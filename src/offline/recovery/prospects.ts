@@ -64,7 +64,8 @@ export function prospectOf(
 export function isRangeUncertain(history: History, stage: Stage): boolean {
   const { replica, version, isClosed, throughIndex } = stage;
   if (version > 0 && rangeOf(history, stage) === undefined) return true;
-  // A machine's own store, or a snapshot of it, may have passed the step.
+  // A committed split or merge follows this stage. A state machine's own store, or a snapshot of
+  // it, may already have applied that step.
   return (
     isClosed &&
     (isInMachineStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
@@ -82,25 +83,25 @@ function isFinal({ replica, throughIndex }: Stage): boolean {
  * (§5.4.1).
  */
 function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
-  const granted = replicasOf(survivors, stage.replica.partitionId)
+  const grantingVoters = replicasOf(survivors, stage.replica.partitionId)
     .filter(({ replica }) => !isDamaged(replica) && compareLogEnds(stage.replica, replica) >= 0)
     .filter(({ survivor }) => !isOlderCopy(survivor, survivors))
     .map(({ survivor }) => survivor.replicaId);
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
-    2 * voters.filter((id) => granted.includes(id)).length > voters.length;
-  const isWon = ({ voters, votersOutgoing }: ConfState): boolean =>
+    2 * voters.filter((id) => grantingVoters.includes(id)).length > voters.length;
+  const winsElection = ({ voters, votersOutgoing }: ConfState): boolean =>
     isQuorum(voters) && (votersOutgoing.length === 0 || isQuorum(votersOutgoing));
   let { confState } = stage.replica.base;
   try {
     for (const { index, change } of stage.replica.confChanges) {
-      if (index > stage.commitIndex && !isWon(confState)) return false;
+      if (index > stage.commitIndex && !winsElection(confState)) return false;
       confState = changedConfState(confState, change);
     }
   } catch (error) {
     if (error instanceof ConfChangeError) return false;
     throw error;
   }
-  return isWon(confState) && !isSuspect(stage) && !stage.replica.hasEarlyGap;
+  return winsElection(confState) && !isSuspect(stage) && !stage.replica.hasEarlyGap;
 }
 
 function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {

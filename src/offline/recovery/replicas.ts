@@ -119,7 +119,8 @@ export function endReplica(replica: Replica): void {
   if (replica.last.index < replica.commitIndex) replica.isCut = true;
   if (replica.last.index < replica.base.index) skipToBase(replica);
   if (replica.start.index > replica.base.index) replica.hasState = false;
-  // No entry is written before its term, so a whole file is missing.
+  // The hard state is stored before or with the entries of its term. If the log has a later term
+  // than the hard state, a whole file must be missing.
   if ((replica.termRuns.at(-1)?.term ?? 0) > replica.currentTerm) replica.isSuspect = true;
 }
 
@@ -137,7 +138,7 @@ function beginAt(replica: Replica, { index, term }: Position): void {
   replica.last = replica.start;
 }
 
-/** The base stands for whatever is missing below it. */
+/** Entries below the base are missing. The base's state covers them, so the log restarts there. */
 function skipToBase(replica: Replica): void {
   replica.hasEarlyGap = true;
   beginAt(replica, replica.base);
@@ -155,8 +156,8 @@ function addEntry(replica: Replica, entry: Entry): void {
   replica.last = { index, term };
   const step = rangeStepIn(entry);
   const isWritten = isWrite(entry);
-  // A leader appends neither a write nor a step while its log may hold a step that it has not
-  // applied (`replica/ranges/fence.ts`).
+  // A write or step proves that the previous step was committed: a leader appends neither until it
+  // has applied every step in its log (`replica/ranges/fence.ts`).
   if (isWritten || step !== undefined) noteCommitted(replica, replica.steps.at(-1)?.index ?? 0);
   if (isWritten) replica.writtenAt = payloadTimestamp(entry);
   if (step !== undefined) replica.steps.push({ index, step, writtenAt: replica.writtenAt });

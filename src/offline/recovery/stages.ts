@@ -18,7 +18,7 @@ export interface Prefix {
   readonly survivor: Survivor;
   readonly replica: Replica;
   readonly throughIndex: LogIndex;
-  /** The log from which a split has made this one, if its state is not stored yet. */
+  /** For the target of a split whose own state is not stored yet: the log of the split's source. */
   readonly parent: Prefix | undefined;
   /** The sealed sources of its merges, by the index of the merge. */
   readonly sources: ReadonlyMap<LogIndex, Prefix>;
@@ -48,7 +48,10 @@ export function stagesOf(survivors: readonly Survivor[]): Stage[] {
   return stages.filter(isOfThisCluster).sort((a, b) => compareStages(b, a));
 }
 
-/** The logs of a recovered cluster begin with states that the recovery has discarded. */
+/**
+ * Excludes stages from before an earlier recovery. They are still at the start of the recovered
+ * logs, but that recovery has discarded them.
+ */
 function isOfThisCluster({ survivor, replica: { partitionId }, version }: Stage): boolean {
   const { map } = survivor.genesis.record;
   return (
@@ -61,12 +64,12 @@ function compareStages(one: Stage, other: Stage): number {
     Number(value(one)) - Number(value(other));
   return (
     by(({ version }) => version) ||
-    // The source of a merge has the same version as the target that has taken it.
+    // After a merge, the sealed source and the target have the same version. Prefer the target.
     by(({ replica }) => replica.descriptor?.range?.sealedFor === undefined) ||
     by((stage) => !isSuspect(stage)) ||
     by(({ isClosed }) => isClosed) ||
-    // Without a quorum, Raft's rule alone could prefer uncommitted entries that a committed entry
-    // has replaced (§5.4.2).
+    // Compare commit indexes first. Without a quorum, Raft's up-to-date rule alone could prefer
+    // uncommitted entries that a committed entry has replaced (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
     compareLogEnds(one.replica, other.replica) ||
     by(({ parent }) => parent === undefined) ||
@@ -97,7 +100,7 @@ function stagesIn(survivors: readonly Survivor[], copy: ReplicaCopy): Stage[] {
   });
 }
 
-/** The steps that applying the log up to this index meets. */
+/** The steps after the replica's snapshot (`base`), up to this index. */
 export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): LoggedStep[] {
   return steps.filter(({ index }) => index > base.index && index <= throughIndex);
 }
@@ -147,6 +150,7 @@ function prefixOf(
 ): Prefix | undefined {
   const { replica } = copy;
   if (!isUsable(replica)) return undefined;
+  // A borrowed base belongs to a split's target whose state is stored only in the source's log.
   const parent = isBorrowed(replica.descriptor) ? parentOf(survivors, copy) : undefined;
   if (isBorrowed(replica.descriptor) && parent === undefined) return undefined;
   const sources = new Map<LogIndex, Prefix>();
@@ -179,8 +183,8 @@ function parentOf(
 }
 
 /**
- * A stored final state, or else a log up to the seal. On the survivor whose log has the merge, the
- * seal is the committed one.
+ * The source of a merge: its stored final state, or else its log up to the seal. The seal must be
+ * committed. On the survivor whose log has the merge it always is, whatever the commit index says.
  */
 function sourceOf(
   survivors: readonly Survivor[],

@@ -16,19 +16,19 @@ type FirstIndexByTerm = Map<Term, LogIndex>;
 
 /** @param contents the logs that result from `choice` */
 export async function withoutSuperseded(choice: Choice, contents: Contents): Promise<Choice> {
-  const known = new Map<PartitionId, FirstIndexByTerm>();
+  const termsByPartition = new Map<PartitionId, FirstIndexByTerm>();
   for (const { stage } of choice.partitions)
     if (stage !== undefined && stage.throughIndex > stage.commitIndex)
-      known.set(stage.replica.partitionId, new Map());
-  for await (const { entries } of known.size === 0 ? [] : keptEntries(contents))
+      termsByPartition.set(stage.replica.partitionId, new Map());
+  for await (const { entries } of termsByPartition.size === 0 ? [] : keptEntries(contents))
     for (const step of entries.map(messageStepIn)) {
       const history = step?.kind === 'batch' ? step.history : undefined;
-      const terms = history && known.get(history.partitionId);
+      const terms = history && termsByPartition.get(history.partitionId);
       for (const [index, term] of history?.terms ?? [])
         terms?.set(term, Math.min(index, terms.get(term) ?? index));
     }
   const truncate = ({ stage, ...chosen }: Chosen): Chosen => {
-    const terms = stage && known.get(stage.replica.partitionId);
+    const terms = stage && termsByPartition.get(stage.replica.partitionId);
     return { ...chosen, stage: terms ? { ...stage, throughIndex: endOf(stage, terms) } : stage };
   };
   return { ...choice, partitions: choice.partitions.map(truncate) };

@@ -50,7 +50,8 @@ interface Identity extends Admission {
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
   /**
-   * The start that the node would make next, and the last starts of the other nodes that it knows.
+   * What the node would announce at its next start, and what it last heard from each peer.
+   * Comparing them reveals an outdated copy of a directory (`isOlderCopy`).
    */
   readonly start: MemberStart;
   readonly peerStarts: ReadonlyMap<NodeId, MemberStart>;
@@ -202,7 +203,10 @@ function checkSameCluster(one: Survivor, other: Survivor): void {
     );
 }
 
-/** Clusters that were formed from the same list have the same id, but other directories. */
+/**
+ * Two clusters that were formed from the same member list have the same id. They are told apart by
+ * the lineage of their membership, or by the nonces of their data directories.
+ */
 function isSameHistory(one: Survivor, other: Survivor): boolean {
   if (one.roster.version > 0 && other.roster.version > 0)
     return one.roster.lineage.join() === other.roster.lineage.join();

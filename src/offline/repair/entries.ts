@@ -68,7 +68,9 @@ export async function* repairedItems(
   for (const ongoing of waiting.values()) yield* restOf(ongoing);
 }
 
-/** In a later term than its own, the replica has not voted. */
+/**
+ * The hard state after the repair. If the term rises, the replica has not voted in the new term.
+ */
 export function hardStateAfter({ need, committed }: PartitionRepair): HardState {
   const { hardState } = need;
   if (committed === undefined) return hardState;
@@ -99,7 +101,9 @@ async function* replaceDamagedRanges(
   yield* checkedRun(ongoing, kept);
 }
 
-/** What was damaged at the end of the partition, and the committed entries after it. */
+/**
+ * Finishes a partition: fetches its remaining damaged ranges, and the committed entries after them.
+ */
 async function* restOf(ongoing: OngoingRepair): AsyncGenerator<StoreItem> {
   for (const range of ongoing.ranges) yield* fetchedRuns(ongoing, range);
   const from = Math.max(ongoing.last?.index ?? 0, ongoing.compactedIndex) + 1;

@@ -39,11 +39,11 @@ export interface PartitionNeed {
  * @throws REPAIR_REFUSED something is damaged that no peer can provide
  */
 export function needsOf(survey: StoreSurvey): PartitionNeed[] {
-  const beyond = survey.damages.find(({ lost }) => lost === 'anything');
-  if (beyond !== undefined) {
-    const where = beyond.partitionId === undefined ? '' : ` of partition ${beyond.partitionId}`;
+  const unboundedDamage = survey.damages.find(({ lost }) => lost === 'anything');
+  if (unboundedDamage !== undefined) {
+    const where = unboundedDamage.partitionId === undefined ? '' : ` of partition ${unboundedDamage.partitionId}`;
     throw repairRefusal(
-      `more than entries${where} is damaged (${beyond.what}); this node may have forgotten a vote`,
+      `more than entries${where} is damaged (${unboundedDamage.what}); this node may have forgotten a vote`,
     );
   }
   const state = survey.damages.find(({ lost }) => lost === 'state');
@@ -67,25 +67,25 @@ function needOf(partition: SurveyedPartition, damages: readonly StoreDamage[]): 
   const { partitionId, hardState, base, lastIndex, termRuns } = partition;
   if (hardState === undefined) throw repairRefusal(`partition ${partitionId} has no hard state`);
   const commitIndex = Math.max(hardState.commitIndex, base?.index ?? 0);
-  const found = damages.map(({ index = 1, lastIndex: last = Number.MAX_SAFE_INTEGER }) => ({
+  const damagedRanges = damages.map(({ index = 1, lastIndex: last = Number.MAX_SAFE_INTEGER }) => ({
     from: index,
     last,
   }));
   const ranges = mergeRanges(
-    found
+    damagedRanges
       .filter(({ from }) => from <= commitIndex)
       .map(({ from, last }) => ({ from, last: Math.min(last, commitIndex) })),
   );
-  const isBeyond = found.some(({ last }) => last > commitIndex);
-  if (!isBeyond) return { partitionId, hardState, commitIndex, ranges, end: undefined };
-  const lastFound = Math.max(...found.map(({ last }) => last));
+  const isUncommittedDamaged = damagedRanges.some(({ last }) => last > commitIndex);
+  if (!isUncommittedDamaged) return { partitionId, hardState, commitIndex, ranges, end: undefined };
+  const lastDamagedIndex = Math.max(...damagedRanges.map(({ last }) => last));
   // A hard state is stored before or with the entries of its term, so no entry has a later term.
   const end =
-    lastFound <= lastIndex
+    lastDamagedIndex <= lastIndex
       ? { term: termRuns.at(-1)?.term ?? 0, lastIndex }
       : {
           term: hardState.term,
-          lastIndex: lastFound === Number.MAX_SAFE_INTEGER ? undefined : lastFound,
+          lastIndex: lastDamagedIndex === Number.MAX_SAFE_INTEGER ? undefined : lastDamagedIndex,
         };
   return { partitionId, hardState, commitIndex, ranges, end };
 }

@@ -114,13 +114,14 @@ async function repairsOf(
 
 type Fetching = Pick<PartitionRepair, 'need' | 'peer'>;
 
-/** The committed entry with which a log ends whose end was damaged. */
+/** For a log with a damaged end, chooses the committed entry with which the repaired log ends. */
 async function newEnd(
   { need, peer }: Fetching,
   states: WalReport['states'],
 ): Promise<PartitionRepair['committed']> {
   const { partitionId } = need;
-  // With a longer log, the replica would ignore the snapshot that brings it back to this node.
+  // This replica was moved away, and its state was released. If its log were extended and the
+  // partition later moved back, the replica would ignore the snapshot that it then needs.
   if (states.get(partitionId)?.isReleased === true)
     throw repairRefusal(
       `the end of partition ${partitionId}, which was moved to other nodes, is damaged`,

@@ -25,7 +25,7 @@ export interface DirectoryFacts {
   readonly space: DiskSpace | undefined;
   /** The engine does not write with this many free bytes, or fewer. */
   readonly reserveBytes: number;
-  /** By the numbers of Linux; 0 if unknown. */
+  /** The magic number that Linux's `statfs` reports; 0 if unknown. */
   readonly fileSystemType: number;
 }
 

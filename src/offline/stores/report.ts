@@ -39,9 +39,9 @@ export async function reportOf(
 }
 
 /**
- * Partitions of the node whose hard state is missing or older than their log. If a whole file is
- * lost, no checksum is wrong. But a node writes every partition with the map that names it, and
- * never an entry before its term.
+ * Partitions of the node whose hard state is missing or older than their log. This detects the loss
+ * of a whole file, which no checksum shows. It is reliable because a node stores a partition
+ * together with the map that names it, and stores a term before or with its entries.
  */
 function missingVotes(
   { partitions, damages }: StoreSurvey,

@@ -79,7 +79,8 @@ export function sqlCalls<IsPublic extends boolean = false>(
     [sqlCallKey]: true,
   };
   const sqlWrite = command(callOptions as object, (database: Database, steps: Steps) =>
-    // The details of a refusal would be stored, but the texts of errors differ between replicas.
+    // Throw instead of refusing: a refusal's details are stored, and error texts may differ between
+    // replicas.
     runAll(database, steps, (details) => {
       throw new UntypedKommanderError(details.reason, {
         code: 'COMMAND_FAILED',
@@ -108,7 +109,8 @@ function runAll(database: Database, steps: Steps, fail: (why: SqlFailure) => nev
   try {
     return steps.map((step) => run(database, step));
   } catch (error) {
-    // A failure of the database needs no such line, because its connection throws it again.
+    // Rethrow resource exhaustion, which is not the caller's mistake. A failure of the database
+    // needs no such check, because its connection throws it again.
     if (isExhaustion(error)) throw error;
     const { code, errcode } = Object(error) as { code?: string; errcode?: number };
     const kind = code?.startsWith('SQLITE_') ? { sqliteCode: code, errcode } : undefined;

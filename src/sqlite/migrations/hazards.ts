@@ -3,16 +3,16 @@
 
 import { isSign, type SqlStatement, type Token, wordOf } from '../sql.ts';
 
-/** Whether some rows could make the statement fail. In doubt, the answer is yes. */
+/** Whether some rows could make the statement fail. When in doubt, the answer is yes. */
 export function canFailOnRows({ tokens, effect }: SqlStatement): boolean {
   if (effect === 'none') return false;
   const words = tokens.map(wordOf);
   const [verb, kind = ''] = words;
-  const opened = tokens.filter((token) => isSign(token, '(')).length;
+  const parenthesisCount = tokens.filter((token) => isSign(token, '(')).length;
   // Other rows may refer to those of a dropped table.
   if (verb === 'drop') return kind === 'table';
   // An expression can fail, as `json_extract` does on a string that is no JSON.
-  if (verb === 'create' && kind === 'index') return !tokens.every(isPlain) || opened > 1;
+  if (verb === 'create' && kind === 'index') return !tokens.every(isPlain) || parenthesisCount > 1;
   if (verb === 'create' && kind === 'table') return words.includes('select');
   if (verb === 'create') return !['view', 'trigger'].includes(kind);
   if (verb !== 'alter') return true;

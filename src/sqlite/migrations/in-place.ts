@@ -15,13 +15,13 @@ export interface Job {
   readonly span: Span;
   /** Lends a process, which is ended when the attempt is no longer wanted. */
   readonly withRemote: (use: (remote: RemoteConnection) => Promise<void>) => Promise<void>;
-  /** Is told in a few words what runs next. */
+  /** Called with a short description of each step before it runs. */
   readonly onStep: (step: string, sql?: string) => void;
 }
 
 interface Lent {
   readonly moment: MigrationSeed;
-  /** From `log.lending`. */
+  /** Frees the space in the write-ahead log that an uncommitted transaction has used. */
   readonly dropUncommitted: () => void;
 }
 
@@ -44,8 +44,9 @@ export async function inPlace(
         await remote.run(ownStatements.resetCounters);
         await work(remote);
       } catch (error) {
-        // Decides now that the disk was full. After the space is freed, the error of a quota
-        // would look like damage.
+        // Classify the error now. An exceeded quota is an I/O error to SQLite, and is recognised
+        // only while the disk is still full. After the rollback has freed space, it would look like
+        // damage.
         if (!isFull(error, files)) throw error;
         throw fullError((error as Error).message);
       }

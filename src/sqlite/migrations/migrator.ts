@@ -39,7 +39,7 @@ import { MigrationTiming } from './step-durations.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
 
 export const migratorLimits = {
-  /** The processes that may be killed before a dry run fails, or a switch stops its replica. */
+  /** After this many killed processes, a dry run fails, and a switch stops its replica. */
   attemptsMax: 5,
   /** The pause before the second attempt. It doubles for each further one. */
   pauseMs: 100,
@@ -86,7 +86,7 @@ export class Migrator {
     return this.#wantsProcess() && processObstacle() === undefined ? 'concurrent' : 'blocking';
   }
 
-  /** Whether there may be rows at which the migration to a version fails. */
+  /** Whether the migration to a version can fail, depending on the rows in the tables. */
   canFail(version: Version): boolean {
     const { migrate = '' } = version.definition;
     if (typeof migrate !== 'string') return true;
@@ -175,7 +175,8 @@ export class Migrator {
       () => outcomes ?? this.#whenWritable(batch.apply),
       (error: unknown) => {
         if (hasApplied) throw error;
-        // The entry fails as if the migration had run in it, so the node can name and skip it.
+        // Apply the entry with a stand-in that throws the error. The failure is then attributed to
+        // this entry, so the node can report it and an operator can skip it.
         const fail: StandIn = () => {
           throw error;
         };
@@ -190,14 +191,14 @@ export class Migrator {
    */
   async #runInProcess(
     span: Span,
-    unwanted: AbortSignal | undefined,
+    cancelSignal: AbortSignal | undefined,
     attempt: (job: Job) => Promise<void>,
   ): Promise<boolean> {
     let hasAnswered = false;
     for (let count = 1; !this.#isInline(span); count++) {
       const database = (await this.#file.attached()) ?? this.#file.created();
-      const signal = AbortSignal.any([database.log.closing, ...(unwanted ? [unwanted] : [])]);
-      const noting = (use: (remote: RemoteConnection) => Promise<void>): Promise<void> =>
+      const signal = AbortSignal.any([database.log.closing, ...(cancelSignal ? [cancelSignal] : [])]);
+      const withTrackedRemote = (use: (remote: RemoteConnection) => Promise<void>): Promise<void> =>
         withRemote(signal, (remote) =>
           use(remote).finally(() => {
             hasAnswered ||= remote.hasAnswered;
@@ -209,13 +210,13 @@ export class Migrator {
         timing.step(sql);
       };
       try {
-        await attempt({ database, span, withRemote: noting, onStep });
+        await attempt({ database, span, withRemote: withTrackedRemote, onStep });
         return true;
       } catch (error) {
         signal.throwIfAborted();
         const isLast = count === migratorLimits.attemptsMax;
         const hasEnded = error instanceof ProcessFailure;
-        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#giveUp(error);
+        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#fallBackToEventLoop(error);
         else if (isLast || (!hasEnded && database.log.isAttached())) throw error;
         else await this.#pauseAfter(error, count);
       } finally {
@@ -232,7 +233,7 @@ export class Migrator {
     return sleep(systemClock, doubled(migratorLimits.pauseMs, count - 1));
   }
 
-  #giveUp({ message: reason }: ProcessFailure): void {
+  #fallBackToEventLoop({ message: reason }: ProcessFailure): void {
     this.#hasStartFailed = true;
     const fields = { partitionId: this.#instance.partitionId, reason };
     this.#instance.observe?.({ level: 'warn', name: 'migration-without-process', fields });

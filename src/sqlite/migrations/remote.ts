@@ -111,7 +111,7 @@ export class RemoteConnection {
           if (tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence'))
             await this.#checkSequences();
         } catch (error) {
-          // The reason of the signal belongs to its owner.
+          // Do not annotate an abort reason: that error object belongs to whoever aborted.
           if (!this.#signal.aborted) noteFile(error, stage.step as string, tokens[0]?.end ?? 0);
           throw prefixWithFile(error);
         }
@@ -161,8 +161,8 @@ function failedIn(sql: string): (error: unknown) => never {
   return (error) => {
     if (error instanceof ProcessFailure) throw error;
     const failure = statementFailed(sql, error);
-    // A full-text index that the application has not kept in step with its content is no damage of
-    // the file.
+    // SQLITE_CORRUPT_VTAB means that the application has let a full-text index get out of sync.
+    // Drop the error's cause, so that it is not treated as damage to the file.
     throw sqliteCodeOf(error) === corruptVirtualTableCode ? new Error(failure.message) : failure;
   };
 }

@@ -16,7 +16,7 @@ import { stagesOf } from '../schema.ts';
 import { inPlace, type Job } from './in-place.ts';
 import type { RemoteConnection, Values } from './remote.ts';
 
-/** The rows of one message to the process. */
+/** The most rows in one request to the process. */
 const rowsPerRequest = 1_024;
 
 /** What a store does in `switchTo` in place of the migration. */
@@ -37,7 +37,8 @@ interface Rehearsal {
   readonly summary: Summary;
   readonly timeMs: number;
   /**
-   * The timers that change, by key and id, which `place` holds too. One without `timer` is deleted.
+   * The timers that change, by key and id. `place` is that pair. If `timer` is absent, the timer is
+   * deleted.
    */
   readonly timers: ReadonlyMap<string, { readonly place: Values; readonly timer?: Timer }>;
 }
@@ -52,8 +53,8 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
   return log.lending(async (dropUncommitted) => {
     const rehearsal = rehearsed(job, switchEntry);
     const moment = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
-    // Removes our triggers now. That is no longer possible once the process has dropped their
-    // table.
+    // Remove the triggers that hash changes (`digest.ts`) now. That would be impossible once the
+    // process has dropped their table.
     unwatch(connection, own.summary);
     let isWatched = false;
     const adopt: StandIn = () => {

@@ -67,7 +67,7 @@ export async function planChanges(reading: SqlReading, sql: string): Promise<Cha
   };
 }
 
-/** An UPDATE or a DELETE. */
+/** Rewrites an UPDATE or a DELETE as the parts of a SELECT. */
 function changeIn(schema: Schema, sql: string, tokens: readonly Token[]): Rewritten {
   const dividers = ['update', 'delete', 'set', 'from', 'where', 'returning', 'order', 'limit'];
   const clauses = clausesOf(sql, { tokens }, dividers);
@@ -76,12 +76,12 @@ function changeIn(schema: Schema, sql: string, tokens: readonly Token[]): Rewrit
   if (!/^ (?:update set|delete from)(?: where)?$/.test(form) || !isOneTable(target?.tokens ?? []))
     throw unsupported();
   const table = tableNamed(schema, target?.tokens[0]);
-  const assignments = (set ? clausesOf(sql, set, [',']) : []).map(([, { tokens: own }]) => {
-    const [name, equals] = own;
+  const assignments = (set ? clausesOf(sql, set, [',']) : []).map(([, { tokens: assignmentTokens }]) => {
+    const [name, equals] = assignmentTokens;
     if (!isSign(equals, '=')) throw unsupported();
     return [
       columnNamed(schema, table, name),
-      `(${sql.slice(equals?.end, own.at(-1)?.end)})`,
+      `(${sql.slice(equals?.end, assignmentTokens.at(-1)?.end)})`,
     ] as const;
   });
   // The last assignment to a column counts.

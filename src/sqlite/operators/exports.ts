@@ -76,7 +76,7 @@ export async function* exportPartition(
       if (isLast) return;
     }
   } finally {
-    // A cursor that this does not reach ends when it has been idle.
+    // Page -1 closes the cursor. If this request is lost, the cursor ends after `idleMs`.
     await fetch(-1).catch(() => {});
   }
 }

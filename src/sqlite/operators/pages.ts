@@ -24,8 +24,8 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
     const { sql, timeoutMs, bytesMax, lastCount, label } = request;
     checkedReadStatement(sql);
     const job = { path: files.path, sql, timeoutMs, bytesMax, lastCount, label };
-    // A database that is being closed refuses its connection, and then waits for this read. So the
-    // job checks the connection, and ends early.
+    // Closing a database first marks its connection as failed, and then waits for this read. So the
+    // job polls the connection, and ends early.
     await log.reading(async () => {
       rows = await runJob(job, () => connection.check());
     });

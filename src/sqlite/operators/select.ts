@@ -1,6 +1,6 @@
 // Reads the tables of a service on the node that an operator asks. With several partitions, the
-// needed rows of all are copied into one database, so that sums, joins and limits mean what they
-// say. The partitions are read one after the other, each at a moment of its own.
+// needed rows of all are copied into one database, so that sums, joins and limits apply to all rows
+// together. The partitions are read one after the other, so they are not a consistent snapshot.
 
 import { isKommanderError } from '../../base/errors.ts';
 import {

@@ -59,7 +59,7 @@ export function shapeOf(version: Version, wanted: string): TableShape {
   });
 }
 
-/** The columns with which the table or one of its indexes is sorted first. */
+/** The leading column of each index of the table, partial indexes excepted. */
 function indexedColumns({ definitions }: Schema, table: Table, raw: Connection['raw']): unknown[] {
   for (const sql of definitions.values()) {
     if (!/^CREATE (?:UNIQUE )?INDEX/i.test(sql)) continue;

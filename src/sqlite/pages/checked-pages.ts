@@ -20,7 +20,7 @@ export const pageLimits = {
 
 /** A database's file that has all commits, and does not change while it is read. */
 export interface FrozenFile {
-  /** With which SQLite opens the file without its write-ahead log. */
+  /** The URI by which SQLite opens the file without its write-ahead log. */
   readonly uri: string;
   readonly descriptor: number;
   readonly byteCount: number;
@@ -67,7 +67,10 @@ export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array
   }
 }
 
-/** Only a database that can shrink has pointer maps, and so names its last root. */
+/**
+ * Whether this way of reading supports the file. It needs pointer maps, which only a database with
+ * auto-vacuum has. Its header then has the largest root page at offset 52.
+ */
 function isSuitable(header: Buffer, pageCount: number): boolean {
   return (
     usualFormat.equals(header.subarray(16, 24)) &&

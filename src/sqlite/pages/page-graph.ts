@@ -53,7 +53,7 @@ export class PageGraph {
   /** For the first page of a chain, the bytes in the chain. */
   readonly #chainBytes: Uint32Array;
   #unreferencedCount = 0;
-  /** Overflow pages that have passed, less those of the chains that have ended. */
+  /** The overflow pages seen so far that are not yet part of a completed chain. */
   #unchainedCount = 0;
 
   constructor(pageCount: number, read: PageReader) {
@@ -90,7 +90,7 @@ export class PageGraph {
       else if (kind === kinds.free) page.fill(0, this.#usedBytesOfFree(page, number));
       else if (kind !== kinds.none) overflows.push([page, number]);
     }
-    // These come last, because the cell of a chain is often a few pages after it.
+    // Overflow pages come last, because the cell that owns a chain is often a few pages after it.
     for (const [page, number] of overflows) {
       this.#unchainedCount += 1;
       const next = page.readUInt32BE(0);
@@ -184,7 +184,7 @@ export class PageGraph {
     const kind = this.#kinds[number];
     requireRule(kind === kinds.root || kind === kinds.child, 'a cell is in a tree');
     requireRule(this.#stages[number] !== stages.unreferenced, 'every page has a use');
-    // This ends, because a page is referred to only after its parent.
+    // This loop terminates, because a page is referred to only after its parent.
     let [root, depth] = [number, 0];
     for (; this.#kinds[root] === kinds.child; depth++) root = this.#parents[root] as number;
     return {

@@ -75,7 +75,7 @@ class Readers {
       return await use(reader);
     } finally {
       const isSlow = systemClock.monotonicMs() - beganMs > readerLimits.briefMs;
-      // A caller who gives up early has not shown that the work is brief.
+      // An aborted call may have been quick only because it was aborted, so it keeps the flag.
       party.isSlow = isSlow || (party.isSlow && signal.aborted);
       if (reader?.isAlive === true) this.#keep(reader);
       else await reader?.end();
@@ -94,16 +94,16 @@ class Readers {
         details: { callsMax },
       });
     return new Promise((resolve, reject) => {
-      const begin = (): void => {
-        signal.removeEventListener('abort', leave);
+      const grantReader = (): void => {
+        signal.removeEventListener('abort', leaveQueue);
         resolve();
       };
-      const leave = (): void => {
-        waiting.delete(begin);
+      const leaveQueue = (): void => {
+        waiting.delete(grantReader);
         reject(signal.reason as Error);
       };
-      signal.addEventListener('abort', leave);
-      waiting.add(begin);
+      signal.addEventListener('abort', leaveQueue);
+      waiting.add(grantReader);
       this.#assignReaders();
     });
   }
@@ -120,14 +120,14 @@ class Readers {
           ([, { waiting, runningCount, isSlow }]) =>
             waiting.size > 0 && !(isLast && (isSlow || runningCount > 0)),
         ) ?? [];
-      const [begin] = party?.waiting ?? [];
-      if (name === undefined || party === undefined || begin === undefined) return;
-      party.waiting.delete(begin);
+      const [grantReader] = party?.waiting ?? [];
+      if (name === undefined || party === undefined || grantReader === undefined) return;
+      party.waiting.delete(grantReader);
       party.runningCount += 1;
       this.#runningCount += 1;
       this.#parties.delete(name);
       this.#parties.set(name, party);
-      begin();
+      grantReader();
     }
   }
 

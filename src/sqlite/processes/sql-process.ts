@@ -132,7 +132,7 @@ function started(program: string, residentBytesMax: number): ChildProcess {
   const limits = [process.pid, residentBytesMax].map(String);
   try {
     return spawn(process.execPath, ['--eval', program, ...limits], {
-      // It gets neither the secrets of the node, nor the options that load its tools.
+      // A minimal environment: without the node's secrets, and without NODE_OPTIONS.
       env: { LD_LIBRARY_PATH: process.env.LD_LIBRARY_PATH, ELECTRON_RUN_AS_NODE: '1' },
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       serialization: 'advanced',

@@ -82,19 +82,19 @@ function columnsOf(database: DatabaseSync, { name, wr }: Table, scope: ExportSco
   const all = database.prepare(columnsSql).all(name) as Column[];
   const shown = all.filter(({ hidden }) => scope.table !== undefined || hidden === 0);
   const columns = shown.map((column) => column.name);
-  const isAliased =
+  const hasRowidAlias =
     all.some(({ pk }) => pk) &&
     !database.prepare("SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk'").get(name);
   const rowid = ['_rowid_', 'rowid', 'oid'].find((each) =>
     all.every((column) => column.name.toLowerCase() !== each),
   );
-  const hasRowid = scope.hasRowids && !wr && !isAliased && name !== 'sqlite_sequence';
+  const hasRowid = scope.hasRowids && !wr && !hasRowidAlias && name !== 'sqlite_sequence';
   return hasRowid && rowid !== undefined ? [rowid, ...columns] : columns;
 }
 
 /**
- * A string comes as bytes after the letter of its type, or Node.js would cut it at a NUL, and
- * replace what is not UTF-8.
+ * Selects a string or blob as bytes, prefixed with `t` or `b`. Otherwise Node.js would cut a string
+ * at a NUL, and replace invalid UTF-8.
  */
 function exact(name: string): string {
   return `CASE typeof(${name}) WHEN 'text' THEN CAST('t' || ${name} AS BLOB)

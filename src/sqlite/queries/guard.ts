@@ -32,7 +32,7 @@ export const guardLimits = {
    */
   rowCountMin: 2_000,
   pauseMs: 100,
-  /** The rows that a statement counts as, however few it reads. */
+  /** Each statement adds this many to the row count, however few rows it reads. */
   statementRowCount: 20,
 };
 
@@ -52,9 +52,9 @@ interface Guarded {
   /** With ticks, unless it can have none. */
   readonly prepared: Prepared;
   /**
-   * Which part of the statement cannot be stopped: none, one pass over a table, the search in an
-   * index of a virtual table, or any part. The time of one pass does not depend on the values of
-   * parameters.
+   * The part of the statement that has no ticks, and so cannot be stopped: `none`; `pass` (one scan
+   * of a table, whose time does not depend on the parameters); `search` (a lookup in a virtual
+   * table's index); or `any` (the whole statement).
    */
   readonly gap: 'none' | 'pass' | 'search' | 'any';
   /** Whether its last run on the event loop was slow. */
@@ -123,7 +123,8 @@ export class Guard implements SelectRunner {
       const rows: object[] = [];
       let byteCount = 0;
       const found = configuredStatement(guarded.prepared, select).iterate(...select.values);
-      // The scope resets the statement even if the time limit of a brief attempt ends this loop.
+      // A hard time limit (`isBrief`) may terminate this loop without running `finally`.
+      // Registering the iterator with the scope makes sure that the statement is still reset.
       const scope = must(this.connection.scope, 'a statement runs within its query');
       scope.iterators ??= new Set();
       scope.iterators.add(found);
@@ -140,7 +141,7 @@ export class Guard implements SelectRunner {
     });
   }
 
-  /** Not a generator, which could not be closed once a brief attempt has been ended inside it. */
+  /** Not a generator: one that a hard time limit has terminated midway could not be closed. */
   iterate(select: Select): IterableIterator<object> {
     const guarded = this.#guardedOrStop(select);
     // The same statement may be used again while this one is under way.
@@ -161,7 +162,8 @@ export class Guard implements SelectRunner {
       next: () => {
         if (this.stop !== undefined) throw queryStoppedError;
         if (isDone) return end();
-        // A statement that has failed or ended would begin again.
+        // Set in advance: after a failure or the last row, another `next()` would restart the
+        // statement.
         isDone = true;
         const next = this.#timed(select, guarded, () => rows.next());
         if (next.done === true) return end();
@@ -299,7 +301,8 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
     if (sqliteCodeOf(error) === undefined) throw error;
     return unmodified;
   }
-  // The same loops in the same order give the same rows, in the same time.
+  // Use the rewritten statement only if its plan is unchanged: it then gives the same rows in the
+  // same order, and is as fast.
   if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return unmodified;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const ownGap = hasPass ? 'pass' : 'none';

@@ -27,7 +27,9 @@ export type Relation =
 
 export interface TickedSql {
   readonly sql: string;
-  /** One pass over a table has no tick, because SQLite would lose a shortcut by it. */
+  /**
+   * One scan of a table has no tick, because a tick would disable an optimisation (`isShortcut`).
+   */
   readonly hasShortcut: boolean;
   /** It reads a virtual table, which may do all its work before its first row. */
   readonly hasSearch: boolean;
@@ -183,7 +185,7 @@ function tickOf(draft: StatementDraft, { start, end }: Span): string | undefined
       // does every negative rowid.
       return `${alias}._rowid_ % ${stride} > 1 OR ${tickFunction}()`;
     case 'tableWithoutRowid':
-      // The column only puts the condition into the loop of its table.
+      // The column is named only so that SQLite tests the condition in this table's loop.
       return `${rowFunction}() OR ${alias}.${quoted(relation.keyColumn)}`;
     case 'view': {
       const body = name === start ? bodyOf(relation.definition) : undefined;

@@ -1,7 +1,7 @@
 // Runs a slow query that has moved off the event loop: its slow statements go to a reader (a child
 // process). A query is synchronous, so it is run again after each fetch of rows (`replay.ts`),
-// until it has its answer or shows that it cannot move. Meanwhile this tells the node how long the
-// query takes.
+// until it has its answer or turns out to need the event loop after all. Meanwhile, a slow query is
+// reported to the node.
 
 import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
@@ -27,8 +27,9 @@ export const queryLimits = {
    */
   runCountMax: 10_000,
   /**
-   * When a statement has taken this long, the query runs once more, to see whether it still wants
-   * those rows. By then even a time in whole seconds has changed.
+   * When a statement has taken this long, the query runs once more, to see whether it still asks
+   * for the same rows. A parameter that comes from the clock has changed by then, even if it is in
+   * whole seconds.
    */
   recheckMs: 1_000,
   /** After this time, a query is reported as slow although it has not ended. */
@@ -63,7 +64,8 @@ export class CannotMove extends Error {
   constructor(reason: Unmovable) {
     super('the query cannot move to a reader');
     this.reason = reason;
-    // Until a stack is read or replaced, it holds the objects of its calls, and so the kept rows.
+    // Until an error's stack is read or replaced, V8 retains its frames' objects, and so the kept
+    // rows.
     this.stack = this.message;
   }
 }
@@ -115,7 +117,7 @@ export class MovedQuery<Result> {
     throw new CannotMove('statements');
   }
 
-  /** The result counts only without a stop. @throws CannotMove */
+  /** `result` is valid only if `stop` is undefined. @throws CannotMove */
   #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
     const { clock, within } = this.#runner;
     const { session, run } = this.#start;
@@ -144,12 +146,15 @@ export class MovedQuery<Result> {
     return session.select(wanted, run.timeMs, (pieceBytes, earlierBytes) => {
       const keptBytes = this.#replay.byteCount;
       const statementBytes = earlierBytes + pieceBytes;
-      // On the event loop, an iterator would hold one row at a time.
+      // If the rows of an iterator are too large to keep, the query falls back to the event loop,
+      // where an iterator holds only one row at a time.
       const isIterated = wanted.rowCountMax > 1 && wanted.rowCountMax < Infinity;
       if (isIterated && !this.#mayKeep(keptBytes + statementBytes + pieceBytes))
         throw new CannotMove('rows');
       if (isIterated || statementBytes < memoryLimits.pieceBytes) return;
-      // The event loop would need the rows of this statement too, but not those that are kept.
+      // If this statement's rows do not fit even without the rows kept for replay, they would not
+      // fit on the event loop either, so the query fails. If only the kept rows are in the way, it
+      // falls back to the event loop.
       const shortage = memoryShortageOf(
         checkHeap,
         Math.max(0, pieceBytes + statementBytes - keptBytes),

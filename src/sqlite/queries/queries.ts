@@ -118,7 +118,7 @@ export class Queries {
     let lentReader: SqlProcess | undefined;
     const checkedRestMs = (): number => {
       file.check();
-      // A database that is being closed refuses its connection, and then waits for its readers.
+      // Closing a database marks its connection as failed and then waits for the readers, so check.
       call.database?.connection.check();
       call.moved?.reportIfDue();
       const restMs = job.limits.deadlineMs - clock.monotonicMs();
@@ -218,12 +218,15 @@ export class Queries {
       throw error;
     } finally {
       call.moved = undefined;
-      // Otherwise its run on the event loop is reported.
+      // A query that cannot move runs again on the event loop, and that run is reported instead.
       if (isMovable) moved.report(false);
     }
   }
 
-  /** Damage fails the replica, as it would have on its own connection. */
+  /**
+   * Maps an error from a reader to the caller's error. Damage also fails the replica, as it would
+   * if the replica's own connection had found it.
+   */
   #errorFor(job: QueryJob<unknown>, error: unknown): unknown {
     const { file } = this.#host;
     const database = file.found();

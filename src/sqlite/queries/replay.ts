@@ -38,7 +38,10 @@ export interface Stop {
    * loop.
    */
   readonly wanted: RowRequest | undefined;
-  /** An earlier run had another statement there, or other values. A further run would not help. */
+  /**
+   * An earlier run had another statement or other values at this position, so the query is not
+   * repeatable, and a further run would not help.
+   */
   readonly isInVain: boolean;
 }
 
@@ -57,14 +60,14 @@ type Answered = CachedStatement & Required<Pick<CachedStatement, 'rows'>>;
 export class Replay implements SelectRunner {
   /** Set once the present run is stopped. */
   stop: Stop | undefined;
-  /** An estimate for all rows that are kept. Invariant: the sum over `#known`. */
+  /** An estimate for all rows that are kept. Invariant: the sum over `#cached`. */
   byteCount = 0;
   /** The statement that has taken longest in a process. */
   slowest: { readonly sql: string; readonly elapsedMs: number } | undefined;
   readonly #guard: Guard;
   readonly #clock: Clock;
   /** By the order in which the query makes its statements. Invariant: it has no gap. */
-  readonly #known: CachedStatement[] = [];
+  readonly #cached: CachedStatement[] = [];
   /** In the same order, the number of rows to read ahead where `aheadCount` was too few. */
   readonly #aheadCounts = new Map<number, number>();
   /** The statements that were slow the last time, and are not tried on the event loop. */
@@ -100,29 +103,29 @@ export class Replay implements SelectRunner {
       connection.attempt(sql, () => {
         throw errorOf(thrown);
       });
-    const known =
+    const cached =
       'rows' in fetched
-        ? this.#knownOf(wanted, fetched.rows)
+        ? this.#cachedStatementOf(wanted, fetched.rows)
         : failure(wanted, fail(fetched.thrown));
-    this.#keep(stop.at, known);
+    this.#keep(stop.at, cached);
   }
 
   first(select: Select): object | undefined {
-    const known = this.#next(select, 1);
-    const [cells] = known.rows();
-    return cells && rowIn(known, cells);
+    const cached = this.#next(select, 1);
+    const [cells] = cached.rows();
+    return cells && rowIn(cached, cells);
   }
 
   all(select: Select): object[] {
-    const known = this.#next(select, Infinity);
-    return known.rows().map((cells) => rowIn(known, cells));
+    const cached = this.#next(select, Infinity);
+    return cached.rows().map((cells) => rowIn(cached, cells));
   }
 
   /** Not a generator, for the same reason as `Guard.iterate`. */
   iterate(select: Select): Iterator<object> {
     const at = this.#at;
     const rowCountMax = this.#aheadCounts.get(at) ?? aheadCount;
-    const known = this.#next(select, rowCountMax);
+    const cached = this.#next(select, rowCountMax);
     let givenCount = 0;
     const end = (): IteratorResult<object> => {
       givenCount = Infinity;
@@ -134,8 +137,8 @@ export class Replay implements SelectRunner {
         this.stop ??= { at, wanted: undefined, isInVain: false };
         throw queryStoppedError;
       }
-      const cells = known.rows()[givenCount++];
-      return cells === undefined ? end() : { value: rowIn(known, cells) };
+      const cells = cached.rows()[givenCount++];
+      return cells === undefined ? end() : { value: rowIn(cached, cells) };
     };
     return { next, return: end };
   }
@@ -144,16 +147,16 @@ export class Replay implements SelectRunner {
     if (this.stop !== undefined) throw queryStoppedError;
     const at = this.#at++;
     const wanted = { ...select, rowCountMax };
-    const known = this.#known[at];
-    const isSame = known !== undefined && isSameSelect(known.wanted, wanted);
-    if (isSame && known.wanted.rowCountMax === rowCountMax) {
-      if (known.rows !== undefined) return known as Answered;
+    const cached = this.#cached[at];
+    const isSame = cached !== undefined && isSameSelect(cached.wanted, wanted);
+    if (isSame && cached.wanted.rowCountMax === rowCountMax) {
+      if (cached.rows !== undefined) return cached as Answered;
       throw this.#stopAt({ at, wanted, isInVain: false });
     }
-    const tried = this.#tryOnEventLoop(wanted);
-    if (typeof tried === 'object') return this.#keep(at, tried);
-    const isInVain = known !== undefined && !isSame;
-    throw this.#stopAt({ at, wanted: tried === 'slow' ? wanted : undefined, isInVain });
+    const outcome = this.#tryOnEventLoop(wanted);
+    if (typeof outcome === 'object') return this.#keep(at, outcome);
+    const isInVain = cached !== undefined && !isSame;
+    throw this.#stopAt({ at, wanted: outcome === 'slow' ? wanted : undefined, isInVain });
   }
 
   #stopAt(stop: Stop): Error {
@@ -163,7 +166,10 @@ export class Replay implements SelectRunner {
     return queryStoppedError;
   }
 
-  /** Runs a statement here, unless it is slow, or the run is late before it begins. */
+  /**
+   * Runs a statement on the event loop. Returns `slow` if the statement needs a reader, and `late`
+   * if the run has used up its time budget before the statement begins.
+   */
   #tryOnEventLoop(wanted: RowRequest): Answered | 'slow' | 'late' {
     const guard = this.#guard;
     if (this.#isReplaying) {
@@ -175,7 +181,7 @@ export class Replay implements SelectRunner {
     }
     if (this.#slowSql.has(wanted.sql)) return 'slow';
     try {
-      return this.#knownOf(wanted, cellsOf(guard, { ...wanted, returnsArrays: true }));
+      return this.#cachedStatementOf(wanted, cellsOf(guard, { ...wanted, returnsArrays: true }));
     } catch (error) {
       if (guard.stop !== undefined) return guard.stop.select === undefined ? 'late' : 'slow';
       return failure(wanted, () => {
@@ -184,7 +190,7 @@ export class Replay implements SelectRunner {
     }
   }
 
-  #knownOf(wanted: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
+  #cachedStatementOf(wanted: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
     assert(rows.length <= wanted.rowCountMax, 'a statement gives no more rows than are wanted');
     const prepared = this.#guard.connection.prepared(wanted.sql, 'query');
     const rowOf = wanted.returnsArrays ? undefined : prepared.rowOf;
@@ -193,12 +199,12 @@ export class Replay implements SelectRunner {
     return { wanted, rows: () => rows, rowOf, byteCount };
   }
 
-  #keep<Kept extends CachedStatement>(at: number, known: Kept): Kept {
-    assert(at <= this.#known.length, 'the statements before a kept one are kept');
-    this.byteCount += known.byteCount - (this.#known[at]?.byteCount ?? 0);
-    assert(this.byteCount >= known.byteCount, 'the bytes of all kept rows are counted');
-    this.#known[at] = known;
-    return known;
+  #keep<Kept extends CachedStatement>(at: number, cached: Kept): Kept {
+    assert(at <= this.#cached.length, 'the statements before a kept one are kept');
+    this.byteCount += cached.byteCount - (this.#cached[at]?.byteCount ?? 0);
+    assert(this.byteCount >= cached.byteCount, 'the bytes of all kept rows are counted');
+    this.#cached[at] = cached;
+    return cached;
   }
 }
 

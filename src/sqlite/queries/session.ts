@@ -31,7 +31,7 @@ const sessionLimits = {
 /** The interval for polling a condition that has no event. */
 const pauseMs = 5;
 
-/** Some rows of a statement. They stay outside the heap until it is known to have space. */
+/** Some rows of a statement. They stay serialized until the heap is known to have space. */
 type Piece = Pick<Fetched, 'elapsedMs' | 'cpuMs'> &
   (
     | { readonly serialized: Uint8Array; readonly byteCount: number; readonly isLast: boolean }
@@ -118,7 +118,7 @@ export class Session {
   async end(): Promise<void> {
     this.connection.close();
     const reader = this.#reader;
-    // Nothing else interrupts a statement.
+    // A running statement can be interrupted only by killing its process.
     if (this.#isSelecting) return await reader.end();
     const timer = systemClock.setTimer(sessionLimits.closeMs, () => void reader.end());
     await reader.ask({ step: 'close' }).catch(() => reader.end());
@@ -156,8 +156,9 @@ export class Session {
 }
 
 /**
- * The write-ahead log begins again only while nobody reads an older state. So once it is long, a
- * new session waits until the others have ended, and for a checkpoint.
+ * Prevents checkpoint starvation. SQLite can reset the write-ahead log only while nobody reads an
+ * older state, so overlapping sessions would let it grow without bound. Once it is long, a new
+ * session therefore waits for the others to end, and then for a checkpoint.
  */
 export async function awaitGap(
   { files, log }: OpenDatabase,
