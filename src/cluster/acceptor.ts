@@ -25,8 +25,8 @@ export interface AcceptorState {
 }
 
 /**
- * How many nodes must agree. Two such quorums share a node if fewer than twice `expectedCount`
- * nodes exist, or if both proposers know of all nodes.
+ * How many nodes must agree. Paxos needs any two quorums to overlap. They do if fewer than twice
+ * `expectedCount` nodes exist, or if both proposers know of all nodes.
  */
 export function foundingQuorum(nodes: {
   readonly expectedCount: number;

@@ -1,7 +1,7 @@
 // Plans the moves of the balancer; pure functions. Moves that a rule requires come first. Every
 // other move lowers one of four sums of squares over the nodes, and raises no earlier one of them:
-// load of replicas, number of replicas, load of leaders, number of leaders. So plans come to an end
-// and never return to a layout (docs/internals/cluster.md#the-balancer).
+// load of replicas, number of replicas, load of leaders, number of leaders. So planning terminates
+// and never cycles (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import {
@@ -62,8 +62,8 @@ export function planBalance(layout: Layout, countMax: number): Move[] {
       evenOut(draft, 'leader', [...draft.movable]);
     if (move === undefined) break;
     moves.push(move);
-    count(draft, move.partition, -1);
-    count(draft, afterMove(move), 1);
+    tallyPartition(draft, move.partition, -1);
+    tallyPartition(draft, afterMove(move), 1);
   }
   return moves;
 }
@@ -81,15 +81,16 @@ function draftOf({ nodes, partitions }: Layout): LayoutDraft {
       leader: { load: new Map(), number: new Map() },
     },
   };
-  // Unfinished moves first, so that only one copy is under way.
-  const urgent = partitions.toSorted(
+  // Partitions with learners (unfinished moves) come first, so that only one replica is being
+  // copied at a time.
+  const byUrgency = partitions.toSorted(
     (a, b) => b.learners.length - a.learners.length || b.heat - a.heat,
   );
-  for (const partition of urgent) count(draft, partition, 1);
+  for (const partition of byUrgency) tallyPartition(draft, partition, 1);
   return draft;
 }
 
-function count(
+function tallyPartition(
   { tallies, movable, unchecked }: LayoutDraft,
   partition: LedPartition,
   sign: 1 | -1,
@@ -169,15 +170,16 @@ function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move 
   const { voters, learners, factor, labels } = partition;
   const shape = `${voters} ${learners} ${factor} ${labels}`;
   if (draft.sound.has(shape)) return undefined;
-  const ofVoters = voterRepair(draft, partition);
-  if (ofVoters !== undefined) return replicaMove(draft, partition, ofVoters);
-  const ofLearners = learnerRepair(draft, partition);
-  if (ofLearners === undefined) {
+  const voterChange = voterRepair(draft, partition);
+  if (voterChange !== undefined) return replicaMove(draft, partition, voterChange);
+  const learnerChange = learnerRepair(draft, partition);
+  if (learnerChange === undefined) {
     draft.sound.add(shape);
     return undefined;
   }
-  const begun = draft.nodes.filter(({ nodeId }) => nodeId === ofLearners.from);
-  return evenOut(draft, 'replica', [partition], begun) ?? replicaMove(draft, partition, ofLearners);
+  // Before giving up an unfinished move, check whether finishing it would improve the balance.
+  const unfinishedTargets = draft.nodes.filter(({ nodeId }) => nodeId === learnerChange.from);
+  return evenOut(draft, 'replica', [partition], unfinishedTargets) ?? replicaMove(draft, partition, learnerChange);
 }
 
 function replicaMove(draft: LayoutDraft, partition: LedPartition, change: Repair): Move {
@@ -244,7 +246,7 @@ function bestMoveFor(
   return { ...replicaMove(draft, partition, change), cause: measure };
 }
 
-/** Whether no rule would undo the move. */
+/** Whether the move obeys the placement rules, so that no required move would undo it. */
 function isAllowed(
   { nodes }: LayoutDraft,
   { kind, from, to }: Imbalance,

@@ -83,7 +83,7 @@ export function nextBuilds(
   const isNumbering = command.kind === 'numberBuild';
   const next = isNumbering
     ? withNumberedBuild(history, command.proposal)
-    : cancelling(history, command);
+    : withCancelledTimers(history, command);
   if (typeof next !== 'object') return next;
   const { numberedCount = 0, histories = [] } = builds ? withoutHistoryOf(builds, space) : {};
   return { numberedCount: numberedCount + Number(isNumbering), histories: [...histories, next] };
@@ -99,7 +99,7 @@ function withNumberedBuild(
   const last = history.versions.at(-1);
   if (after !== (last?.number ?? 0) || (last !== undefined && proposed.number !== after + 1))
     return `another build has become version ${last?.number ?? 0} meanwhile`;
-  // A map keeps the place of a name that it has already.
+  // A changed migration keeps its position, because a `Map` keeps the order of first insertion.
   const all = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
   if (all.size !== proposed.migrationCount || proposed.since > proposed.number)
     return `version ${proposed.number} does not fit the versions before it`;
@@ -109,15 +109,16 @@ function withNumberedBuild(
     return `a partition is ${versions.length} versions behind; let it switch first`;
   if (all.size > historyLimits.migrationsMax)
     return `a service can have ${historyLimits.migrationsMax} migrations`;
-  // An operator may have added a command since the proposal was made.
+  // Since the proposal was made, an operator may have asked to cancel the timers of another
+  // command. That request must stay pending.
   const { build, commands: wanted = [] } = history.cancelling ?? {};
-  const isOpen =
+  const hasPendingCancellation =
     build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
-  const kept = isOpen || proposed.isFirst ? history.cancelling : undefined;
+  const kept = hasPendingCancellation || proposed.isFirst ? history.cancelling : undefined;
   return { ...history, versions, migrations: [...all.values()], cancelling: kept };
 }
 
-function cancelling(
+function withCancelledTimers(
   history: BuildHistory,
   { build, command }: { readonly build: string; readonly command: string },
 ): BuildHistory | string | undefined {

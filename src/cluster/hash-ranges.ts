@@ -16,7 +16,9 @@ export const hashEnd = 0x1_0000_0000;
 /** The highest number of partitions in a map. */
 export const partitionCountMax = 65_535;
 
-/** The spaces of removed machines count too, because no space is used twice. */
+/**
+ * The most hash spaces in a map. Those of removed state machines count too, because none is reused.
+ */
 export const spaceCountMax = 1_024;
 
 export const partitionIdMax = 0x7fff_ffff;

@@ -8,7 +8,7 @@ import { type MemberRole, membersRefused } from './member-plan.ts';
 import { hasReachableMajority, isAvailable, lowestRanked, type PlacedNode } from './placement.ts';
 
 /**
- * Gives the learners of partition 0 the role of a voter on their host.
+ * Treats a learner of partition 0 as a voter of the cluster if another node on its host votes.
  *
  * @param voters those of partition 0, and the nodes that are about to vote there
  */
@@ -21,8 +21,9 @@ export function withHostRoles(nodes: readonly PlacedNode[], voters: readonly Sit
 }
 
 /**
- * Translates changed roles in the whole cluster into roles in partition 0. A new voter on a host
- * that has one becomes a learner, and a voter that goes passes its vote on within its host.
+ * Translates changed roles in the whole cluster into roles in partition 0. A new voter becomes a
+ * learner if its host already has a voter. A voter that leaves passes its vote to another node on
+ * its host.
  *
  * @param nodes with their roles before the change
  * @throws MEMBERSHIP_REFUSED a learner is wanted on a host that keeps its vote

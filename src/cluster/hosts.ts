@@ -14,8 +14,8 @@ export interface Site {
 const prefix = 'host=';
 
 /**
- * Voters that share a host lose their votes without substitutes only while so many remain. A host
- * name that was copied to all hosts by mistake must not leave one copy of the data.
+ * Voters that share a host are demoted without replacement only down to this number of voters. A
+ * host name that was copied to all hosts by mistake must not leave one copy of the data.
  */
 export const keptVotersMin = 3;
 
@@ -29,7 +29,8 @@ export function hostOf({ labels }: Site): string | undefined {
 
 /**
  * Those of `others` that are on the node's host, without the node. A node without a host shares
- * none. Hosts lie within zones; otherwise the two rules could undo each other's moves.
+ * none. Nodes in different zones never count as one host; otherwise spreading over hosts and
+ * spreading over zones could undo each other's moves.
  */
 export function siblingsOf<Other extends Site>(node: Site, others: readonly Other[]): Other[] {
   const host = hostOf(node);

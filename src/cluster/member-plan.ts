@@ -76,8 +76,8 @@ export interface MemberWishes {
 }
 
 /**
- * The steps of one partition: add learners, promote the connected ones, promote the rest, remove
- * the last old voter. Each move within a host is one more.
+ * The most steps that one partition needs: add learners, promote the connected ones, promote the
+ * rest, remove the last old voter. Each move within a host is one more.
  */
 const partitionStepsMax = 4;
 
@@ -215,7 +215,8 @@ function wantedMembers(
   const losesWorkingVoter =
     members.voters.length < voters.length &&
     voters.some((nodeId) => isReachable(nodeId) && !members.voters.includes(nodeId));
-  // The caller relies on the voters that are being readmitted, so they get their votes back first.
+  // Before a reachable voter is dropped, the voters that are being readmitted get their votes back,
+  // because the caller counts on them.
   const awaited = losesWorkingVoter ? returning.filter((nodeId) => !wanted.has(nodeId)) : noNodes;
   if (members.voters.length > 0) return lastingMembers({ ...members, returning: awaited });
   throw membersRefused(

@@ -36,7 +36,7 @@ export interface FirstReplicas {
 
 /** How the log of a partition begins. */
 export type Origin =
-  /** Empty, with the first members of the cluster, from the bootstrap record. */
+  /** Empty, with the initial members of the cluster, from the bootstrap record. */
   | { readonly kind: 'genesis' }
   /** Empty, with these members. */
   | ({ readonly kind: 'created' } & FirstReplicas)
@@ -85,6 +85,7 @@ export interface PartitionMap {
   /** The last partitions that were merged into others. */
   readonly mergedIds: readonly PartitionId[];
   readonly policy: Policy;
+  /** The zones and labels that the nodes last reported. */
   readonly sites: readonly Site[];
   /**
    * The names of the state machines, by the number of their hash space (each machine has its own

@@ -65,7 +65,10 @@ function ineligibilityOf(node: PlacedNode, { labels }: PlacedPartition): string 
   return node.role === 'voter' ? undefined : `${nodeId} does not vote in partition 0`;
 }
 
-/** Adds or removes one learner. Voters of partition 0 are learners elsewhere only in a move. */
+/**
+ * Adds or removes one learner. A voter of partition 0 should be a learner of another partition only
+ * while a replica moves to it.
+ */
 export function learnerRepair({ nodes }: Nodes, partition: PlacedPartition): Repair | undefined {
   for (const node of nodes) {
     const { nodeId } = node;

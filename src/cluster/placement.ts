@@ -9,13 +9,13 @@ import { keptVotersMin, onePerHost, siblingsOf } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
 import type { Placement, Policy } from './partition-map.ts';
 
-/** `joining`: also during a readmission. */
+/** A node is also `joining` during its readmission (a return with an empty disk). */
 export const nodeStates = ['healthy', 'slow', 'unreachable', 'joining', 'leaving'] as const;
 
 export interface PlacedNode extends Site {
   /**
-   * The role of the node's host in partition 0. The voters share the votes of the other partitions,
-   * and the learners follow all partitions.
+   * The role of the node's host in partition 0. The voters of the other partitions are chosen among
+   * the nodes with the role `voter`. A `learner` replicates all partitions.
    */
   readonly role: MemberRole;
   readonly state: (typeof nodeStates)[number];
@@ -189,7 +189,8 @@ export function placedRoles(
   for (const node of present.nodes) {
     const role = wanted.get(node.nodeId);
     if (role === undefined || voters.includes(node.nodeId)) continue;
-    // If such a node is a learner of this partition, a move or a merge is under way.
+    // The node's role in the cluster is unchanged. If it is a learner of this partition, a move or
+    // a merge is under way, which must not be disturbed.
     if (role === 'voter' && node.role === 'voter') continue;
     const hostHasLearner = siblingsOf(node, present.nodes).some(
       ({ nodeId }) => (roles.get(nodeId) ?? roleIn(partition, nodeId)) === 'learner',

@@ -27,7 +27,10 @@ export interface RosterMember {
   readonly endpoint: Endpoint | undefined;
   /** When the node announced this endpoint; 0 for its first one. */
   readonly movedAt: Timestamp;
-  /** The nonce of its data directory; undefined for a listed member never readmitted. */
+  /**
+   * The nonce of its data directory; undefined for an initial member from the option `members` that
+   * was never readmitted.
+   */
   readonly nonce: string | undefined;
   readonly phase: MemberPhase;
   /** The version of the roster in which that phase began. */
@@ -35,7 +38,9 @@ export interface RosterMember {
 }
 
 export interface Roster {
-  /** 0 while the roster lists the first members in the form that the first release can read. */
+  /**
+   * 0 while the roster lists only the initial members, in the format that every release can read.
+   */
   readonly version: number;
   /** The highest replica id of a removed node, or 0. Nodes that join get higher ids. */
   readonly removedIdMax: ReplicaId;

@@ -77,7 +77,8 @@ export function readmitted(state: SystemState, readmission: Readmission): System
     const isNext = member.nodeId === nodeId && nextReplicaId(member.replicaId) === replicaId;
     return isNext ? { ...member, replicaId, nonce } : member;
   });
-  // Earlier releases apply readmissions too, and all replicas must come to the same state.
+  // Roster version 0 stays 0: releases without roster versions apply readmissions too, and all
+  // replicas must reach the same state.
   return { ...state, version: state.version === 0 ? 0 : state.version + 1, members };
 }
 

@@ -21,14 +21,17 @@ import type { StartOptions } from './options.ts';
 interface Evaluation {
   readonly options: StartOptions;
   readonly onOpen: ((node: KommanderNode) => void) | undefined;
-  /** Of the evaluation's own copy of the package, to which its machines belong. */
+  /**
+   * The `openNode` of the copy of this package that the evaluation loaded, since its machines
+   * belong to that copy.
+   */
   readonly openNode: (options: StartOptions) => Promise<KommanderNode>;
 }
 
 /** Milliseconds for which a reload waits for the calls that are under way. */
 const drainMsMax = 5_000;
 
-/** The slot of the evaluation's directory, which knows the evaluation from now on. */
+/** Finds or creates the slot for the evaluation's directory, and offers it the evaluation. */
 export function slotFor(given: Omit<Evaluation, 'openNode'>): NodeSlot {
   const slots = sharedValue('nodeSlots', new Map<string, NodeSlot>());
   const evaluation = { ...given, openNode };
@@ -77,8 +80,8 @@ export class NodeSlot {
 
   /**
    * Closes the node if `next` gives its machines another directory. Otherwise its live queries
-   * would look current permanently. Its handles fail and do not follow, because a call that was
-   * meant for one directory must never reach another.
+   * would go stale unnoticed. Its handles then fail instead of switching to the new node, because a
+   * call that was meant for one directory must never reach another.
    */
   giveWayTo(next: StartOptions): Promise<void> | undefined {
     const { options } = this.#latestEvaluation;
@@ -109,10 +112,10 @@ export class NodeSlot {
       return Promise.reject(new KommanderError(`the node was closed${why}`, details));
     }
     if (this.#current?.of === this.#latestEvaluation) return this.#current.node;
-    // The failure of the earlier node to close shows in the opening of the next, if it matters.
+    // Ignore a failed close: if it matters, opening the next node fails too.
     void this.#retire().catch(() => {});
     const of = this.#latestEvaluation;
-    const present = { of, node: this.#released.then(() => opened(of)) };
+    const present = { of, node: this.#released.then(() => openEvaluation(of)) };
     this.#current = present;
     present.node.catch(() => {
       if (this.#current === present) this.#current = undefined;
@@ -120,7 +123,7 @@ export class NodeSlot {
     return present.node;
   }
 
-  /** Makes a call, which a reload lets end first. */
+  /** Runs a call on the node. A reload waits for it, up to `drainMsMax`. */
   use<Result>(call: (node: KommanderNode) => Promise<Result>): Promise<Result> {
     const result = this.open().then(call);
     const calls = this.#calls.add(result);
@@ -162,12 +165,15 @@ function isSameNode(one: StartOptions, other: StartOptions): boolean {
   return one.nodeId === other.nodeId && namesIn(one) !== '' && namesIn(one) === namesIn(other);
 }
 
-/** The option by which other nodes, or a restore, may run this node's log with their own code. */
+/**
+ * Names an option that rules out hot reload, because with it other nodes, or a restore, may replay
+ * this node's log with different code.
+ */
 function optionPreventingReload(options: StartOptions): string | undefined {
   return (['nodeId', 'listen', 'backup'] as const).find((name) => options[name] !== undefined);
 }
 
-async function opened({ options, onOpen, openNode }: Evaluation): Promise<KommanderNode> {
+async function openEvaluation({ options, onOpen, openNode }: Evaluation): Promise<KommanderNode> {
   const advice = adviceInBuild();
   if (advice !== undefined)
     throw usageError(

@@ -12,7 +12,9 @@ import type { ServiceMethods } from '../node/shared/api/service.ts';
 import { type NodeSlot, slotFor } from './node-slots.ts';
 import { directoryOptionTable, type StartOptions } from './options.ts';
 
-/** The result of `sharedNode`. All that it gives stays valid across hot reloads. */
+/**
+ * The result of `sharedNode`. Its service handles and HTTP handlers stay valid across hot reloads.
+ */
 export interface SharedNode extends ServiceMethods {
   /** The handlers of the option `http`. They reject if the node cannot be opened. */
   readonly http: Pick<NodeHttp, 'fetch' | 'handler'>;
@@ -85,25 +87,25 @@ function handleOf(slot: NodeSlot, machine: AnyService): object {
     };
     const call: Call = (...given) => slot.use((node) => methodIn(node)(...given));
     const attempt: Call = (...given) => slot.use((node) => methodIn(node).attempt(...given));
-    const live: Method['live'] = (...given) => answersOf(slot, methodIn, given);
+    const live: Method['live'] = (...given) => liveAcrossReloads(slot, methodIn, given);
     return [name, Object.assign(call, { attempt }, Object.hasOwn(queries, name) && { live })];
   });
   return Object.freeze(Object.fromEntries(methods) as object);
 }
 
 /** A live query that continues with the next node after a reload. */
-function answersOf(
+function liveAcrossReloads(
   slot: NodeSlot,
   methodIn: MethodIn,
   given: unknown[],
 ): AsyncGenerator<unknown, void> {
-  let present: AsyncGenerator<unknown, void> | undefined;
-  let isLeft = false;
+  let currentQuery: AsyncGenerator<unknown, void> | undefined;
+  let isCancelled = false;
   async function* follow(): AsyncGenerator<unknown, void> {
-    for (let node = await slot.open(); !isLeft; ) {
+    for (let node = await slot.open(); !isCancelled; ) {
       try {
-        present = methodIn(node).live(...given);
-        return yield* present;
+        currentQuery = methodIn(node).live(...given);
+        return yield* currentQuery;
       } catch (error) {
         const next = isKommanderError(error, 'NODE_CLOSED') ? await slot.open() : node;
         if (next === node) throw error;
@@ -115,8 +117,8 @@ function answersOf(
   const finish = answers.return.bind(answers);
   // By itself, `return` would wait for the next answer, which may never come.
   answers.return = async (value) => {
-    isLeft = true;
-    await present?.return();
+    isCancelled = true;
+    await currentQuery?.return();
     return finish(value);
   };
   return answers;

@@ -15,11 +15,11 @@ export interface BuildHistory {
   readonly cancelling: { readonly build: string; readonly commands: readonly string[] } | undefined;
 }
 
-/** What the number of a version means. It never changes. */
+/** One version of a service: its number, and the build that it stands for. It never changes. */
 export interface NumberedBuild {
   readonly number: number;
   readonly build: string;
-  /** No partition was in an earlier version when this one got its number. */
+  /** A lower bound on the versions that partitions were in when this version got its number. */
   readonly since: number;
   /** How many of the history's migrations a state in this version has had. */
   readonly migrationCount: number;
@@ -27,7 +27,10 @@ export interface NumberedBuild {
   readonly keys: readonly { readonly table: string; readonly column: string }[];
   /** The switch to this version cancels the timers of these commands. */
   readonly cancelled: readonly string[];
-  /** The cluster may have run this code before it was frozen, so its states do not name it. */
+  /**
+   * The cluster may have run this code before it was bundled as a build, so stored states do not
+   * record the build.
+   */
   readonly isFirst: boolean;
 }
 
@@ -37,7 +40,10 @@ export interface KnownMigration {
   readonly hash: string;
   /** Whether a build that lacks it may work on the state. */
   readonly isReversible: boolean;
-  /** Present once the build of a version has lacked the file, which still defines its tables. */
+  /**
+   * The file's SQL. Stored only once some version's build lacks the file, because the SQL is still
+   * needed to define its tables.
+   */
   readonly sql: string | undefined;
 }
 
@@ -81,7 +87,7 @@ export interface OfferedBuild {
  * The part of an `Agenda` (what a machine reports to its node) that only a service with builds has.
  */
 export interface BuildFacts extends OfferedBuild {
-  /** The problem lasts whatever else happens in the cluster, so the node must not start. */
+  /** `problem` is permanent, so the node must not start. */
   readonly isRefused: boolean;
   /** Present if the newest version has no number yet, and this node can describe it. */
   readonly proposal: BuildProposal | undefined;

@@ -30,7 +30,7 @@ export interface DiscoveryContext {
 /** Finds the endpoints of other nodes. It does not decide who is a member: the cluster does. */
 export interface Discovery {
   /**
-   * A fixed list of all nodes with their ids. The list names the first members when the option
+   * A fixed list of all nodes with their ids. The list names the initial members when the option
    * `members` does not. A discovery that searches for nodes has no such list.
    */
   readonly fixedNodes?: Readonly<Record<NodeId, Endpoint>>;

@@ -19,8 +19,8 @@ export interface MemoryReading {
 /** What the node knows and the gauge does not. */
 export interface MemoryNeeds {
   /**
-   * Heap that the state machines may need at once beyond what they hold; in a restore, what they
-   * are about to allocate.
+   * Heap headroom that the state machines may suddenly need beyond their current use; in a restore,
+   * what they are about to allocate.
    */
   readonly spareHeapBytes: number;
   /** A limit of the resident memory that the application has set. */

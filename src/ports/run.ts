@@ -54,7 +54,7 @@ export interface RunPayload {
 }
 
 /**
- * Writes payloads as the body of one run. `encodeRuns` fills in the header once the core has
+ * Writes payloads as the body of one run. `encodeRuns` fills in the header once the Raft core has
  * assigned index and term.
  *
  * @param bytes exactly as long as the run, with zeros in place of the header
@@ -116,7 +116,7 @@ export function encodeRuns(entries: readonly Entry[]): Uint8Array[] {
  * @throws MalformedBytesError wrong version, length or checksum
  */
 export function decodeRun(input: Uint8Array): Entry[] {
-  // Each payload becomes a view, which a `Buffer` makes at half the speed.
+  // Convert a `Buffer` to a plain `Uint8Array`, which creates the payloads' views twice as fast.
   const bytes =
     input.constructor === Uint8Array
       ? input

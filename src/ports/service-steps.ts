@@ -5,7 +5,7 @@
 import { type Codec, decode, list, variant, versioned, whole } from '../base/codec.ts';
 import type { BuildFacts } from './builds.ts';
 
-/** What a replica's state and this node's code ask of the partition's leader. */
+/** What a service's state machine reports to its node: its versions, features and next timer. */
 export interface Agenda {
   /** The version of the state; 0 until an entry has chosen one. */
   readonly version: number;
@@ -39,10 +39,11 @@ export interface Agenda {
   readonly hasName?: boolean;
   /** Only a service of `defineMachine` has it, once rows have been imported. */
   readonly hasImports?: boolean;
-  /** Likewise, once imported rows have referred to each other. */
+  /** Like `hasImports`, once imported rows have referred to each other. */
   readonly hasImportCycles?: boolean;
   /**
-   * Only the service of the workflows has it. Its version 2 prevents a downgrade to generation 7.
+   * Marks the built-in workflow service. Once that is in version 2, the cluster cannot be
+   * downgraded to a release of generation 7.
    */
   readonly isWorkflows?: boolean;
   /**
@@ -50,8 +51,8 @@ export interface Agenda {
    */
   readonly dueMs: number | undefined;
   /**
-   * If the leader's time is before this, it has been set back, and `dueMs` is too late. The state
-   * learns of that only from an entry.
+   * If the leader's time is before this, its clock has been set back, and `dueMs` is too late. The
+   * state learns of the correction only from a new entry.
    */
   readonly correctedBeforeMs: number;
   /** Only a service of `defineMachine` has it, if it may have events. */
@@ -74,8 +75,9 @@ export interface Agenda {
 export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 
 /**
- * A journal (the events that a partition keeps for subscribers) has the rules of earlier releases
- * until the leader upgrades it, when that is `wanted`.
+ * The stages of a journal (the events that a partition keeps for subscribers). `earlier`: it
+ * follows the rules of earlier releases. `wanted`: it still does, and the leader should upgrade it.
+ * `upgraded`: it follows the current rules.
  */
 export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
@@ -89,15 +91,15 @@ export type ServiceStep =
   | { readonly kind: 'begin'; readonly version: number };
 
 /**
- * The step `journal` is `begin`, and also upgrades the journal. Releases of generation 6 stop at
- * it.
+ * The step `journal` is `begin`, and also upgrades the journal. A replica on a release of
+ * generation 6 does not know this step, and stops at it.
  */
 export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
 
 /** The most `codeIds` that an agenda has. */
 export const codeIdsMax = 16;
 
-/** All timers that one entry fires. */
+/** The most timers that `fireExcept` can skip: as many as one entry fires. */
 export const timersSkippedMax = 256;
 
 /** No leader appends `fireExcept`: a `fire` becomes one when some of its timers are skipped. */

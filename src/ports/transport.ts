@@ -111,7 +111,7 @@ export interface ProposeResponseItem {
 }
 
 /**
- * Identifies the data directory of a member. A first member durably accepts the bootstrap record
+ * Identifies the data directory of a member. An initial member durably accepts the bootstrap record
  * with this identity, and a readmission replaces the identity. `nonce` is random for every new
  * directory.
  */
@@ -152,7 +152,7 @@ export interface GenesisItem {
   readonly kind: 'genesis';
   /** Hash of the bootstrap record that the sender has durably accepted. */
   readonly recordHash: string;
-  /** The sender knows that all first members accepted. */
+  /** The sender knows that all initial members have accepted the bootstrap record. */
   readonly complete: boolean;
   /** The acceptances that the sender knows, including its own. */
   readonly acceptances: readonly GenesisAcceptance[];
@@ -166,10 +166,11 @@ export interface GenesisItem {
    * The newest committed membership that the sender knows, encoded. Older versions do not send it.
    */
   readonly roster?: Uint8Array | undefined;
-  /** The sender does not know whether the receiver has that membership. */
+  /** Asks for gossip in return: the sender does not know whether the receiver is up to date. */
   readonly wantsAnswer?: boolean | undefined;
   /**
-   * The version of the sender's partition map. Versions that do not send it take no calls either.
+   * The version of the sender's partition map. Releases that omit it do not accept `CallItem`
+   * either.
    */
   readonly mapVersion?: number | undefined;
   /**
@@ -366,8 +367,8 @@ export interface Transport {
    */
   failureOf?(peer: NodeId): string | undefined;
   /**
-   * For `explain`: the certificate that this node shows, if peers check when it ends (wall clock).
-   * If one of its signers ends sooner, that one.
+   * For `explain`: the certificate that this node shows, if peers check its expiry (wall clock). If
+   * a certificate in its chain expires sooner, that one is returned.
    */
   certificate?(): { readonly file: string; readonly endsAtMs: number } | undefined;
   /** For the transports of the library alone. */

@@ -54,8 +54,9 @@ export function isCampaignDue(state: RaftState): boolean {
 }
 
 /**
- * The ticks without a leader after which this replica campaigns. A pre-vote disturbs nobody, so an
- * unanswered one is repeated at the configured pace: a quorum that returns is soon found.
+ * The ticks without a leader after which this replica campaigns. A pre-candidate ignores
+ * `electionScale`: pre-votes disturb nobody, and retrying them at the configured pace soon finds a
+ * quorum that has returned.
  */
 export function campaignTicks({ role, randomizedElectionTicks, electionScale }: RaftState): number {
   return randomizedElectionTicks * (role === Role.preCandidate ? 1 : electionScale);
@@ -79,7 +80,7 @@ export function tickLeader(state: RaftState): void {
   }
   if (state.heartbeatElapsed >= config.heartbeatTicks) {
     state.heartbeatElapsed = 0;
-    // An earlier attempt may have been dropped during a leadership transfer.
+    // Retry leaving a joint configuration: the proposal is dropped during a leadership transfer.
     tryAutoLeave(state);
     beginLeaseRound(state);
     sendHeartbeats(state);
@@ -308,7 +309,7 @@ function becomeCandidate(state: RaftState): void {
 
 /**
  * Becomes leader, without an election, of the term of a seeded log: one that starts from a snapshot
- * which all first members share (docs/internals/raft.md#differences-from-the-paper).
+ * which all initial members share (docs/internals/raft.md#differences-from-the-paper).
  */
 export function leadSeededTerm(state: RaftState): void {
   if (!isPromotable(state)) return;

@@ -1,4 +1,4 @@
-// Records the last inputs of a core, always, for the crash report of a replica that breaks an
+// Always records the last inputs of a Raft core, for the crash report of a replica that breaks an
 // invariant. Every message passes through here. So frequent inputs are written as a few 32-bit
 // words, relative to the start of their segment, without any allocation. Rare inputs, and those
 // that do not fit, are kept as objects next to the words. There are two segments, each of which
@@ -114,8 +114,8 @@ export interface Recording {
 /** Words of an input without its entries. */
 const inputWordsMax = 8;
 /**
- * The most that V8 keeps inside its heap, where it is cheap. The segment of a busy partition soon
- * grows to its full size.
+ * The initial array size: the largest typed array that V8 allocates cheaply, on its heap. The
+ * segment of a busy partition soon grows to its full size.
  */
 const firstWords = 16;
 const growthFactor = 8;

@@ -229,8 +229,8 @@ export function stepDown(raft: Raft): void {
 }
 
 /**
- * A granted vote is durable and is sent now: the election timeout starts again, so that the
- * candidate has time to win.
+ * Called when a granted vote has become durable and is sent. Restarts the election timeout, so that
+ * the candidate has time to win.
  */
 export function restartElectionTimer(raft: Raft): void {
   recordInput(raft, { kind: 'restartElectionTimer' });
@@ -273,7 +273,10 @@ export function readIndex(raft: Raft, context: number): 'pending' | 'dropped' {
   return isTaken ? 'pending' : 'dropped';
 }
 
-/** The node's timer stood still, so ticks did not measure the time and a lease may be over. */
+/**
+ * Ends the lease after the node's timer has stalled: the ticks undercounted the time, so it may
+ * have expired.
+ */
 export function expireLease(raft: Raft): void {
   recordInput(raft, { kind: 'expireLease' });
   endLease(raft.reads);
@@ -342,7 +345,7 @@ export function offerSnapshot(raft: Raft, peer: ReplicaId): void {
 }
 
 /**
- * Starts an empty log from the state that all first members of its group share. A vote of a later
+ * Starts an empty log from the state that all initial members of its group share. A vote of a later
  * term is kept.
  */
 export function seedLog(raft: Raft, snapshot: Snapshot): void {

@@ -88,7 +88,7 @@ function readCycle(reader: Reader): RecordedCycle {
   const steps: RecordedStep[] = [];
   do {
     if (peek(reader) === Code.term) {
-      // The message that needed it may be in the next segment.
+      // A change of term is read on its own, because its message may be in the next segment.
       next(reader);
       reader.term = nextTerm(reader);
     } else {

@@ -212,7 +212,8 @@ function handleAcknowledgement(
   message: AppendEntriesResponse,
 ): void {
   const hasMatchAdvanced = tryAdvanceMatch(progress, message.index);
-  // A known match still ends a probe: the replica was unreachable and is back.
+  // An acknowledgement that only repeats `matchIndex` also ends probing: the replica was
+  // unreachable and is back.
   const endsProbe = progress.matchIndex === message.index && progress.state === 'probe';
   if (!hasMatchAdvanced && !endsProbe) return;
   switch (progress.state) {
@@ -220,7 +221,8 @@ function handleAcknowledgement(
       becomeReplicate(progress);
       break;
     case 'snapshot':
-      // However the replica caught up, the log has every entry that it lacks.
+      // Whether by this snapshot or otherwise, the replica has reached our log's start: resume
+      // appends.
       if (progress.matchIndex >= state.log.compactedIndex) becomeReplicate(progress);
       break;
     case 'replicate':

@@ -27,8 +27,9 @@ import {
 export interface InitialState {
   readonly hardState: HardState;
   /**
-   * The configuration at `appliedIndex`. No entry names a group's first members. So every log must
-   * begin after a snapshot that does, or replicas that join later would never learn of them.
+   * The configuration at `appliedIndex`. No entry names a group's initial members. So every log
+   * must begin after a snapshot that names them, or replicas that join later would never learn of
+   * them.
    */
   readonly confState: ConfState;
   /** The log begins after this position. */
@@ -130,8 +131,8 @@ export interface RaftState {
   electionScale: number;
   /**
    * Lease mode: ticks for which this replica neither votes nor campaigns, except in a leadership
-   * transfer. The lease of a leader relies on it: each of its messages renews the embargo, a
-   * restart assumes one, and a later term does not end it.
+   * transfer. The lease of a leader relies on it: each message from the leader renews this embargo,
+   * a restarted replica begins with one, and a later term does not end it.
    */
   voteEmbargoTicks: number;
 

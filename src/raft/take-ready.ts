@@ -145,9 +145,9 @@ function responsesOf(
 }
 
 /**
- * The answer that the store will give: all present entries are durable. It names the current term,
- * because other leaders may replace entries before it arrives. Then an entry with the same index
- * and term may be in the log again, and not yet durable.
+ * Prepares the store's acknowledgement that all current entries are durable. It carries the current
+ * term to avoid an ABA problem: before it arrives, other leaders may replace entries, and an entry
+ * with the same index and term may be in the log again without being durable.
  */
 function storageAppended(
   state: RaftState,
@@ -182,7 +182,10 @@ function hasHardStateChanged(state: RaftState): boolean {
   return isPromiseChanged(state) || state.prevHardState.commitIndex !== state.log.commitIndex;
 }
 
-/** The commit index may have passed a configuration change since it was last handed over. */
+/**
+ * Whether the commit index must be persisted, because it may have passed a configuration change
+ * since the last `Ready`.
+ */
 function mustKeepCommitIndex({ log, prevHardState }: RaftState): boolean {
   const { commitIndex } = prevHardState;
   return commitIndex < log.commitIndex && commitIndex < log.confChangeIndex;

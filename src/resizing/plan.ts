@@ -11,7 +11,7 @@ export const margin = 4;
 const busyPeriods = 2;
 /** Periods in a row in which two partitions are small and calm before they are merged. */
 export const calmPeriods = 5;
-/** What is small and calm where there is no such limit for splits. */
+/** The thresholds for merging if the corresponding split limit is not set. */
 const smallBytes = 1_048_576;
 const calmWritesPerSecond = 100;
 

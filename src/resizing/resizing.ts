@@ -29,8 +29,8 @@ export const looksPerSurvey = 12;
 export const resizesMax = 16;
 const changeMsMax = 60_000;
 /**
- * Partitions that are sampled in one turn of the event loop. Any number of them may be too large
- * and yet have no split.
+ * Partitions that are sampled in one turn of the event loop. `resizesMax` does not bound this work,
+ * because any number of them may be too large and yet have no useful split point.
  */
 const samplesPerTurn = 32;
 
@@ -40,7 +40,7 @@ export type Size = Pick<Measurement, 'bytes' | 'writeCount'>;
 export interface ResizedMachine {
   /** Its name in the option `machines`; absent for `stateMachine`. */
   readonly name?: string;
-  /** Of this node's replica. */
+  /** The size of this node's replica. */
   sizeOf(info: PartitionInfo): Size | undefined;
   /**
    * Called at every look at a partition that this node leads.
@@ -95,7 +95,7 @@ export function startResizing(context: ResizeContext): void {
     postponed: new Set(),
   };
   const run = async (): Promise<void> => {
-    await look(state).catch((error: unknown) => reportFailure(state, { error }));
+    await checkPartitions(state).catch((error: unknown) => reportFailure(state, { error }));
     if (!signal.aborted) timer = clock.setTimer(lookMs, onTimer);
   };
   // A look never rejects. Its promise lets the clock of a test wait for it.
@@ -104,7 +104,7 @@ export function startResizing(context: ResizeContext): void {
   signal.addEventListener('abort', () => timer.cancel());
 }
 
-async function look(state: Resizing): Promise<void> {
+async function checkPartitions(state: Resizing): Promise<void> {
   const { node, observer, signal, postponed } = state;
   const options = { signal, timeoutMs: changeMsMax };
   for (const { info, at, reason } of await planSplits(state)) {

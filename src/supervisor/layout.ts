@@ -1,6 +1,7 @@
 // The ids, ports and directories of the nodes of one host. The first node has the id and the
-// address that the options name, and comes to its cluster as they say. The others join it, so a
-// cluster never begins with two voters on one host.
+// address that the options name, and forms or joins its cluster according to `members`, `join` or
+// `bootstrapExpect`. The other nodes always join that cluster, so a cluster never begins with two
+// voters on one host.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { availableParallelism, totalmem } from 'node:os';
@@ -27,18 +28,18 @@ export function positionsOf(nodes: NodeCount): Position[] {
   return Array.from({ length: count }, (_, index) => ({ index, count }));
 }
 
-const variable = 'NODE_OF_KOMMANDER';
+const positionVariableName = 'NODE_OF_KOMMANDER';
 
 /** The environment variable from which a child learns its position. */
 export function positionVariable({ index, count }: Position): Record<string, string> {
-  return { [variable]: `${index}/${count}` };
+  return { [positionVariableName]: `${index}/${count}` };
 }
 
 /** Undefined unless this process is one of several nodes. */
 export function ownPosition(
   environment: Readonly<Record<string, string | undefined>>,
 ): Position | undefined {
-  const [, index, count] = /^(\d+)\/(\d+)$/.exec(environment[variable] ?? '') ?? [];
+  const [, index, count] = /^(\d+)\/(\d+)$/.exec(environment[positionVariableName] ?? '') ?? [];
   return index === undefined ? undefined : { index: Number(index), count: Number(count) };
 }
 
@@ -58,7 +59,8 @@ export interface HostOptions {
 /**
  * The options of one node, from those of its host.
  *
- * @throws INVALID_OPTION its id or address is not valid, or belongs to another first member
+ * @throws INVALID_OPTION its id or address is not valid, or belongs to another initial member (one
+ * listed in `members`)
  */
 export function hostOptionsAt<Options extends HostOptions>(
   options: Options,
@@ -81,11 +83,11 @@ export function hostOptionsAt<Options extends HostOptions>(
   const { members = [] } = options;
   const listed: (readonly [NodeId, Endpoint?])[] =
     Symbol.iterator in members ? [...members].map((id) => [id]) : Object.entries(members);
-  const [other] = listed.find(([id, endpoint]) => id === nodeId || endpoint === advertise) ?? [];
-  if (other !== undefined) {
+  const [conflictingMember] = listed.find(([id, endpoint]) => id === nodeId || endpoint === advertise) ?? [];
+  if (conflictingMember !== undefined) {
     throw invalidOption(
       'members',
-      `has "${other}", but this host needs the id ${nodeId} and the address ${advertise} for its ${count} nodes: list one member for each host, and leave ${count} ports for each`,
+      `has "${conflictingMember}", but this host needs the id ${nodeId} and the address ${advertise} for its ${count} nodes: list one member for each host, and leave ${count} ports for each`,
     );
   }
   const seedAddresses = [
@@ -101,7 +103,7 @@ export function hostOptionsAt<Options extends HostOptions>(
   return { ...nodeOptions, ...joining, listen, advertise };
 }
 
-/** The endpoint `index` ports further. Port 0 stays. @throws INVALID_OPTION */
+/** Adds `index` to the endpoint's port. Port 0 (any free port) stays 0. @throws INVALID_OPTION */
 export function shiftedEndpoint(endpoint: Endpoint, index: number, option: string): Endpoint {
   const { host, port } = parseEndpoint(endpoint, { option, portMin: 0 });
   if (port + index > portMax)
@@ -125,14 +127,14 @@ export function checkDirectories(data: string, nodeId: NodeId, count: number): v
     );
   }
   const stored = readdirSync(data).filter((name) => isStore(join(data, name)));
-  const own = stored.filter((name) => name === nodeId || name.startsWith(`${nodeId}.`));
-  if (own.length === 0 && stored.length > 0) {
+  const thisHostDirectories = stored.filter((name) => name === nodeId || name.startsWith(`${nodeId}.`));
+  if (thisHostDirectories.length === 0 && stored.length > 0) {
     throw invalidOption(
       'data',
       `holds the data of ${stored.join(', ')}, and none of ${nodeId}: start with the id as before, or choose another directory`,
     );
   }
-  const surplus = own.filter((name) => Number(name.slice(nodeId.length + 1)) > count);
+  const surplus = thisHostDirectories.filter((name) => Number(name.slice(nodeId.length + 1)) > count);
   if (surplus.length === 0) return;
   throw invalidOption(
     'nodes',

@@ -8,7 +8,7 @@ import type { NodeId } from '../ports/node-id.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { NodeChild, NodeExit } from './child.ts';
 
-/** The exit codes of a node that another start would not change. */
+/** The exit codes of permanent failures, which a restart would not fix. */
 export const lastingExitCodes = {
   usage: 2,
   removed: 3,
@@ -16,7 +16,7 @@ export const lastingExitCodes = {
   tooLarge: 4,
 } as const;
 
-/** Restarts in a row, each after twice the pause before. */
+/** The most consecutive restarts of one node, with exponential backoff. */
 const restartsMax = 6;
 const firstPauseMs = 250;
 /** Milliseconds after which a node counts as recovered. */

@@ -38,8 +38,8 @@ type HandlerResult<Callback extends Handler> = Callback extends (...given: never
 /** A parcel of this size leaves at once, so that both threads work at the same time. */
 const parcelBytes = 65_536;
 /**
- * After this many bytes, the receiver lets timers and sockets have a turn. Node.js would first
- * deliver 1,000 parcels.
+ * After this many bytes, the receiver lets timers and sockets have a turn. By itself, Node.js would
+ * deliver 1,000 parcels before it yields.
  */
 const turnBytesMax = 2_097_152;
 
@@ -58,8 +58,8 @@ export function channelEnds(): [ChannelEnd, ChannelEnd] {
 
 /**
  * A message has an id, a head and a body. The id is 0 for a notice and negative for a blocking
- * call. The head names a handler, and the body has its arguments; in an answer, the head says
- * whether the body is a result or an error.
+ * call. The head names a handler, and the body has its arguments; in an answer, the head is `true`
+ * if the body is a result, and `false` if it is an error.
  */
 export class Channel<LocalHandlers, Remote extends Record<keyof Remote, Handler>> {
   readonly #end: ChannelEnd;

@@ -20,7 +20,10 @@ export interface Parcel {
   readonly byteLength: number;
 }
 
-/** A number of 0 or more stands for itself. Other values begin with `~(tag + 16 * size)`. */
+/**
+ * The type tags in a parcel's list of numbers. A number of 0 or more stands for itself. Other
+ * values begin with `~(tag + 16 * size)`.
+ */
 const tags = {
   constant: 0,
   number: 1,
@@ -43,8 +46,8 @@ const tags = {
 const constants = [undefined, false, true, null, Symbol('not data')] as const;
 const blockBytesMin = 65_536;
 /**
- * The bytes of small arrays in one buffer. A buffer that grew without a bound would be copied at
- * each step, and never freed.
+ * The most bytes of small arrays in one buffer; further ones spill into blocks. A buffer that grew
+ * without a bound would be copied at each step, and never freed.
  */
 export const bufferBytesMax = 1_048_576;
 /** Bounds the nesting of a value, and thereby detects a cycle. */
@@ -164,7 +167,7 @@ export class Packer {
       this.#copyToSpill(bytes);
       return;
     }
-    if (end > this.#bytes.length) this.#bytes = filled(new Uint8Array(2 * end), this.#bytes);
+    if (end > this.#bytes.length) this.#bytes = copiedInto(new Uint8Array(2 * end), this.#bytes);
     this.#bytes.set(bytes, this.#byteCount);
     this.#byteCount = end;
     this.#tag(tags.bytes, length);
@@ -191,12 +194,12 @@ export class Packer {
 
   #number(value: number): void {
     if (this.#numberCount === this.#numbers.length)
-      this.#numbers = filled(new Float64Array(2 * this.#numberCount), this.#numbers);
+      this.#numbers = copiedInto(new Float64Array(2 * this.#numberCount), this.#numbers);
     this.#numbers[this.#numberCount++] = value;
   }
 }
 
-function filled<List extends Uint8Array | Float64Array>(larger: List, items: List): List {
+function copiedInto<List extends Uint8Array | Float64Array>(larger: List, items: List): List {
   larger.set(items);
   return larger;
 }

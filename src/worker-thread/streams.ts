@@ -49,8 +49,8 @@ export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Ar
         if (!(await channel.call(sink.drained))) return;
         bytes = 0;
       }
-      // The answer to a call does not prove a turn: Node.js delivers the messages of a port one
-      // after the other.
+      // Awaiting `drained` may not have yielded to the event loop, because Node.js delivers a
+      // port's messages back to back. So yield explicitly.
       if (systemClock.monotonicMs() - turnAtMs >= turnMsMax) turnAtMs = await nextTurn();
     }
   }

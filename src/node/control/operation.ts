@@ -59,7 +59,7 @@ function within(
 }
 
 /**
- * The message of an error that a retry may not hit. That includes UNKNOWN_NODE: a leader
+ * Returns the message of a transient error. That includes UNKNOWN_NODE: a leader
  * may not have heard of a new node yet.
  *
  * @throws any other error

@@ -59,8 +59,8 @@ export function applySystemEntry(
 }
 
 /**
- * A restart builds every version of the map since the last checkpoint, which costs far more than
- * the few bytes of a command.
+ * Forces regular checkpoints: a restart rebuilds every map version since the last one, which costs
+ * far more than the small size of the commands suggests.
  */
 const mapVersionsPerCheckpoint = 256;
 
@@ -85,8 +85,8 @@ function applyMapCommand(
 
 function setSystem(control: Control, system: SystemState): void {
   control.system.state = system;
-  // An entry before the genesis entry changes the bootstrap record, which every node has. The
-  // genesis entry must not undo that.
+  // Any entry sets this flag. One that precedes the genesis entry is applied to the node's local
+  // bootstrap record, and the genesis entry must not then overwrite the result.
   control.system.isApplied = true;
   adoptRoster(control, system);
   adoptMap(control, system.map);

@@ -5,8 +5,9 @@ import type { Authenticate, Authorize } from '../../ports/authenticate.ts';
 import type { ChannelToThread, SentAuthenticate } from '../protocol.ts';
 
 /**
- * The function of a request that turns out to be malformed is never asked, so the oldest are
- * forgotten. A port has far fewer calls under way, and a forgotten function refuses.
+ * An authorizer is never called if its request turns out to be malformed, so the oldest are
+ * evicted. A port has far fewer calls in flight than this, and an evicted authorizer counts as a
+ * denial.
  */
 const pendingAuthorizersMax = 4_096;
 

@@ -239,7 +239,7 @@ function write<Name extends keyof WritingMethods>(
 }
 
 /**
- * Notes in the options of a write when it began, because its idempotency key may be forgotten while
+ * Adds the start time to a write's options, because its idempotency key may expire while
  * the node's thread is busy. The threads of a process share their monotonic clock.
  */
 function withStartTime(clock: Clock, argument: unknown): unknown {

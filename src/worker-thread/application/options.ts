@@ -38,7 +38,8 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
       'cannot be used in a worker thread; omit it, or omit the option worker',
     );
   return {
-    // The thread does not see the gauge, by which the application asks for the guard.
+    // Passing `memoryGauge` implies `memoryGuard`. The gauge stays in this thread, so set the guard
+    // explicitly.
     plain: memoryGauge ? { ...plain, memoryGuard: plain.memoryGuard ?? true } : plain,
     backup: backup && sentBackup(channel, backup),
     wal: sentBlueprint(channel, 'wal', wal),

@@ -23,8 +23,8 @@ import type {
 import { sentOptions } from './options.ts';
 
 /**
- * The bytes of calls that the node's thread has not taken yet. Once it has taken a call, the limits
- * of the node apply.
+ * Backpressure: the most bytes of calls that the node's thread has not read yet. Once it has read a
+ * call, the limits of the node apply.
  */
 const unreadBytesMax = 67_108_864;
 /**

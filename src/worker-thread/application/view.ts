@@ -15,7 +15,8 @@ export class View {
   /** Taken when the node was opened, and again when it is closed. */
   picture: Picture;
   /**
-   * Set only between two turns, so a call is routed by the same map as the `partitionOf` before it.
+   * Becomes true only between turns of the event loop, so a call is routed by the same map as a
+   * `partitionOf` just before it.
    */
   isMapStale = true;
   readonly #thread: Thread;
@@ -74,7 +75,10 @@ export class View {
     return this.#thread.ask('ask', 'leaderOf', [partitionId]) as NodeId | undefined;
   }
 
-  /** It never throws, because timers call it. A thread that does not answer reaches nobody. */
+  /**
+   * It never throws, because timers call it. If the node's thread does not answer, there is no
+   * quorum.
+   */
   lacksQuorum(partitionId: PartitionId | undefined): boolean {
     try {
       return this.#thread.ask('lacksQuorum', partitionId);

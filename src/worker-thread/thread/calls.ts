@@ -63,8 +63,8 @@ export function callHandlers(parts: ThreadParts): Pick<ThreadHandlers, 'call' | 
 function methodsOf(parts: ThreadParts): Methods {
   const { channel, layers, node, standIns } = parts;
   /**
-   * The node would count the call as routed by its own map, which may be newer than the
-   * application's.
+   * Rejects a call that the application routed by an outdated range version. The node cannot check
+   * that itself: it would assume its own map, which may be newer.
    */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
     if (routedVersion(layers.replicas, partitionId) !== rangeVersion)
@@ -73,7 +73,8 @@ function methodsOf(parts: ThreadParts): Methods {
   };
   return {
     ...node,
-    // The proxy adds the advice on the port, and closes the node behind its own attachments.
+    // Use the bare versions of these methods. The application's proxy adds the advice about the
+    // HTTP port itself, and closes the node only after what is attached to it there.
     ...diagnosisMethods(layers.api),
     leave: (options) => leaveCluster(layers, options),
     replicate: (rangeVersion, id, ...given) =>

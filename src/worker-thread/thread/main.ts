@@ -45,8 +45,8 @@ type Early =
   | 'storeTrouble';
 
 const { end, leaderNews, options } = workerData as ThreadStart;
-// Parcels leave after the promises of this turn, but before the log store may block the thread in a
-// sync.
+// Parcels leave after the promises of this turn, but before the log store may block the thread in
+// an fsync.
 const channel: ChannelToApplication = new Channel(
   end,
   (flush) => void Promise.resolve(flush).then((run) => process.nextTick(run)),

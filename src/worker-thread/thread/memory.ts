@@ -34,9 +34,9 @@ export class StandInGauge implements MemoryGauge {
   }
 
   /**
-   * The pieces of a state. Once the heap is half full, each waits until the application has taken
-   * the one before it and was measured again: the node ends a restore just before the heap is
-   * exhausted, which figures from some pieces ago would not show in time.
+   * Passes on the chunks of a state that is being restored. Once the heap is half full, it waits
+   * after each chunk until the application has consumed it, and measures again. The node aborts a
+   * restore just before the heap is exhausted, and stale figures would show that too late.
    */
   async *measuring(
     pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,

@@ -62,7 +62,8 @@ export class Notices {
       return;
     }
     const partition = layers.replicas.partitions.get(event.entry.partitionId);
-    // The application's thread announces the entries that it has applied itself.
+    // For a partition with an application machine, the application's thread emits the entry events
+    // itself.
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
     this.#channel.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
@@ -74,8 +75,8 @@ export class Notices {
 }
 
 /**
- * Counts what the application may not have handled yet. The application is pinged four times on the
- * way to the limit.
+ * Counts what the application may not have handled yet. A ping is sent after every quarter of the
+ * limit; its answer acknowledges everything sent before it.
  */
 class Backlog {
   readonly #channel: ChannelToApplication;

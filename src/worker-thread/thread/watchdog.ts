@@ -8,8 +8,8 @@ import { handLeadershipOver } from '../../node/replica/leadership/handing-over.t
 import type { ChannelToApplication } from '../protocol.ts';
 
 /**
- * Election timeouts for which the application may be blocked. Timers count them, so a pause of the
- * whole process counts as one.
+ * Election timeouts for which the application may be blocked. They are counted as timer
+ * expirations, so a pause of the whole process counts as only one.
  */
 const blockedElectionsMax = 10;
 

@@ -1,27 +1,33 @@
-// Follows which asynchronous function is running within one microtask of a workflow. Such a
-// function runs from its call until it awaits, settles, or returns a promise. V8 has an event for
-// all but the last, which can be told only from the fact that the `then` of the returned promise is
-// read but not called. A `Trace` is the node of one promise in the graph of who waits for whom
-// (`traces.ts`).
+// Tracks which `async` function is running within one microtask of a workflow, by keeping a shadow
+// call stack. A function leaves that stack when it awaits, settles, or returns a promise. V8's
+// promise hooks report the first two. The third must be inferred: the `then` of the returned
+// promise is read, but not called. A `Trace` is the node of one promise in the graph of who waits
+// for whom (`traces.ts`).
 
 import { type Caller, isSameFunction } from './promise-hooks.ts';
 import { newTrace, type Trace } from './traces.ts';
 
-/** A piece of a workflow's function that runs without a break. */
+/** One synchronous stretch of a workflow's function. The tracer calls its `note…` methods. */
 export class Microtask {
   /** The function that resumes in this microtask, or the promise whose callback runs in it. */
   readonly base: Trace;
-  /** Until a `then` is read, a call of `then` means that `base` was resolved with that promise. */
+  /**
+   * User code reads `then` before calling it. A call with no read in this microtask comes from the
+   * engine, and means that `base` was resolved with that promise.
+   */
   hasReadThen = false;
-  /** The newest promise from `new Promise`, until something is awaited or uses that promise. */
+  /**
+   * The latest `new Promise`, whose executor may still be running: callbacks passed to `then`
+   * meanwhile may form a hand-written race for it. Cleared by an `await`, or by a `then` on it.
+   */
   host: Trace | undefined;
   /**
    * The asynchronous functions that the microtask has called and that still run, the innermost
    * last.
    */
-  readonly #calls: { readonly trace: Trace; readonly caller: Caller }[] = [];
+  readonly #callStack: { readonly trace: Trace; readonly caller: Caller }[] = [];
   /** The other promises that the microtask has made, the newest last. */
-  readonly #made: Trace[] = [];
+  readonly #otherPromises: Trace[] = [];
   /** The innermost function has read a `then`. Unless it calls that next, it has returned. */
   #mayHaveReturned = false;
   /** The next promise is that of an asynchronous function which the worker itself calls. */
@@ -33,37 +39,40 @@ export class Microtask {
 
   /** The function that is running. */
   running(): Trace {
-    if (this.#mayHaveReturned) this.#calls.pop();
+    if (this.#mayHaveReturned) this.#callStack.pop();
     this.#mayHaveReturned = false;
-    return this.#calls.at(-1)?.trace ?? this.base;
-  }
-
-  /** The promise of the `Promise.race`, or its like, that is taking in its contestants. */
-  contest(): Trace | undefined {
-    return this.#made.findLast(({ isSettled }) => !isSettled);
+    return this.#callStack.at(-1)?.trace ?? this.base;
   }
 
   /**
-   * Runs `call`, which calls an asynchronous function at once. So the stack need not be read to
-   * find that out.
+   * The result promise of the combinator (such as `Promise.race`) that is subscribing to its
+   * inputs.
+   */
+  contest(): Trace | undefined {
+    return this.#otherPromises.findLast(({ isSettled }) => !isSettled);
+  }
+
+  /**
+   * Runs `call`, which calls an asynchronous function at once. The next promise is then known to be
+   * that function's, without inspecting the real call stack.
    */
   enter<Result>(call: () => Result): Result {
     this.running();
-    const depth = this.#calls.length;
+    const depth = this.#callStack.length;
     this.#expectsFunction = true;
     try {
       return call();
     } finally {
       this.#expectsFunction = false;
       this.#mayHaveReturned = false;
-      this.#calls.splice(depth);
+      this.#callStack.splice(depth);
     }
   }
 
   /**
-   * A promise without a parent has been made.
+   * Records a promise that was not derived from another by `await` or `then`.
    *
-   * @param maker asked only if it matters, because it reads the stack
+   * @param maker tells what created the promise; lazy, because it inspects the call stack
    * @returns its trace
    */
   noteMade(maker: () => Caller): Trace {
@@ -71,9 +80,9 @@ export class Microtask {
     this.#expectsFunction = false;
     const { kind } = caller;
     const trace = newTrace(kind === 'function' ? 'function' : 'other', this.running());
-    if (kind === 'function') this.#calls.push({ trace, caller });
+    if (kind === 'function') this.#callStack.push({ trace, caller });
     else {
-      this.#made.push(trace);
+      this.#otherPromises.push(trace);
       this.host = kind === 'constructor' ? trace : undefined;
     }
     return trace;
@@ -82,15 +91,19 @@ export class Microtask {
   /** The running function awaits, and so returns to its caller. @returns that function */
   noteAwait(): Trace {
     const trace = this.running();
-    this.#calls.pop();
+    this.#callStack.pop();
     this.host = undefined;
     return trace;
   }
 
-  /** @param reader asked only if it matters, because it reads the stack */
+  /**
+   * Records a read of `then`. If the innermost function did it, it may be returning that promise.
+   *
+   * @param reader tells who read it; lazy, because it inspects the call stack
+   */
   noteThenRead(reader: () => Caller): void {
     this.hasReadThen = true;
-    const call = this.running() === this.base ? undefined : this.#calls.at(-1);
+    const call = this.running() === this.base ? undefined : this.#callStack.at(-1);
     this.#mayHaveReturned =
       call?.caller.site !== undefined && isSameFunction(reader(), call.caller);
   }
@@ -103,9 +116,9 @@ export class Microtask {
 
   /** A promise has settled. */
   noteSettled(trace: Trace): void {
-    if (this.running() === trace) this.#calls.pop();
-    // A callback has settled the promise in whose constructor it was given to `then`. That is a
-    // race written by hand.
+    if (this.running() === trace) this.#callStack.pop();
+    // This microtask's callback was registered inside the executor of a `new Promise`, and has now
+    // settled that promise: a hand-written race.
     if (this.base.host === trace) trace.kind = 'contest';
   }
 }

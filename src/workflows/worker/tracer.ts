@@ -2,11 +2,12 @@
 // `await` from an awaited step, and a wait that has lost a race from one that is still awaited. A
 // `Trace` is the record of one promise (`traces.ts`).
 //
-// Nothing global is replaced. The promises that the function makes get a prototype that sees how
-// they are used: by the standard, `await` reads the `constructor` of a promise and calls nothing,
-// while `Promise.race` and its like read it and then call `then`. The hooks of V8 tell who uses
-// them. A call of `Promise.race` or its like is called a contest. Without the hooks, only the
-// promises of `flow` and of their `then` are traced.
+// Nothing global is patched. Each promise that the function creates gets a prototype that observes
+// its use. By the ECMAScript specification, `await` reads a promise's `constructor` and calls
+// nothing, while a combinator such as `Promise.race` reads it and then calls `then`. One call of a
+// combinator is a "contest". V8's promise hooks tell which function uses the promise. A runtime
+// without the hooks traces only the promises of `flow` (the workflow's API) and those derived from
+// them by `then`.
 
 import { must } from '../../base/assert.ts';
 import { Microtask } from './microtask.ts';
@@ -23,11 +24,11 @@ export interface PendingResult {
   fail(error: unknown): void;
 }
 
-type Callback = ((given: unknown) => unknown) | null | undefined;
+type Callback = ((outcome: unknown) => unknown) | null | undefined;
 
 /**
- * The key of the property (the mark) that links a promise to its tracer and trace. On the hidden
- * promise of an `await`, the mark has the function that will resume.
+ * The key of the property (the mark) that links a promise to its tracer and trace. V8 creates a
+ * hidden promise for each `await`; its mark has the trace of the function that will resume.
  */
 const markKey = Symbol('kommander.trace');
 
@@ -39,7 +40,7 @@ interface Mark {
 type Marked = Promise<unknown> & { [markKey]?: Mark };
 
 /**
- * The hooks are shared by the whole process, and so is what they must remember between two events.
+ * State that is carried from one hook event to the next. It is global, because the hooks are.
  */
 const hookState: {
   /** Set while a microtask of some workflow's function runs. */
@@ -57,7 +58,10 @@ const hooks = new PromiseHooks({
   settled: onSettled,
 });
 
-/** Traces one function. It runs in rounds: one at its start, and one for each outcome. */
+/**
+ * Traces one workflow function. The function runs in rounds: one at its start, and one for each
+ * outcome of a step or wait. A round lasts until the microtask queue is empty.
+ */
 export class Tracer {
   /** How many rounds have begun. */
   round = 0;
@@ -65,8 +69,8 @@ export class Tracer {
   isInRound = false;
   readonly root: Trace = newTrace('root');
   /**
-   * The callbacks of contests, such as `Promise.race`, that have been called. All contestants share
-   * the callback that decides their contest.
+   * The combinator callbacks that have been called. A combinator passes the same deciding callback
+   * to all its inputs, so a callback in this set means that its contest is decided.
    */
   called: WeakSet<object> | undefined;
 
@@ -75,7 +79,7 @@ export class Tracer {
   /** The promises that have been rejected while nothing used them, oldest first. */
   readonly #rejected: { readonly trace: Trace; readonly error: unknown }[] = [];
   /** The promises that the function has made in this round, without those of steps and waits. */
-  #made: { readonly promise: Promise<unknown>; readonly trace: Trace }[] = [];
+  #createdInRound: { readonly promise: Promise<unknown>; readonly trace: Trace }[] = [];
   readonly #onRejected: (() => void) | undefined;
 
   /** @param onRejected is called for a rejection between two rounds that nothing has used */
@@ -104,7 +108,7 @@ export class Tracer {
       begin();
       hookState.work = undefined;
       await microtasksDrained();
-      if (this.#tryWatchingUnused()) await microtasksDrained();
+      if (this.#catchUnusedRejections()) await microtasksDrained();
     } finally {
       hookState.work = undefined;
       this.isInRound = false;
@@ -123,7 +127,10 @@ export class Tracer {
     return this.#rejected.find(({ trace }) => isUnused(trace));
   }
 
-  /** Runs `call`, which only calls an `async` function. That avoids reading the stack. */
+  /**
+   * Runs `call`, which must only call an `async` function. The tracer then knows that the next
+   * promise is that function's, without inspecting the call stack.
+   */
   enter<Result>(call: () => Result): Result {
     const microtask = microtaskOf(this);
     return microtask === undefined ? call() : microtask.enter(call);
@@ -152,18 +159,19 @@ export class Tracer {
     if (Object.getPrototypeOf(promise) !== Promise.prototype) return trace;
     promise[markKey] = { tracer: this, trace };
     Object.setPrototypeOf(promise, tracedPrototype);
-    if (trace.kind !== 'answer') this.#made.push({ promise, trace });
+    if (trace.kind !== 'answer') this.#createdInRound.push({ promise, trace });
     return trace;
   }
 
   /**
-   * Handles the rejections of the promises that nothing uses, such as that of a branch which the
-   * function awaits only later. Node.js would end the process for them, with all its runs. It looks
-   * for them only after the microtasks and ticks, so the end of a round is in time.
+   * Attaches a rejection handler to each promise of this round that nothing uses yet, such as a
+   * branch that the function awaits later. An unhandled rejection would end the process, with all
+   * its workflow runs. Node.js checks for those only after the microtasks and ticks, so the end of
+   * a round is early enough. Returns whether there was such a promise.
    */
-  #tryWatchingUnused(): boolean {
-    const unused = this.#made.filter(({ trace }) => isUnused(trace));
-    this.#made = [];
+  #catchUnusedRejections(): boolean {
+    const unused = this.#createdInRound.filter(({ trace }) => isUnused(trace));
+    this.#createdInRound = [];
     for (const { promise, trace } of unused)
       void plainThen(promise, undefined, (error) => {
         this.#rejected.push({ trace, error });
@@ -186,8 +194,8 @@ function onConstructorRead(this: Marked): PromiseConstructor {
   const { tracer, trace } = mark;
   trace.lastRound = tracer.round;
   hookState.read = this;
-  // No hook will tell who awaits it: either a step does, or the runtime lacks the hooks. So it
-  // counts as awaited.
+  // The reader is unknown: it is the code of a step, or the runtime lacks the hooks. Assume that
+  // the promise is awaited.
   if (tracer.caller === undefined) trace.uses.push({ kind: 'await', by: tracer.root });
   return Promise;
 }
@@ -206,22 +214,26 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   const mark = must(this[markKey], 'a promise with this prototype is traced');
   const { tracer, trace } = mark;
   const microtask = microtaskOf(tracer);
-  const wasRead = hookState.read === this;
+  const wasConstructorRead = hookState.read === this;
   hookState.read = undefined;
   hookState.work?.microtask.noteThen(trace);
   trace.lastRound = tracer.round;
-  const isResolvedFirst = typeof onValue === 'function' && typeof onError === 'function' && wasRead;
+  // The pattern of a combinator: `Promise.resolve` reads `constructor`, then `then` gets two
+  // callbacks.
+  const looksLikeCombinator = typeof onValue === 'function' && typeof onError === 'function' && wasConstructorRead;
   // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
   // decides a race of settled promises, and stored runs must decide their races as they first did.
   // So the delay is kept.
-  const source = isResolvedFirst && trace.kind === 'answer' ? plainThen(plainThen(this)) : this;
-  // A compiler turns `await` into the same calls as those of a contest, but with its own callbacks.
-  if (isResolvedFirst && (isBuiltIn(onError) || isBuiltIn(onValue)))
+  const source = looksLikeCombinator && trace.kind === 'answer' ? plainThen(plainThen(this)) : this;
+  // Transpiled `await` makes the same calls as a combinator, but only a combinator passes native
+  // callbacks.
+  if (looksLikeCombinator && (isBuiltIn(onError) || isBuiltIn(onValue)))
     return enterContest(source, mark, [onValue, onError]);
   const derived = plainThen(source, onValue, onError);
   if (microtask?.hasReadThen === false) {
-    // The microtask's `base` was resolved with this promise, as by `return`, and now begins to
-    // follow it.
+    // `then` was called without being read in this microtask, so the engine is calling it: the
+    // promise `microtask.base` was resolved with this one (as by `return promise`), and now waits
+    // for it.
     trace.uses.push({ kind: 'await', by: microtask.base });
   } else {
     const by = tracer.follow(derived, newTrace('callback', tracer.caller, microtask?.host));
@@ -231,8 +243,8 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
 }
 
 /**
- * Notes that a promise takes part in a contest, such as `Promise.race`. The contest has made its
- * own promise just before.
+ * Notes that a promise takes part in a contest, such as `Promise.race`. The combinator has just
+ * created its result promise, which `microtask.contest()` finds.
  */
 function enterContest(
   promise: Promise<unknown>,
@@ -240,19 +252,19 @@ function enterContest(
   callbacks: readonly [onValue: NonNullable<Callback>, onError: NonNullable<Callback>],
 ): Promise<unknown> {
   const microtask = microtaskOf(tracer);
-  // The read of `constructor` was no `await` after all.
+  // Undo the `await` that `onConstructorRead` assumed: the reader was a combinator.
   if (microtask === undefined) trace.uses.pop();
   const by = microtask?.contest() ?? tracer.root;
   tracer.called ??= new WeakSet();
   const { called } = tracer;
   const isDecided = (): boolean => by.isSettled || callbacks.some((it) => called.has(it));
-  let isInTime = false;
-  trace.uses.push({ kind: 'contest', by, isLost: () => !isInTime && isDecided() });
-  const [onValue, onError] = callbacks.map((callback) => (given: unknown) => {
-    isInTime = !isDecided();
-    if (!isInTime && given !== undefined) trace.hasValueDropped = true;
+  let settledBeforeDecision = false;
+  trace.uses.push({ kind: 'contest', by, isLost: () => !settledBeforeDecision && isDecided() });
+  const [onValue, onError] = callbacks.map((callback) => (outcome: unknown) => {
+    settledBeforeDecision = !isDecided();
+    if (!settledBeforeDecision && outcome !== undefined) trace.hasValueDropped = true;
     called.add(callback);
-    return callback(given);
+    return callback(outcome);
   });
   return plainThen(promise, onValue, onError);
 }
@@ -263,6 +275,7 @@ function isBuiltIn(callback: NonNullable<Callback>): boolean {
   );
 }
 
+/** V8 hook: a promise was created. It has a `parent` if `await` or `then` created it. */
 function onInit(promise: Marked, parent: Marked | undefined): void {
   const { work, read, isQuiet } = hookState;
   if (work === undefined || isQuiet) return;
@@ -270,7 +283,8 @@ function onInit(promise: Marked, parent: Marked | undefined): void {
   hookState.read = undefined;
   if (parent === undefined) return void tracer.follow(promise, microtask.noteMade(callerOfInit));
   const awaited = parent[markKey];
-  // The `await` of a plain value first wraps it in a promise, whose parent is the function's own.
+  // Skip the wrapper that `await` creates for a plain value. Its parent is the awaiting function's
+  // own promise, not one whose `constructor` was just read.
   if (awaited !== undefined && parent !== read) return;
   const by = microtask.noteAwait();
   promise[markKey] = { tracer, trace: by };
@@ -281,6 +295,7 @@ function callerOfInit(): Caller {
   return callerOf(onInit);
 }
 
+/** V8 hook: the microtask that continues this promise is about to run. */
 function onBefore(promise: Marked): void {
   const mark = promise[markKey];
   hookState.read = undefined;
@@ -295,7 +310,8 @@ function onAfter(): void {
 
 function onSettled(promise: Marked): void {
   const mark = promise[markKey];
-  // The hidden promise of an `await` settles too, while its function goes on.
+  // Ignore the hidden promise of an `await`: it has its function's trace, but settles while that
+  // function still runs.
   if (mark === undefined || Object.getPrototypeOf(promise) !== tracedPrototype) return;
   mark.trace.isSettled = true;
   microtaskOf(mark.tracer)?.noteSettled(mark.trace);

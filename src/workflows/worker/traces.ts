@@ -1,7 +1,8 @@
 // The promises of a workflow's function as a graph, which `tracer.ts` records. An edge leads from a
 // promise to the one that waits for it. The paths from a step or wait tell whether the function
-// still waits for it, or has left it behind in a race. A contest is a call of `Promise.race` or its
-// like, and a round is the function's reaction to one outcome.
+// still waits for it, or has left it behind in a race. A contest is one call of a promise
+// combinator, such as `Promise.race`. A round is the function's reaction to the outcome of one step
+// or wait.
 
 /** What is known of one promise. */
 export interface Trace {
@@ -13,24 +14,32 @@ export interface Trace {
    * - `root`: stands for whoever waits outside of the graph, such as the worker.
    */
   kind: 'answer' | 'function' | 'callback' | 'contest' | 'other' | 'root';
-  /** The function that has made it, and to which it belongs until something uses it. */
+  /**
+   * The function that created the promise. While unused, the promise has lost if that function has.
+   */
   maker: Trace | undefined;
-  /** Of a callback: the promise that it may settle, if it is part of a race written by hand. */
+  /**
+   * For a `callback`: the `new Promise` that it may settle, as in the hand-written race
+   * `new Promise((resolve) => { a.then(resolve); b.then(resolve); })`.
+   */
   readonly host?: Trace | undefined;
   uses: Use[];
   /** The last round in which the function has used it; undefined if it never has. */
   lastRound: number | undefined;
   isSettled: boolean;
   /**
-   * A contest was decided without it. Such uses are dropped, because a loop would add one in each
-   * iteration.
+   * The promise has lost a contest. This flag replaces the entry in `uses`, because a loop that
+   * races the same promise would add an entry in each iteration.
    */
   hasLost: boolean;
-  /** It has given a value other than `undefined` to a contest that was decided already. */
+  /**
+   * It settled with a value other than `undefined` after a contest was decided, which discarded the
+   * value.
+   */
   hasValueDropped?: boolean;
 }
 
-/** One promise waits for another. */
+/** An edge of the graph: the promise `by` waits for the promise that has this use. */
 export type Use =
   | { readonly kind: 'await' | 'then'; readonly by: Trace }
   | {
@@ -41,7 +50,7 @@ export type Use =
     };
 
 /**
- * From the weakest to the strongest:
+ * How strongly a promise is waited for. Of several paths, the strongest counts. Weakest first:
  *
  * - `unused`: nothing waits for it so far, apart from callbacks.
  * - `lost`: it has lost a race, or all that wait for it have.
@@ -66,7 +75,7 @@ export interface Standing {
  */
 export const pathLengthMax = 500;
 
-/** A promise that nothing has used. */
+/** Creates the trace of a promise that nothing has used yet. */
 export function newTrace(kind: Trace['kind'], maker?: Trace, host?: Trace): Trace {
   return { kind, maker, host, uses: [], lastRound: undefined, isSettled: false, hasLost: false };
 }
@@ -76,20 +85,22 @@ export function isUnused({ uses, hasLost }: Trace): boolean {
   return uses.length === 0 && !hasLost;
 }
 
-/** Follows all paths from a promise that has not settled. */
+/**
+ * Determines how strongly a pending promise is waited for, by depth-first search of its waiters.
+ */
 export function standingOf(start: Trace): Standing {
-  const known = new Map<Trace, Attention>();
+  const visited = new Map<Trace, Attention>();
   const visit = (trace: Trace, length: number): Attention => {
     if (trace.kind === 'root' || length > pathLengthMax) return 'awaited';
-    const earlier = known.get(trace);
+    const earlier = visited.get(trace);
     if (earlier !== undefined) return earlier;
-    // A function may await what it has made, so a path can come back here.
-    known.set(trace, 'unused');
+    // A placeholder breaks cycles: a function may await a promise whose `maker` it is.
+    visited.set(trace, 'unused');
     const attention = attentionOf(trace, (next) => visit(next, length + 1));
-    known.set(trace, attention);
+    visited.set(trace, attention);
     return attention;
   };
-  return { attention: visit(start, 0), traces: [...known.keys()] };
+  return { attention: visit(start, 0), traces: [...visited.keys()] };
 }
 
 /** The last round in which the function has used any of these promises; 0 if it never has. */
@@ -103,8 +114,9 @@ export function hasCodeBehind({ uses }: Trace): boolean {
 }
 
 /**
- * Whether the outcome of a promise has gone only into contests that were decided without it. A
- * function that awaits it gets the outcome, even if that function has lost.
+ * Whether the promise's outcome was discarded: it flowed, directly or through `then`, only into
+ * contests that it had lost. An `await` receives the outcome, even if the awaiting function itself
+ * has lost a race.
  */
 export function isUnheard(start: Trace): boolean {
   if (start.uses[0]?.kind === 'await') return false;
@@ -122,8 +134,8 @@ function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention
   if (isUnused(trace)) return attentionOfUnused(trace, visit);
   let strongest: Attention = trace.hasLost ? 'lost' : 'unused';
   for (const { kind, by } of trace.uses) {
-    const above = visit(by);
-    const attention = above === 'unused' && kind !== 'then' ? 'detached' : above;
+    const waiterAttention = visit(by);
+    const attention = waiterAttention === 'unused' && kind !== 'then' ? 'detached' : waiterAttention;
     if (attentions.indexOf(attention) > attentions.indexOf(strongest)) strongest = attention;
   }
   return strongest;
@@ -132,6 +144,7 @@ function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention
 /** A promise that nothing has used yet counts as lost if the function that made it has lost. */
 function attentionOfUnused(trace: Trace, visit: (next: Trace) => Attention): Attention {
   if (trace.host?.kind === 'contest') return 'lost';
+  // Skip makers that have returned, up to the nearest one that is still pending.
   while (trace.maker?.isSettled) trace.maker = trace.maker.maker;
   return trace.maker !== undefined && visit(trace.maker) === 'lost' ? 'lost' : 'unused';
 }

@@ -72,7 +72,7 @@ async function findNodes(operation: Operation): Promise<Nodes> {
 }
 
 /**
- * The nodes of the cluster.
+ * Returns the nodes of the cluster, after checking that they can satisfy the placement.
  * @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER
  */
 export async function nodesFor(
@@ -111,8 +111,8 @@ export async function firstReplicas(
 }
 
 /**
- * As `firstReplicas`, for several new partitions that take the results in turn. After one result
- * for each node, every node has had its share.
+ * As `firstReplicas`, for several new partitions, which use the returned sets round-robin. One set
+ * per node is enough for an even spread.
  */
 export async function spreadReplicas(
   operation: Operation,
@@ -143,9 +143,9 @@ export async function spreadReplicas(
 }
 
 /**
- * Gives partitions that one command has just created to the nodes that have joined or got their
- * vote since `firstReplicas`. A node that is not in partition 0 yet will find the new partitions by
- * itself.
+ * Nodes may have joined or become voters since `firstReplicas` chose the members of new partitions.
+ * Adds those nodes to the partitions, which one command has just created. A node that is not in
+ * partition 0 yet will find the new partitions by itself.
  * @throws as `changePartitions`
  */
 export async function addLatecomers(
@@ -186,23 +186,29 @@ interface PlacedGoal extends Goal {
   readonly substitutes?: ReadonlySet<NodeId>;
 }
 
-/** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
+/**
+ * Extends a cluster-wide change of roles (the goal) so that each partition keeps its placement: a
+ * voter that leaves is replaced by another node, its substitute. @throws NO_LEADER
+ */
 export async function placedGoal(operation: Operation, goal: Goal): Promise<PlacedGoal> {
   const { control } = operation;
   if (goal.roles.size === 0 || policyOf(control).isBalancing === undefined) return goal;
   const { nodes, votes } = await findNodes(operation);
   const system = systemPartition(control);
   const { raft } = system;
-  const firstVoters = nodesOf(control.peers, raft.confState.voters);
-  /** What the leader of partition 0 has last said, if this node has no replica there. */
+  const votersAtStart = nodesOf(control.peers, raft.confState.voters);
+  /**
+   * The voters of partition 0 as last reported by its leader, if this node has no replica of it.
+   */
   let reportedVoters: readonly NodeId[] | undefined;
   // Another caller may take a node's vote meanwhile. If this node does not see that in time,
   // `changePlaced` corrects the choice.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
-    firstVoters.includes(nodeId) &&
+    votersAtStart.includes(nodeId) &&
     !(reportedVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
-  // A choice is kept while its facts stay the same, so that the steps are those of the plan.
+  // Each partition's roles are cached while their inputs (`facts`) are unchanged, so that the steps
+  // taken match the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
   const rolesIn = (found: MembersWithLeader): Goal['roles'] => {
@@ -210,13 +216,13 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     const { voters, learners } = lastingMembers(found);
     const placement = control.cluster.map.entries.get(partitionId)?.placement;
     if (partitionId === 0) {
-      const present = nodes.map((node) => asOfNow(control, node, goal.roles));
+      const present = nodes.map((node) => withCurrentState(control, node, goal.roles));
       return systemRoles(present, voters, goal.roles);
     }
     if (placement === undefined || isEverywhere(control.cluster.map, partitionId))
       return goal.roles;
     const present = nodes.map((node) =>
-      asOfNow(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
+      withCurrentState(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
     );
     const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
     const before = choices.get(partitionId);
@@ -235,7 +241,8 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     choices.set(partitionId, { facts, roles });
     return roles;
   };
-  // A node that leaves gives up its replica of partition 0 first, and sees no demotion afterwards.
+  // If this node is leaving, it gives up its replica of partition 0 first, and no longer sees
+  // demotions. So before a step changes a substitute's role, it asks the leader of partition 0.
   const objectTo: Goal['objectTo'] = async (found, step) => {
     const gaining = nodes.filter(
       ({ nodeId }) => substitutes.has(nodeId) && roleIn(step, nodeId) !== roleIn(found, nodeId),
@@ -294,10 +301,10 @@ export async function changePlaced(
 }
 
 /**
- * Nodes may fail or begin to leave during a long operation. A joining node that the operation names
- * counts as healthy, because the operation waits for it.
+ * Refreshes a node's state, since nodes may fail or begin to leave during a long operation. A
+ * joining node that the operation names counts as healthy, because the operation waits for it.
  */
-function asOfNow(control: Control, node: PlacedNode, goalRoles: Goal['roles']): PlacedNode {
+function withCurrentState(control: Control, node: PlacedNode, goalRoles: Goal['roles']): PlacedNode {
   const { nodeId, state } = node;
   const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
   const isLeaving = goalRoles.has(nodeId) ? goalRoles.get(nodeId) !== 'voter' : phase === 'leaving';

@@ -177,7 +177,10 @@ function sample(watched: WatchedPartition, now: number): void {
   watched.sampledAt = now;
 }
 
-/** A partition without a leader counts where it was seen last. */
+/**
+ * The partitions as the planner needs them. One without a leader counts towards the nodes of its
+ * last report.
+ */
 function ledPartitions(
   control: Control,
   { watch, ledIds, nodes }: Pick<Survey, 'watch' | 'ledIds' | 'nodes'>,
@@ -193,13 +196,14 @@ function ledPartitions(
     if (watched === undefined) continue;
     const { report, leader, heat, left } = watched;
     const named = { voters: namesOf(report.voters), learners: namesOf(report.learners) };
-    // No node has the id of a replica from before a readmission.
-    const hasFormer =
+    // A replica id that maps to no node dates from before a readmission (a return with an empty
+    // disk).
+    const hasFormerReplica =
       named.voters.length < report.voters.length || named.learners.length < report.learners.length;
-    const returning = hasFormer ? returningNodes(control.replicas, report) : [];
+    const returning = hasFormerReplica ? returningNodes(control.replicas, report) : [];
     // The readmission of a lost node never ends, so that node is replaced like any lost voter.
-    const isReadmitting = hasFormer && !returning.some(isLost);
-    const { voters, learners } = hasFormer ? lastingMembers({ ...named, returning }) : named;
+    const isReadmitting = hasFormerReplica && !returning.some(isLost);
+    const { voters, learners } = hasFormerReplica ? lastingMembers({ ...named, returning }) : named;
     const isChanging = report.isJoint || changeOf(control.cluster.map, partitionId) !== undefined;
     const isFixed = isReadmitting || isChanging || !ledIds.has(partitionId);
     const { factor, labels } = demandOf(policy, placement);

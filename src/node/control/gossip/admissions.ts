@@ -28,8 +28,8 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
   if (former === undefined || replicaId < former) return;
   const isSelf = nodeId === control.settings.nodeId;
   if (replicaId === former) {
-    // While the cluster forms, the list of a peer that has all acceptances is correct. `isOwn`
-    // checks this node's own nonce.
+    // While this node still waits for the cluster to form, it trusts a peer that already has every
+    // member's acceptance. This node's own nonce is checked in `receiving.ts`.
     if (!genesis.isComplete && !isSelf) genesis.admissions.set(nodeId, { nonce, replicaId });
     return;
   }
@@ -49,7 +49,7 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
 
 /**
  * Whether a member has another directory than that of its last admission. What such a member says
- * about others does not count: a single first member that is started on an empty disk forms a
+ * about others does not count: a sole initial member that is started on an empty disk forms a
  * cluster with the same id and another history.
  */
 export function isOtherDirectory(
@@ -72,8 +72,8 @@ export function storeMembers(control: Control): void {
 }
 
 /**
- * Starts to take part in the groups, once all first members have accepted or this node was
- * readmitted.
+ * Starts this node's Raft groups, once all initial members have accepted the bootstrap record or
+ * this node was readmitted.
  */
 export function takePart(control: Control): void {
   control.cluster.genesis.isComplete = true;
@@ -97,7 +97,7 @@ export function takePart(control: Control): void {
  */
 export function rejectDirectory(control: Control, peer: NodeId | undefined): void {
   const { nodeId } = control.settings;
-  if (control.cluster.genesis.isComplete) control.failNode(replaced(nodeId, peer));
+  if (control.cluster.genesis.isComplete) control.failNode(nodeReplacedError(nodeId, peer));
   else control.refuseNode(wiped(nodeId, peer));
 }
 
@@ -113,7 +113,7 @@ export function wiped(nodeId: NodeId, peer: NodeId | undefined): KommanderError 
   );
 }
 
-function replaced(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
+function nodeReplacedError(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
   return new KommanderError(
     `the cluster knows "${nodeId}" with another data directory; use that directory, or empty this one, start the node with the option join (--join) and run \`${readmitCommand(nodeId)}\``,
     { code: 'NODE_REPLACED', details: peer === undefined ? { nodeId } : { nodeId, peer } },

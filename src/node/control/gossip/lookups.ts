@@ -20,7 +20,7 @@ import { hearRoster } from './roster.ts';
 const lookupsMax = 3;
 /**
  * Election timeouts between the lookups of a node that reaches a leader and all members. It must be
- * even, for `lookAround` to see it.
+ * even, because `lookAround` runs only at every second election timeout.
  */
 const idleElections = 20;
 
@@ -54,7 +54,8 @@ function endpointsToAsk(control: Control): Endpoint[] {
   const knowsLeader = isLed || raft.role === Role.leader;
   const isIdle = knowsLeader && connectedPeers(control.peers).length === control.peers.table.size;
   const isDue = control.node.tickCount % (idleElections * control.settings.electionTicks) === 0;
-  // The node through which the first members met may still wait, and know none of them.
+  // Even a healthy node asks now and then: the seed node through which the initial members met may
+  // still be waiting to join, without knowing any of them.
   if (isIdle && !(isDue && isFoundedTogether(control.cluster.genesis))) return [];
   const listed = [...control.gossip.discovered, ...control.cluster.roster.members].flatMap(
     (one) => one.endpoint ?? [],
@@ -96,10 +97,10 @@ export function lookUp(
 ): void {
   askNode(control.peers.transport, endpoint, { kind: 'lookup', endpoint: ownEndpoint(control) })
     .then((answer) => {
-      const isOver = ['closing', 'closed', 'failed'].includes(control.node.state);
-      if (isOver || isKommanderError(answer)) return;
-      // The cluster was recovered without this node. With other old nodes that come back, this node
-      // could take writes beside it.
+      const isStopping = ['closing', 'closed', 'failed'].includes(control.node.state);
+      if (isStopping || isKommanderError(answer)) return;
+      // The cluster was recovered without this node. Together with other old nodes that return, it
+      // could form a quorum and accept writes (split brain), so it stops.
       const oldId = clusterIdOf(control.cluster.genesis);
       if (answer.kind === 'member' && hasReplaced(answer.genesis, control.cluster))
         return control.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));

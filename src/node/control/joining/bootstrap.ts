@@ -12,8 +12,8 @@ import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
 type Acceptor = Heard<NewcomerAnswer>;
 
 /**
- * Election timeouts for which the same nodes must have answered. Discovery may be about to find a
- * running cluster.
+ * Election timeouts for which the set of answering nodes must be stable before a proposal, because
+ * discovery may be about to find a running cluster.
  */
 const steadyElections = 2;
 
@@ -106,13 +106,13 @@ async function collectGrants(
 }
 
 /**
- * The nonces give the cluster an id that no other has. The roster begins with version 1, which
- * every node that can found a cluster understands.
+ * Builds the bootstrap record to propose. The members' nonces make the cluster's id unique. The
+ * roster begins with version 1, which every node that can found a cluster understands.
  */
 function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
-  const first = promises.slice(0, settings.bootstrapExpect);
-  const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));
-  const nonces = new Map(first.map((each) => [each.nodeId, each.acceptor.nonce]));
+  const founders = promises.slice(0, settings.bootstrapExpect);
+  const endpoints = new Map(founders.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));
+  const nonces = new Map(founders.map((each) => [each.nodeId, each.acceptor.nonce]));
   const state = genesisState(endpoints, settings.partitions, settings.keyRouting);
   const members = state.members.map((each) => ({ ...each, nonce: nonces.get(each.nodeId) }));
   return { ...state, version: 1, members };

@@ -34,8 +34,8 @@ export interface FirstState {
 }
 
 /**
- * The cluster that this node has stored, or a new one of the listed members; or the acceptor state
- * with which it looks for one.
+ * Returns the stored cluster, or a new cluster of the listed members. A node that must first find
+ * its cluster (the option `join`) gets its Paxos acceptor state instead.
  *
  * @throws INVALID_OPTION, WAL_CORRUPT, WAL_VERSION, NODE_REMOVED
  */
@@ -46,10 +46,10 @@ export function firstStateOf(
 ): FirstState | AcceptorState {
   const { nodeId } = settings;
   const stored = storedGenesis(settings, contents);
-  const isFree = stored === undefined || isReplaceable(stored, contents);
-  if (isFree && settings.join !== undefined)
+  const isUnbound = stored === undefined || isReplaceable(stored, contents);
+  if (isUnbound && settings.join !== undefined)
     return acceptorOf(contents, stored?.admissions.get(nodeId)?.nonce);
-  if (stored === undefined || (isFree && members.has(nodeId))) {
+  if (stored === undefined || (isUnbound && members.has(nodeId))) {
     const genesis = listedGenesis(settings, members, stored);
     return { genesis, roster: genesis.record, endpoints: members };
   }
@@ -89,8 +89,8 @@ function storedGenesis(
 }
 
 /**
- * @param nonce the one with which the directory has accepted a list of members, who may have formed
- *   their cluster with that nonce
+ * @param nonce the nonce with which this directory accepted a member list earlier. It is reused,
+ * because those members may have formed their cluster with it.
  */
 function acceptorOf({ meta }: WalContents, nonce: string = drawNonce()): AcceptorState {
   const stored = meta.get(metaKeys.acceptor);
@@ -132,8 +132,8 @@ function checkFirstMembers(
       `is "${nodeId}", but the data directory belongs to a cluster of ${firstMemberIds.join(', ')}`,
     );
   }
-  const isOther = members.size > 0 && firstMemberIds.join() !== [...members.keys()].sort().join();
-  if (isOther) {
+  const listsOtherMembers = members.size > 0 && firstMemberIds.join() !== [...members.keys()].sort().join();
+  if (listsOtherMembers) {
     const listedIds = [...members.keys()].sort().join(', ');
     throw invalidOption(
       'members',
@@ -154,7 +154,8 @@ export function checkPartitions(
       'keyRouting',
       `is '${keyRouting}', but the cluster was formed with '${map.keyRouting}'`,
     );
-  // The first map has names only after a restore or recovery, and then counts all their partitions.
+  // After a restore or recovery, the initial map may have named machines. `count` then covers the
+  // partitions of all of them, and cannot be compared with the option.
   if (requiresPartitions && count !== partitions && map.machines.length === 0) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
@@ -174,8 +175,8 @@ function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalConte
 }
 
 /**
- * All partitions of the cluster. They are loaded from the store, or created with all first members
- * as voters if the store is empty or has another bootstrap record.
+ * All partitions of the cluster. They are loaded from the store, or created with all initial
+ * members as voters if the store is empty or has another bootstrap record.
  *
  * @throws WAL_CORRUPT a partition is missing
  */

@@ -36,7 +36,7 @@ export interface Newcomer {
   storing: Promise<void> | undefined;
   /** Why that write failed. */
   failure: Error | undefined;
-  /** False once this node knows that a cluster exists: it then helps to form no other. */
+  /** Whether this node may help to found a cluster. False once it knows that one exists. */
   mayFound: boolean;
   /** The record that a quorum has accepted. */
   chosen: SystemState | undefined;

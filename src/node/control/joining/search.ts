@@ -1,6 +1,6 @@
 // Decides which endpoints a joining node asks, and whose answers it trusts. An address may be
-// reused by another cluster. So a member to which the node's own options have not led counts only
-// if its cluster is likely the one that was meant.
+// reused by another cluster. So a member that was not found through the node's own options is
+// trusted only if its cluster is likely the intended one.
 //
 // A node that was down when its cluster formed may know no member. So it also asks the endpoints in
 // the record that it has accepted, and those of nodes that have called it; the members keep calling
@@ -100,7 +100,7 @@ function findIntendedCluster(
   const member =
     members.find(({ askedAt }) => leads.has(askedAt)) ??
     members.find(({ genesis }) => hasTakenPart(newcomer, genesis)) ??
-    // A node that lists no other one is meant to be found.
+    // A node whose options name no other node is a seed: it expects the others to call it.
     members.find(({ genesis }) => !listsOthers && fitsOptions(newcomer, genesis));
   return member?.genesis.recordHash;
 }

@@ -45,6 +45,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     // The parent's leader will lead the new partition, so a node without a replica need not search
     // for it.
     if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.found);
+    // One voter, chosen by the partition's id, starts the first election without waiting.
     const { voters } = partition.raft.confState;
     if (
       partition.stopped === undefined &&

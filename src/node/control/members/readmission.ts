@@ -28,6 +28,7 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
   const member = memberOf(control, nodeId);
   if (nodeId === control.settings.nodeId)
     throw refused(nodeId, 'a node cannot readmit itself; send the request to another node');
+  // The data directory that the node has presented in place of its admitted one, if any.
   const directory = otherDirectoryOf(peers, nodeId);
   if (directory === undefined) {
     if (member.replicaId !== member.firstReplicaId) return undefined;

@@ -70,7 +70,8 @@ function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, 
 
 function obstacleOf(control: Control, { source, target }: Sides): string | undefined {
   const { voters } = lastingMembers(target);
-  // After the merge, the keys of the source would lack that voter too.
+  // A target that is readmitting a voter is one voter short; merging would expose the source's keys
+  // to that too.
   const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
   if (readmitted !== undefined)
     return `${readmitted} is being readmitted in partition ${target.partitionId}`;

@@ -62,8 +62,8 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
 };
 
 /**
- * The leader may not be among the first to store the sealed source. A refusal would make the driver
- * begin again.
+ * Waits briefly until this node, the target's leader, has stored the frozen source. It may lag
+ * behind the majority, and refusing at once would make the leader of partition 0 start over.
  */
 async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   const source = control.replicas.partitions.get(step.sourceId);
@@ -89,10 +89,11 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   answer(control, partitionId) {
     const partition = control.replicas.partitions.get(partitionId);
     if (partition === undefined) return undefined;
-    // A split stays in the map for as long as it can be given up.
-    const isOpen = awaitsSource(control.replicas, partition);
+    // While a split can still be abandoned, report version 0 (nothing stored), which keeps the
+    // split in the map.
+    const canBeAbandoned = awaitsSource(control.replicas, partition);
     return {
-      storedVersion: isOpen ? 0 : recoverableRangeVersion(control.replicas, partition),
+      storedVersion: canBeAbandoned ? 0 : recoverableRangeVersion(control.replicas, partition),
       missingMethods: missingForRanges(partition),
     };
   },

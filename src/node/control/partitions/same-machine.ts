@@ -9,8 +9,8 @@ import { partitionOf } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 
 /**
- * Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is
- * called in a dry run.
+ * Checks that both partitions run the same machine, according to this node's option `stateMachine`.
+ * For a target that does not exist yet, the option is called in a dry run.
  * @throws PARTITION_REFUSED
  */
 export function checkSameMachine(

@@ -7,7 +7,7 @@ export interface ClockComparison {
   comparedAtMs: number;
   /** Whether a frame has disagreed with this node's time since the last comparison began. */
   isDisputed: boolean;
-  /** A step that is made only if it is still called for at `dueMs`. */
+  /** A correction of the node's time that is made only if it is still needed at `dueMs`. */
   plannedStep: { readonly byMs: number; readonly dueMs: number } | undefined;
   /** The last jump of the wall clock that was logged. */
   loggedJump: object | undefined;

@@ -1,6 +1,9 @@
 // Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once
 // a minute, and once per election timeout while they may disagree. A step is a correction of the
-// node's time.
+// node's time. After startup, `time.start` is set until a peer confirms the time. Its `check` goes
+// from `undisputed` to `disputed` (a peer's frame disagreed) or `compared` (clocks were read,
+// without a majority). Its `use` is `unused`, `held` (proposals wait for a comparison) or `stamped`
+// (an entry has used the time).
 
 import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
@@ -11,11 +14,11 @@ import { markDirty } from '../../replica/index.ts';
 import { confirmStart, driftMsMax, moveTime, noteCompared, nowMs } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 
-/** Finds a clock that runs fast or slow without ever jumping. */
+/** The regular comparison detects a clock that drifts without ever jumping. */
 const comparisonIntervalMs = 60_000;
 /**
- * How long a step must be called for before it is made, if no other node confirms it or if it moves
- * timestamps backwards.
+ * A step that no other node confirms, or that moves timestamps backwards, is made only after it has
+ * been needed for this long.
  */
 const stepDelayMs = 60_000;
 
@@ -33,7 +36,10 @@ export function tickTime(control: Control): void {
   if (nowMs(control) - clocks.comparedAtMs >= intervalMs(control)) void compareClocks(control);
 }
 
-/** Another node agrees with this node's time. */
+/**
+ * Ends the phase after startup in which this node's time is unconfirmed (`time.start`), because
+ * another node agrees with it. Proposals that were held back for that are retried.
+ */
 export function endStart(control: Control): void {
   if (control.time.start?.heldUntilMs !== undefined) retryHeldEntries(control);
   confirmStart(control.time);
@@ -81,7 +87,7 @@ function judgeClocks(control: Control): void {
   const timeMs = time.steady.wallMs();
   const toMs = targetTimeMs(control, readings, timeMs);
   if (Math.abs(toMs - timeMs) <= clockToleranceMs) clocks.plannedStep = undefined;
-  else if (!(isAlone || isBackwards(control, toMs)) || hasWaitedFor(control, toMs - timeMs))
+  else if (!(isAlone || isBackwards(control, toMs)) || hasStepPersisted(control, toMs - timeMs))
     stepTime(control, toMs);
   if (time.start === undefined || isAlone) return;
   noteCompared(time);
@@ -115,8 +121,8 @@ function targetTimeMs(
 ): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
-  const isFresh = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
-  if (!isFresh || readings.length !== 2) return medianMs;
+  const isJustStarted = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
+  if (!isJustStarted || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
   // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing
   // expires early.
@@ -138,7 +144,7 @@ function isBackwards({ time }: Control, toMs: number): boolean {
 }
 
 /** Whether the same step has been called for during `stepDelayMs`. */
-function hasWaitedFor(control: Control, byMs: number): boolean {
+function hasStepPersisted(control: Control, byMs: number): boolean {
   const { clocks } = control;
   if (clocks.plannedStep === undefined || Math.abs(clocks.plannedStep.byMs - byMs) > driftMsMax)
     clocks.plannedStep = { byMs, dueMs: nowMs(control) + stepDelayMs };

@@ -18,7 +18,7 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
   const { time } = control;
   const { steady, start } = time;
   const peerMs = timestampWallMs(timestamp);
-  // Most frames agree with the last reading, and need no new one.
+  // Most frames agree with the cached time (`lastMs`), which saves reading the clock.
   const isAgreed =
     Math.abs(peerMs - steady.lastMs) <= clockToleranceMs ||
     Math.abs(peerMs - steady.wallMs()) <= clockToleranceMs;
@@ -29,8 +29,8 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
   }
   control.clocks.isDisputed = true;
   disputeStart(time, peerMs);
-  // Where the wall clocks have no majority, a node that is behind the time of the log takes that
-  // time.
+  // This node has just started, and comparing the wall clocks gave no majority (`compared`). If a
+  // leader's append is ahead of this node, adopt the leader's time.
   if (start?.check === 'compared' && peerMs > steady.lastMs && items.some(isAppend))
     stepTime(control, peerMs);
   // A node that has started with a wrong clock must not move the other nodes' clocks. Only a
