@@ -13,7 +13,10 @@ export class MalformedBytesError extends Error {
 }
 recogniseCopies(MalformedBytesError, 'MalformedBytesError');
 
-/** A slab is small, because one array that is kept keeps its whole slab alive. */
+/**
+ * Short arrays are views of a shared buffer, the slab. It is small, because one live view keeps the
+ * whole slab in memory.
+ */
 const slabBytes = 1_024;
 let slab = new ArrayBuffer(0);
 let slabUsed = 0;
@@ -114,7 +117,7 @@ export class ByteReader {
   }
 
   uint8(): number {
-    if (this.at === this.end) throw this.#lacking(1);
+    if (this.at === this.end) throw this.#tooShortError(1);
     return this.bytes[this.at++] as number;
   }
 
@@ -133,7 +136,7 @@ export class ByteReader {
     let value = 0;
     let scale = 1;
     for (let count = 0; count < 8; count++) {
-      if (this.at === this.end) throw this.#lacking(1);
+      if (this.at === this.end) throw this.#tooShortError(1);
       const byte = this.bytes[this.at++] as number;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) {
@@ -182,11 +185,11 @@ export class ByteReader {
   }
 
   skip(length: number): void {
-    if (length > this.end - this.at) throw this.#lacking(length);
+    if (length > this.end - this.at) throw this.#tooShortError(length);
     this.at += length;
   }
 
-  #lacking(length: number): MalformedBytesError {
+  #tooShortError(length: number): MalformedBytesError {
     return new MalformedBytesError(`needs ${length} bytes at ${this.at}, has ${this.remaining}`);
   }
 }
@@ -292,7 +295,8 @@ export function readUint53(bytes: Uint8Array, offset: number): number {
   const low = readUint32(bytes, offset);
   const high = readUint32(bytes, offset + 4);
   if (high > highWordMax) throw new MalformedBytesError('integer above 2^53 - 1');
-  // V8 would box a sum, and from then on every term and index of every core.
+  // Return `low` itself if possible. V8 would store the sum as a heap number, and from then on
+  // would also box every term and index of every Raft core.
   return high === 0 ? low : high * 0x1_0000_0000 + low;
 }
 

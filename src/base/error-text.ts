@@ -60,13 +60,13 @@ const diagnosticFields = [
 ];
 
 function objectText(error: object): string {
-  const plain = (names: readonly string[]): string[] =>
+  const primitiveFields = (names: readonly string[]): string[] =>
     names.flatMap((name) => {
       const value: unknown = Reflect.get(error, name);
       return Object(value) === value || value === undefined ? [] : `${name}: ${textOf(value)}`;
     });
-  const telling = plain(diagnosticFields);
-  const fields = telling.length > 0 ? telling : plain(Object.keys(error).slice(0, 16));
+  const diagnostics = primitiveFields(diagnosticFields);
+  const fields = diagnostics.length > 0 ? diagnostics : primitiveFields(Object.keys(error).slice(0, 16));
   return fields.length > 0 ? `{ ${fields.join(', ')} }` : noText;
 }
 

@@ -51,6 +51,7 @@ export function update(spans: Spans, range: SpanRange, change: (value: number) =
   if (fromHash >= endHash) return;
   const [first, last] = [countThrough(spans, fromHash), countThrough(spans, endHash - 1)];
   const [before, head, tail] = [spans[first - 1], spans[first] as Span, spans[last] as Span];
+  // The replacement for the affected spans and one neighbour on each side, which may be merged.
   const next = [
     before,
     fromHash > (before?.endHash ?? 0) ? { endHash: fromHash, value: head.value } : undefined,

@@ -5,7 +5,10 @@ const none: readonly never[] = [];
 
 /** The part of `Map` that partitions need. It takes memory from the first `set` until `clear`. */
 export class LazyMap<Key, Value> {
-  /** A field, since most callers only learn from it that there is nothing to do. Never write it. */
+  /**
+   * A plain field and not a getter, since most callers only check that the map is empty. Never
+   * write it.
+   */
   size: number;
   #map: Map<Key, Value> | undefined;
 

@@ -1,13 +1,16 @@
 // The deterministic clock of a replicated state with timers. It follows the timestamps of the log
-// entries, but never goes back. If a clock was far ahead and the timestamps have been corrected,
-// waiting for them would stop all timers. So the time then continues from where it was, a little
-// slower than the timestamps, until they catch up.
+// entries, but never goes back. If a wall clock was far ahead and is then corrected, the timestamps
+// jump back, and waiting for them to catch up would stop all timers. So the time then continues
+// from where it was, at 15/16 of the speed of the timestamps, until they catch up.
 
 /** The part of a replicated state that tells its time. */
 export interface LogTime {
   /** The latest time of any entry, in milliseconds since 1970. */
   timeMs: number;
-  /** Above 0 while the time is ahead of corrected timestamps. */
+  /**
+   * Normally 0. After timestamps have jumped back, the offset in
+   * `time = timestamp × slowRate + leadMs`.
+   */
   leadMs: number;
 }
 
@@ -31,7 +34,7 @@ export function stampMsFor(time: LogTime, timeMs: number): number {
   return Math.min(timeMs, Math.ceil((timeMs - time.leadMs) / slowRate));
 }
 
-/** An entry before this millisecond shows that the timestamps have been corrected. */
+/** A timestamp below this value counts as a jump back, that is, as the correction of a clock. */
 export function correctedBeforeMs({ timeMs, leadMs }: LogTime): number {
   const lowestMs = timeMs - standstillMsMax;
   return Math.min(lowestMs, Math.ceil((lowestMs - leadMs) / slowRate));

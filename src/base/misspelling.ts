@@ -15,10 +15,10 @@ const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes
  */
 export function misspeltName(name: string, known: readonly string[]): string | undefined {
   if (known.includes(name)) return undefined;
-  const given = normalized(name);
+  const typedName = normalized(name);
   let nearest: { readonly name: string; readonly slips: number } | undefined;
   for (const candidate of known) {
-    const slips = slipsTo(candidate, given);
+    const slips = typoDistance(candidate, typedName);
     if (slips < (nearest?.slips ?? Number.POSITIVE_INFINITY)) nearest = { name: candidate, slips };
   }
   return nearest?.name;
@@ -29,34 +29,34 @@ function normalized(name: string): string {
 }
 
 /**
- * Infinity if `given` is another word. A wrong unit counts half, so that a name which is equal
- * wins.
+ * The edit distance, or Infinity if `given` is too different to be a typo. A wrong or missing unit
+ * counts 0.5, so that a candidate with the same unit is preferred.
  */
-function slipsTo(candidate: string, given: string): number {
+function typoDistance(candidate: string, typedName: string): number {
   const whole = normalized(candidate);
   const stem = normalized(candidate.replace(knownUnit, ''));
-  if (stem === whole || given === whole) return toleratedSlips(whole, given);
-  if (given.startsWith(stem) && givenUnit.test(given.slice(stem.length))) return 0.5;
-  return Math.min(toleratedSlips(whole, given), 0.5 + toleratedSlips(stem, given));
+  if (stem === whole || typedName === whole) return boundedEditDistance(whole, typedName);
+  if (typedName.startsWith(stem) && givenUnit.test(typedName.slice(stem.length))) return 0.5;
+  return Math.min(boundedEditDistance(whole, typedName), 0.5 + boundedEditDistance(stem, typedName));
 }
 
-function toleratedSlips(word: string, given: string): number {
+function boundedEditDistance(word: string, typedName: string): number {
   const slipsMax = Math.min(2, Math.floor(word.length / 5));
-  for (let slips = 0; slips <= slipsMax; slips++) if (isWithin(word, given, slips)) return slips;
+  for (let slips = 0; slips <= slipsMax; slips++) if (isWithinEdits(word, typedName, slips)) return slips;
   return Number.POSITIVE_INFINITY;
 }
 
 /**
  * A slip adds, drops or replaces a letter, or swaps two neighbours. The recursion is `slips` deep.
  */
-function isWithin(word: string, given: string, slips: number): boolean {
-  if (word === given) return true;
-  if (slips === 0 || Math.abs(word.length - given.length) > slips) return false;
+function isWithinEdits(word: string, typedName: string, slips: number): boolean {
+  if (word === typedName) return true;
+  if (slips === 0 || Math.abs(word.length - typedName.length) > slips) return false;
   let at = 0;
-  while (word[at] === given[at]) at++;
+  while (word[at] === typedName[at]) at++;
   const restIsWithin = (inWord: number, inGiven: number): boolean =>
-    isWithin(word.slice(at + inWord), given.slice(at + inGiven), slips - 1);
-  const isSwap = word[at] === given[at + 1] && word[at + 1] === given[at];
+    isWithinEdits(word.slice(at + inWord), typedName.slice(at + inGiven), slips - 1);
+  const isSwap = word[at] === typedName[at + 1] && word[at + 1] === typedName[at];
   return (
     restIsWithin(1, 1) || restIsWithin(1, 0) || restIsWithin(0, 1) || (isSwap && restIsWithin(2, 2))
   );

@@ -1,4 +1,5 @@
-// Waits on a clock as promises. None can be aborted; `ports/pauses.ts` has one that can.
+// Promise wrappers for the timers of a `Clock`. None can be aborted; `ports/pauses.ts` has one that
+// can.
 
 /** Resolves after `delayMs`. */
 export function sleep(
@@ -21,17 +22,17 @@ export function pacedTurns(
   clock: { defer(callback: () => void): void },
   countMax: number,
 ): () => Promise<void> {
-  let last = Promise.resolve();
+  let latestTurn = Promise.resolve();
   let freeSlots = 0;
   return () => {
     if (freeSlots === 0) {
-      const turn: Promise<void> = last.then(async () => {
+      const turn: Promise<void> = latestTurn.then(async () => {
         await nextTurn(clock);
-        if (last === turn) freeSlots = 0;
+        if (latestTurn === turn) freeSlots = 0;
       });
-      [last, freeSlots] = [turn, countMax];
+      [latestTurn, freeSlots] = [turn, countMax];
     }
     freeSlots -= 1;
-    return last;
+    return latestTurn;
   };
 }

@@ -4,11 +4,11 @@
 
 export const thresholds = {
   slowSyncMs: 100,
-  /** Beyond the error of the comparison. */
+  /** The offset between clocks that is reported, on top of the measurement error. */
   clockOffMs: 2_000,
   /** For how long a jump of a wall clock is reported. */
   clockJumpMs: 3_600_000,
-  /** The remaining validity of a certificate: 14 days. */
+  /** A certificate is reported when it expires within this time: 14 days. */
   certificateRestMs: 1_209_600_000,
   /** Election timeouts for which a peer may be silent. */
   silentElections: 2,
@@ -57,7 +57,8 @@ export const memoryShares = {
   heapWithSpareFull: 0.9,
   residentFull: 0.85,
   /**
-   * A state is not restored beyond this. It is above the others, so that a full node starts again.
+   * A state is not restored beyond this. It is above the other shares, so that a node with full
+   * memory can still restart.
    */
   lastSafe: 0.92,
 } as const;
@@ -67,12 +68,13 @@ export const fullnessMarks = {
   /** A finding warns from here on. */
   nearlyFull: 0.8,
   /**
-   * During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from
-   * here on.
+   * During a snapshot, the long-lived part of the heap can only be estimated, so writes are refused
+   * only from here on.
    */
   fullInSnapshot: 1.05,
   /**
-   * The refusal of writes ends below this, so that it does not begin and end with every collection.
+   * Hysteresis: writes are accepted again only below this, so that the state does not flip with
+   * every garbage collection.
    */
   relieved: 0.95,
 } as const;
@@ -80,8 +82,8 @@ export const fullnessMarks = {
 const mib = 1_048_576;
 
 /**
- * Less than a tenth is free, but at most 5 GiB; on small disks 256 MiB or half, since RocksDB stops
- * at 128 MiB.
+ * Whether a disk is nearly full. The threshold of free space is a tenth of the disk, but at most 5
+ * GiB. It is at least 256 MiB (or half of a smaller disk), since RocksDB stops at 128 MiB.
  */
 export function isNearlyFull({
   freeBytes,

@@ -15,8 +15,8 @@ export class TimeBudget {
   }
 
   /**
-   * Only a pause fills the budget again. Light work thus pauses once in a while without need, which
-   * costs less than to watch every turn of the event loop.
+   * Charges time to the budget, which is refilled only after a pause. So light work occasionally
+   * pauses without need, which is cheaper than watching every turn of the event loop.
    */
   spend(elapsedMs: number): void {
     this.#leftMs -= elapsedMs;

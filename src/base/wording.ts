@@ -1,17 +1,17 @@
 // The text formatting that a node's findings (diagnosed problems) and the command line share:
 // lists, amounts, and two pieces of advice.
 
-/** Names in a list, and lines of evidence of one kind. */
+/** How many names of a list, or lines of evidence of one kind, are shown. */
 const listedMax = 5;
 
 /** `a, b and c`, or the first few and the number of the others. */
 export function listed(names: readonly (string | number)[]): string {
   if (names.length > listedMax + 1)
-    return `${names.slice(0, listedMax).join(', ')} and ${figure(names.length - listedMax)} more`;
+    return `${names.slice(0, listedMax).join(', ')} and ${withThousandsSeparators(names.length - listedMax)} more`;
   return names.length < 2 ? names.join() : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }
 
-/** The first few of the different lines. */
+/** The first few lines, without duplicates. */
 export function few(lines: readonly string[]): string[] {
   return [...new Set(lines)].slice(0, listedMax);
 }
@@ -53,7 +53,7 @@ export function emptiedFinding(
 }
 
 export function entriesText(count: number): string {
-  return count === 1 ? '1 entry' : `${figure(count)} entries`;
+  return count === 1 ? '1 entry' : `${withThousandsSeparators(count)} entries`;
 }
 
 export function durationText(ms: number): string {
@@ -74,7 +74,7 @@ export function timeText(wallMs: number): string {
   return new Date(wallMs).toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
-function figure(count: number): string {
+function withThousandsSeparators(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ',');
 }
 

@@ -9,8 +9,8 @@ import { Role } from '../../raft/types.ts';
 import type { PacedTime } from './paced-time.ts';
 
 /**
- * Milliseconds that are not skipped at the beginning and at the end: enough for an election. Timers
- * that are due without a pause hold up the skipping for the same time at most.
+ * Milliseconds that are not skipped at the beginning and at the end: enough for an election. It is
+ * also the longest that a continuous stream of due timers can delay a skip.
  */
 const unskippedMs = 1_000;
 /**
@@ -21,7 +21,10 @@ const stopsMax = 500;
 
 /** Milliseconds without a write after which nothing more is expected in answer to a timer. */
 const quietMs = 15;
-/** How long such answers may take at each stop. Under a steady load of writes they never end. */
+/**
+ * The longest wait for that quiet period at each stop. Under a steady load of writes it never
+ * comes.
+ */
 const answerMsMax = 200;
 
 /** @throws INVALID_ARGUMENT */
@@ -41,6 +44,7 @@ export async function advance(
   for (let stopCount = 0; now() < endMs - unskippedMs; stopCount++) {
     const idleMs = stopCount < stopsMax ? await untilQuiet(time, hosts) : endMs;
     const skippedMs = Math.max(0, Math.min(idleMs, endMs - unskippedMs - now()));
+    // Tell the nodes that their timers will be late on purpose.
     for (const host of hosts()) excuseLateness(host, skippedMs);
     time.skip(skippedMs);
   }
@@ -52,7 +56,7 @@ export async function advance(
 async function fireDueTimers(time: PacedTime, hosts: () => readonly Layers[]): Promise<number> {
   let idleMs = 0;
   for (let waitedMs = 0; waitedMs < unskippedMs; waitedMs += await time.step()) {
-    // A message may set a timer.
+    // Also wait for messages between services that are being relayed, since one may set a timer.
     const isBusy = hosts().some(({ api }) => isRelaying(api));
     idleMs = (await firstDueMs(hosts())) - time.clock.wallMs();
     if (idleMs > 0 && !isBusy) break;
@@ -71,7 +75,10 @@ async function firstDueMs(hosts: readonly Layers[]): Promise<number> {
   return firstMs;
 }
 
-/** As `fireDueTimers`, but a worker or consumer can answer them, and so set further timers. */
+/**
+ * As `fireDueTimers`, but also waits until writes have stopped: a worker or consumer may react to a
+ * timer, and set further timers.
+ */
 async function untilQuiet(time: PacedTime, hosts: () => readonly Layers[]): Promise<number> {
   const entryCount = (): number =>
     hosts()

@@ -30,7 +30,9 @@ export type TestNodeOptions = {
 
 /** The size of a `testCluster`, and the options that all its nodes get. */
 export interface TestClusterOptions extends TestNodeOptions {
-  /** The number of first members, 1 to 26 (default 3). They are called `a`, `b`, `c` and so on. */
+  /**
+   * The number of initial members, 1 to 26 (default 3). They are called `a`, `b`, `c` and so on.
+   */
   readonly nodes?: number;
 }
 
@@ -49,8 +51,8 @@ export interface TestCluster extends AsyncDisposable {
   /** A node that runs; by default the first that is not isolated. A restart makes a new object. */
   node(nodeId?: NodeId): KommanderNode;
   /**
-   * Waits until a node that is not isolated leads a partition, and names it. A machine stands for
-   * its partition that owns `key`. Default: the first partition.
+   * Waits until a node that is not isolated leads a partition, and returns its id. Given a state
+   * machine, it uses that machine's partition which owns `key`. Default: the first partition.
    */
   leaderOf(partition?: PartitionId | MachineFactory, key?: string | Uint8Array): Promise<NodeId>;
   /**

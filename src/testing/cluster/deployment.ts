@@ -24,8 +24,8 @@ export interface DeploymentCheck<From, To> {
   readonly from: From;
   readonly to: To;
   /**
-   * Makes a few calls on a node, which runs `machine`. `count` differs in each call. It may let
-   * MACHINE_VERSION through before a switch; any other error fails the check.
+   * Makes a few calls on a node, which runs `machine`. `count` differs in each call. Before a
+   * switch it may throw MACHINE_VERSION; any other error fails the check.
    */
   load(node: KommanderNode, machine: From | To, count: number): Promise<unknown>;
   /** Checks the state at the end, on a node that runs `to`. */
@@ -120,7 +120,8 @@ async function rollBackAndForward(
   if (!(await canStart(run, check.from))) return;
   run.isSwitched = false;
   await rollingRestart(run, 'the rollback after the switch', check.from);
-  // Timers of a command that `from` lacks block its switch, until an operator gives them up.
+  // A `migration` obstacle is tolerated here: pending timers of a command that `from` lacks block
+  // the switch until an operator discards them.
   await step(run, 'at the switch of the rollback', async () => {
     const obstacle = await awaitSwitch(run, check.from);
     if (obstacle !== undefined && obstacle.reason !== 'migration')
@@ -257,18 +258,18 @@ async function awaitSwitch(
   run: DeploymentRun<DefinedMachine, DefinedMachine>,
   machine: DefinedMachine,
 ): Promise<VersionObstacle | undefined> {
-  let wanted = versionOf(machine);
+  let targetVersion = versionOf(machine);
   for (let count = 0; count < switchPolls.countMax; count++) {
     const { versions = [], heldBackBy = [], nodes = [] } = (await statusOf(run)) ?? {};
     // Only the cluster knows the number of a build.
-    if (hasBuilds(machine)) wanted = Math.max(0, ...nodes.map((each) => each.newestVersion));
-    run.isSwitched = versions.every(({ version }) => version === wanted);
+    if (hasBuilds(machine)) targetVersion = Math.max(0, ...nodes.map((each) => each.newestVersion));
+    run.isSwitched = versions.every(({ version }) => version === targetVersion);
     if (run.isSwitched) return undefined;
     const obstacle = heldBackBy.find(({ reason }) => reason !== 'unanswered' && reason !== 'down');
     if (obstacle !== undefined) return obstacle;
     await run.cluster.advance(switchPolls.pauseMs);
   }
-  throw new Error(`the partitions have not switched to version ${wanted}`);
+  throw new Error(`the partitions have not switched to version ${targetVersion}`);
 }
 
 async function versionToHold(run: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<number> {

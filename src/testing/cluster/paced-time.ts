@@ -9,7 +9,10 @@ import { virtualClock } from '../virtual-clock.ts';
 
 /** Milliseconds that pass at most in one turn of the event loop. */
 const stepMs = 5;
-/** Turns for the messages of one step. Under a steady load of writes they never end. */
+/**
+ * The most turns of the event loop that a step waits for messages. Under a steady load of writes,
+ * the messages never end.
+ */
 const turnsPerStepMax = 16;
 
 export interface PacedTime {

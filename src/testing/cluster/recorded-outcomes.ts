@@ -33,6 +33,7 @@ export interface CommandOutcome {
   }[];
 }
 
+/** One execution of a timer's command. */
 export interface Firing {
   readonly command: string;
   readonly key: string;
@@ -40,6 +41,7 @@ export interface Firing {
   outcome: CommandOutcome;
 }
 
+/** What one log entry has done: the outcome of its command, and of the timers that it fired. */
 export interface Applied {
   outcome: CommandOutcome;
   /** By key and id of the timer. */
@@ -56,31 +58,31 @@ export interface Recorder {
 export function recorderOf(versions: Versions, partitionId: PartitionId): Recorder {
   const { definition } = versions.newest;
   let applied = new Map<LogIndex, Applied>();
-  let running: Applied | Firing | undefined;
-  const recording = (run: (...args: never[]) => unknown) =>
+  let currentExecution: Applied | Firing | undefined;
+  const withRecording = (run: (...args: never[]) => unknown) =>
     Object.assign((...args: never[]) => {
       try {
         const result = run(...args);
         const context: unknown = args.at(-1);
-        if (running && context instanceof Context) running.outcome = effectsOf(context);
+        if (currentExecution && context instanceof Context) currentExecution.outcome = effectsOf(context);
         return result;
       } catch (error) {
-        if (running)
-          running.outcome =
+        if (currentExecution)
+          currentExecution.outcome =
             error instanceof Refused ? { refusal: error.code } : { error: messageOf(error) };
         throw error;
       }
     }, run);
   const { commands, apply } = definition;
-  const named = Object.entries(commands ?? {}).map(
-    ([name, run]) => [name, recording(run)] as const,
+  const wrappedCommands = Object.entries(commands ?? {}).map(
+    ([name, run]) => [name, withRecording(run)] as const,
   );
-  const recorded = {
+  const recordingDefinition = {
     ...definition,
-    ...(commands && { commands: Object.fromEntries(named) }),
-    ...(apply && { apply: recording(apply) }),
+    ...(commands && { commands: Object.fromEntries(wrappedCommands) }),
+    ...(apply && { apply: withRecording(apply) }),
   } as AnyDefinition;
-  const machine = defineMachine(withBuildsOf(versions, recorded) as never)(partitionId);
+  const machine = defineMachine(withBuildsOf(versions, recordingDefinition) as never)(partitionId);
   const instance = must(instanceOf(machine), 'the machine is typed');
   instance.partitionId = partitionId;
   instance.hasher = undefined;
@@ -88,14 +90,14 @@ export function recorderOf(versions: Versions, partitionId: PartitionId): Record
     batch: (_, run) => run(),
     enter({ index }, command = '', timer) {
       const entryOutcome = applied.get(index);
-      running = entryOutcome;
+      currentExecution = entryOutcome;
       if (timer === undefined) return;
-      running = { command, key: timer.key, timer: timer.id, outcome: {} };
-      entryOutcome?.firings.set(JSON.stringify([timer.key, timer.id]), running);
+      currentExecution = { command, key: timer.key, timer: timer.id, outcome: {} };
+      entryOutcome?.firings.set(JSON.stringify([timer.key, timer.id]), currentExecution);
     },
     enterSwitch() {},
     leave() {
-      running = undefined;
+      currentExecution = undefined;
     },
   };
   return {
@@ -112,7 +114,10 @@ export function recorderOf(versions: Versions, partitionId: PartitionId): Record
   };
 }
 
-/** A machine with builds takes its code from its versions, so those must have the definition. */
+/**
+ * A machine with builds (bundled versions) takes its code from its list of versions. So the
+ * recording `definition` must also replace the newest version in that list.
+ */
 function withBuildsOf({ builds, all, oldest }: Versions, definition: AnyDefinition): AnyDefinition {
   if (builds === undefined) return definition;
   const newest = versionFrom(definition);

@@ -106,7 +106,8 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
       for await (const content of contents(from.oldest.number)) {
         const { copy } = content;
         const partition = partitions.get(copy);
-        // `pieces`: a partition begins. `entries`: its log continues. Otherwise it has ended.
+        // `pieces` (the chunks of a snapshot) begin a partition, and `entries` continue its log.
+        // Content with neither means that the partition has ended.
         if ('pieces' in content) {
           const old = recorderOf(from, copy.partitionId);
           partitions.set(copy, { copy, old, next: undefined, index: copy.baseIndex });
@@ -171,8 +172,9 @@ async function restoreFrom(
 }
 
 /**
- * An operator's change of rows fits only the tables and values that it was planned for. So only the
- * old code applies it, and the new code begins again from the corrected state.
+ * Replays entries of one partition. An operator's manual change of SQL rows fits only the tables
+ * and values that it was planned for. So only the old code applies it, and the new code begins
+ * again from the corrected state.
  */
 async function play(
   replay: Replay,
@@ -207,42 +209,44 @@ async function playCommands(
   entries: readonly CommittedEntry[],
 ): Promise<void> {
   const { old, copy } = partition;
-  let rest = entries;
-  const isDue = ({ timestamp }: EntryPosition): boolean =>
+  let remaining = entries;
+  const isInComparedPeriod = ({ timestamp }: EntryPosition): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
   // What ran before `since`, or before the deployed version did, is not compared.
-  for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
+  for (let first = remaining[0]; first !== undefined && partition.next === undefined; first = remaining[0]) {
+    // A machine at version 0 has not begun yet, so begin it at the version of the call, unless that
+    // number names a build (`aliasMin` and above).
     const call = callIn(first);
     if (call !== undefined && call.lastVersion < aliasMin && (await versionOf(old)) === 0)
       await applyOld(replay, partition, [
         stepAt(first, { kind: 'begin', version: call.lastVersion }),
       ]);
     const isDeployed = (await versionOf(old)) === replay.from.newest.number;
-    if (isDeployed && isDue(first)) {
+    if (isDeployed && isInComparedPeriod(first)) {
       await migrate(replay, partition, first);
       replay.sinceMs = Math.min(replay.sinceMs, timestampWallMs(first.timestamp));
     } else {
       const end = isDeployed
-        ? rest.findIndex(isDue)
-        : rest.findIndex(({ type }) => type === serviceStepType) + 1;
-      const count = end > 0 ? end : rest.length;
-      await applyOld(replay, partition, rest.slice(0, count));
-      rest = rest.slice(count);
+        ? remaining.findIndex(isInComparedPeriod)
+        : remaining.findIndex(({ type }) => type === serviceStepType) + 1;
+      const count = end > 0 ? end : remaining.length;
+      await applyOld(replay, partition, remaining.slice(0, count));
+      remaining = remaining.slice(count);
     }
   }
   const { next } = partition;
-  if (next === undefined || rest.length === 0) return;
-  const before = await applyOld(replay, partition, rest);
-  const sent: (CommittedEntry | Applied)[] = [];
-  for (const entry of rest) sent.push(await translateEntry(replay, entry));
-  const after = await withFailureContext(
+  if (next === undefined || remaining.length === 0) return;
+  const oldOutcomes = await applyOld(replay, partition, remaining);
+  const translations: (CommittedEntry | Applied)[] = [];
+  for (const entry of remaining) translations.push(await translateEntry(replay, entry));
+  const newOutcomes = await withFailureContext(
     `at the replay of partition ${copy.partitionId} with to`,
-    () => next.apply(sent.filter((each) => 'index' in each)),
+    () => next.apply(translations.filter((each) => 'index' in each)),
   );
-  after.reverse();
-  for (const [at, entry] of rest.entries()) {
-    const translation = must(sent[at], 'each entry is translated');
-    const outcomes = [before[at], 'index' in translation ? after.pop() : translation] as [
+  newOutcomes.reverse();
+  for (const [at, entry] of remaining.entries()) {
+    const translation = must(translations[at], 'each entry is translated');
+    const outcomes = [oldOutcomes[at], 'index' in translation ? newOutcomes.pop() : translation] as [
       Applied,
       Applied,
     ];
@@ -278,7 +282,7 @@ async function migrate(
 
 function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applied, Applied]): void {
   const { partitionId, index, timestamp } = entry;
-  const note = (
+  const recordComparison = (
     outcomes: Pick<ReplayDifference, 'from' | 'to'>,
     what: () => Pick<ReplayDifference, 'command' | 'key' | 'input' | 'timer'>,
   ): void => {
@@ -290,12 +294,12 @@ function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applie
   };
   for (const [id, { command, key, timer }] of new Map([...after.firings, ...before.firings])) {
     const [from, to] = [before, after].map(({ firings }) => firings.get(id)?.outcome);
-    note({ from, to }, () => ({ command, key, timer }));
+    recordComparison({ from, to }, () => ({ command, key, timer }));
   }
   if ([serviceStepType, messagesType].includes(entry.type) || isConsumerStep(entry)) return;
   const call = callIn(entry);
   if (call !== undefined && !isAcceptedByDeployed(call, replay.from)) return;
-  note({ from: before.outcome, to: after.outcome }, () =>
+  recordComparison({ from: before.outcome, to: after.outcome }, () =>
     call?.name
       ? { command: call.name, key: call.key, input: inputAt(call, replay.from.newest.number) }
       : { command: 'apply', key: '', input: commandOrBytes(replay.from, entry) },
@@ -331,7 +335,7 @@ function runDeployedCode<Result>(
   return withFailureContext(`${where} with from`, work).catch((error: unknown) => {
     const { cause } = error as Error;
     const version = isKommanderError(cause, 'APPLY_FAILED') ? cause.details.version : undefined;
-    // The error of a lacking build says how to add it.
+    // The error for a missing build already says how to add it.
     if (from.builds !== undefined) throw error;
     if (version === undefined || from.all.some(({ number }) => number === version)) throw error;
     const advice =

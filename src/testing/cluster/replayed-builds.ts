@@ -24,20 +24,20 @@ export function replayedVersions(
 ): { readonly from: Versions; readonly to: Versions } {
   // Like a node, `to` finds the deployed build in the store, whether or not its folder carries it.
   const store = new Map<string, string>();
-  const opened = (option: 'from' | 'to'): Versions => {
+  const loadVersions = (option: 'from' | 'to'): Versions => {
     const declared = versionsOf(check[option].definition as AnyDefinition);
     const versions = declared.builds?.on({ runsSource: option === 'to', store }) ?? declared;
     versions.builds?.hear(news);
     return versions;
   };
-  const from = opened('from');
+  const from = loadVersions('from');
   const { build, lastBuild } = from.builds?.facts() ?? {};
   if (build !== lastBuild)
     throw invalidOption(
       'from',
       `has build ${build}, but the backup ends with ${lastBuild ? `build ${lastBuild}` : 'code that was not frozen'}; give the service of that checkout, or as backup.at a time when this build ran`,
     );
-  const to = opened('to');
+  const to = loadVersions('to');
   checkFollows(from, to);
   assignVersionNumber(to.builds, news);
   return { from, to };
@@ -48,7 +48,7 @@ function checkFollows({ newest: { number } }: Versions, to: Versions): void {
     throw invalidOption('to', `lacks version ${number}; give it that as previous`);
 }
 
-/** Does what partition 0 would do before the switch. */
+/** Numbers the new build, as partition 0 would before the replicas switch to it. */
 function assignVersionNumber(
   builds: Builds | undefined,
   { space, history: first }: BuildNews,

@@ -33,7 +33,7 @@ const waitMsMax = 60_000;
 interface NodeSlot {
   readonly endpoint: Endpoint;
   readonly wal: Wal;
-  /** What a node with a directory would keep there. */
+  /** The builds (bundled services) that a real node would store in its data directory. */
   readonly builds: Map<string, string>;
   options: TestNodeOptions;
   running: { readonly node: KommanderNode; readonly host: Layers } | undefined;
@@ -98,20 +98,20 @@ function publicApiOf(cluster: Cluster): TestCluster {
     },
     node(nodeId) {
       const node =
-        nodeId === undefined ? connected(cluster)[0] : slotOf(cluster, nodeId).running?.node;
+        nodeId === undefined ? connectedNodes(cluster)[0] : slotOf(cluster, nodeId).running?.node;
       if (node !== undefined) return node;
       const what =
         nodeId === undefined ? 'no node runs and is connected' : `"${nodeId}" is stopped`;
       throw invalidArgument('nodeId', what);
     },
-    leaderOf(given, key = '') {
-      const subject = typeof given === 'number' ? `partition ${given}` : 'the partition';
+    leaderOf(partitionOrMachine, key = '') {
+      const subject = typeof partitionOrMachine === 'number' ? `partition ${partitionOrMachine}` : 'the partition';
       return waitFor(cluster, `${subject} has no leader`, () => {
         // During a deployment, only some nodes have a given version of a machine.
-        const nodes = connected(cluster);
+        const nodes = connectedNodes(cluster);
         const node =
-          nodes.find(({ nodeId }) => hasMachine(slotOf(cluster, nodeId), given)) ?? nodes[0];
-        const id = typeof given === 'function' ? node?.partitionOf(key, given) : given;
+          nodes.find(({ nodeId }) => hasMachine(slotOf(cluster, nodeId), partitionOrMachine)) ?? nodes[0];
+        const id = typeof partitionOrMachine === 'function' ? node?.partitionOf(key, partitionOrMachine) : partitionOrMachine;
         return agreedLeader(cluster, id ?? node?.partitionIds()[1] ?? 1);
       });
     },
@@ -201,7 +201,7 @@ async function start(
     slot.running = { node: nodeOf(host), host };
     return slot.running.node;
   });
-  return changing(slot, opening);
+  return trackChange(slot, opening);
 }
 
 async function stop(cluster: Cluster, nodeId: NodeId, how: 'orderly' | 'silently'): Promise<void> {
@@ -209,16 +209,17 @@ async function stop(cluster: Cluster, nodeId: NodeId, how: 'orderly' | 'silently
   const { running } = slot;
   if (running === undefined) throw invalidArgument('nodeId', `"${nodeId}" is stopped`);
   slot.running = undefined;
-  // A node that closes while it is cut off answers its own callers, and tells its peers nothing.
+  // To imitate a crash, cut the node off before closing it. It then answers its own callers, and
+  // tells its peers nothing.
   if (how === 'silently') cluster.network.setNode(nodeId, 'cut');
-  const closed = changing(slot, running.node.close());
+  const closed = trackChange(slot, running.node.close());
   closed.catch(() => {});
   while (slot.change !== undefined) await cluster.time.step();
   if (!slot.isIsolated) cluster.network.setNode(nodeId, 'up');
   await closed;
 }
 
-function changing<Result>(slot: NodeSlot, change: Promise<Result>): Promise<Result> {
+function trackChange<Result>(slot: NodeSlot, change: Promise<Result>): Promise<Result> {
   const done = change.finally(() => {
     slot.change = undefined;
   });
@@ -250,7 +251,7 @@ async function waitFor<Found>(
   );
 }
 
-function connected({ seats }: Cluster): KommanderNode[] {
+function connectedNodes({ seats }: Cluster): KommanderNode[] {
   return [...seats.values()].flatMap(({ running, isIsolated }) =>
     running === undefined || isIsolated || running.host.node.state === 'failed' ? [] : running.node,
   );
@@ -261,14 +262,14 @@ function hasMachine({ options: { stateMachine, machines } }: NodeSlot, machine: 
 }
 
 function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | undefined {
-  const nodes = connected(cluster).filter((node) => node.partitionIds().includes(partitionId));
+  const nodes = connectedNodes(cluster).filter((node) => node.partitionIds().includes(partitionId));
   return nodes.find((node) => node.isLeader(partitionId))?.nodeId;
 }
 
 function isSettled(cluster: Cluster): boolean {
   if ([...cluster.seats.values()].some((slot) => awaitsPartitions(slot) || isSending(slot)))
     return false;
-  const replicas = connected(cluster).flatMap((node) => node.status().partitions);
+  const replicas = connectedNodes(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
     const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);
     const leader = alive.find(({ role }) => role === 'leader');
@@ -281,7 +282,8 @@ function isSending({ running, isIsolated }: NodeSlot): boolean {
 }
 
 /**
- * Whether a node waits for the partitions of a machine, and no other node's options prevent them.
+ * Whether a node still waits for the partitions of a named machine to be created. It is false if
+ * the creation is blocked, for example by another node's options.
  */
 function awaitsPartitions({ running, isIsolated }: NodeSlot): boolean {
   if (running === undefined || isIsolated) return false;

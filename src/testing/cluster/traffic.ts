@@ -58,7 +58,7 @@ interface Traffic {
 export async function openTraffic({ backup, machine }: BackupCheck): Promise<Traffic> {
   const { since, ...location } =
     typeof backup === 'string' ? { from: backup, since: undefined } : backup;
-  const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
+  const requestedSinceMs = since === undefined ? undefined : millisecondsOf(since, 'since');
   const { source, timeMs, history } = await openSource(location);
   const nameIn = (map: PartitionMap, { partitionId }: { partitionId: number }): string =>
     machineField(map, partitionId).machine ?? 'stateMachine';
@@ -66,9 +66,9 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
   const name = machine ?? (names.length === 1 ? names[0] : undefined);
   if (name === undefined || !names.includes(name))
     throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
-  if (givenMs !== undefined && history === undefined)
+  if (requestedSinceMs !== undefined && history === undefined)
     throw invalidOption('since', 'has no effect on a single backup, which has one time; omit it');
-  const sinceMs = givenMs ?? timeMs - defaultPeriodMs;
+  const sinceMs = requestedSinceMs ?? timeMs - defaultPeriodMs;
   if (sinceMs > timeMs) {
     const end = new Date(timeMs).toISOString();
     throw invalidOption(
@@ -78,21 +78,21 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
   }
   const space = Math.max(0, source.map.machines.indexOf(name));
   const news = { space, history: historyOf(source.map.builds, space) };
-  const known = { news, timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
+  const commonFields = { news, timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
   if (history === undefined)
     return {
-      ...known,
+      ...commonFields,
       contents: () => contentsOf(source, (copy) => nameIn(source.map, copy) === name),
     };
   const contents = (oldest: number) =>
     historyContents(history, {
       sinceMs,
-      // The deployed code may have dropped the version of an earlier snapshot, so the replay then
-      // waits for a later one.
+      // Chooses the snapshot to start from. One that is older than any version of the deployed code
+      // is skipped, unless it is the last.
       takes: (base, { map }, isLast) =>
         nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
     });
-  return { ...known, contents };
+  return { ...commonFields, contents };
 }
 
 async function* contentsOf(

@@ -57,7 +57,7 @@ export function backupStoreContract(
     );
     const stored = String(await read(store, 'a/b'));
     assert.ok(texts.includes(stored), 'the object is one of those that were written');
-    // The winner may have repeated its request, and found its own object.
+    // Even the winner may get `false`: it may have retried its request, and found its own object.
     assert.ok(
       texts.every((text, at) => !results[at] || text === stored),
       'only the winner is told so',

@@ -33,7 +33,10 @@ interface Twin {
 /** Further pairs are tried only if a source was read, until one of these bounds is reached. */
 const pairsMax = 16;
 const entriesMax = 10_000;
-/** Comparisons of a pair before the end, since a later entry may overwrite a difference. */
+/**
+ * The most comparisons of a pair's states during the replay. Comparing only at the end is not
+ * enough, since a later entry may overwrite a difference.
+ */
 const comparisonsMax = 64;
 
 const remedies = {
@@ -45,8 +48,8 @@ const remedies = {
 
 /** Must be called within `withDisguises`. */
 export async function findDependence(specimen: Specimen, replay: Replay): Promise<Dependence> {
-  // A hand-written machine may open files when it is made, which the `initial` of a typed machine
-  // never does.
+  // The factory of a raw state machine may name files by the time or by random values, so those
+  // must stay unique while it runs. The `initial` of a typed machine never opens files.
   const keepsValuesUnique = instanceOf(specimen.machine()) === undefined;
   const twinOf = async (disguise: Disguise): Promise<Twin> => ({
     disguise,
@@ -92,21 +95,21 @@ async function differenceOfPair(
     return place && `${when}, the states of two replicas differ ${place}`;
   };
   const readCount = (): number => one.disguise.readCount + other.disguise.readCount;
-  let found = await compareStates('from the beginning');
+  let firstDifference = await compareStates('from the beginning');
   let comparisonCount = 0;
   for (const [at, entry] of one.entries.entries()) {
-    if (found !== undefined) return found;
+    if (firstDifference !== undefined) return firstDifference;
     const before = readCount();
     const [ours, theirs] = [await outcomeAt(one, at), await outcomeAt(other, at)];
     const isSame = isDeepStrictEqual(ours, theirs);
     // The behaviour of a machine after it has thrown does not matter.
     if (isSame && 'thrown' in ours) return undefined;
     if (!isSame || (readCount() > before && comparisonCount++ < comparisonsMax))
-      found = await compareStates(`after ${replay.nameOf(entry)}`);
+      firstDifference = await compareStates(`after ${replay.nameOf(entry)}`);
     if (!isSame)
-      found ??= `two replicas answer ${replay.nameOf(entry)} with ${shown(ours)} and ${shown(theirs)}`;
+      firstDifference ??= `two replicas answer ${replay.nameOf(entry)} with ${shown(ours)} and ${shown(theirs)}`;
   }
-  return found ?? (await compareStates('at the end'));
+  return firstDifference ?? (await compareStates('at the end'));
 }
 
 async function outcomeAt(

@@ -31,7 +31,10 @@ export interface Disguise {
 /** One call into a machine. */
 interface MachineCall {
   readonly disguise: Disguise;
-  /** Values stay unique, because the machine may name a directory by them. */
+  /**
+   * If set, random values are real and the clock is only shifted. Values then stay unique, because
+   * the machine may name a directory by them.
+   */
   readonly isGentle: boolean;
   readCount: number;
   isOver: boolean;
@@ -91,24 +94,24 @@ function replaceSources(): void {
     replaceFunction(owner, { name, kind: 'clock' }, fake);
   const randomness = (owner: object, name: string, fake: Fake): void =>
     replaceFunction(owner, { name, kind: 'randomness' }, fake);
-  clock(Date, 'Date.now', (machineCall, real) => timeOf(machineCall, Number(real)));
-  clock(performance, 'performance.now', (machineCall, real) => timeOf(machineCall, Number(real)));
+  clock(Date, 'Date.now', (machineCall, real) => fakeTimeMs(machineCall, Number(real)));
+  clock(performance, 'performance.now', (machineCall, real) => fakeTimeMs(machineCall, Number(real)));
   clock(
     process,
     'process.uptime',
-    (machineCall, real) => timeOf(machineCall, 1_000 * Number(real)) / 1_000,
+    (machineCall, real) => fakeTimeMs(machineCall, 1_000 * Number(real)) / 1_000,
   );
   clock(process.hrtime, 'process.hrtime.bigint', (machineCall, real) =>
-    machineCall.isGentle ? real : BigInt(timeOf(machineCall, 0)) * 1_000_000n,
+    machineCall.isGentle ? real : BigInt(fakeTimeMs(machineCall, 0)) * 1_000_000n,
   );
-  clock(process, 'process.hrtime', (_visit, real) => real);
+  clock(process, 'process.hrtime', (_machineCall, real) => real);
   randomness(Math, 'Math.random', (machineCall, real) =>
     machineCall.isGentle ? real : fakeFraction(machineCall),
   );
   randomness(crypto, 'crypto.randomInt', fakeInteger);
   for (const owner of [crypto, crypto.webcrypto]) randomness(owner, 'crypto.randomUUID', fakeId);
   randomness(crypto, 'crypto.randomBytes', fakeBytes);
-  randomness(crypto, 'crypto.randomFillSync', (_visit, real) => real);
+  randomness(crypto, 'crypto.randomFillSync', (_machineCall, real) => real);
   randomness(crypto.webcrypto, 'crypto.getRandomValues', fakeBytes);
   replaceDate();
   // A program that has imported one of them by its name gets the replacement too.
@@ -134,12 +137,12 @@ function replaceDate(): void {
     const date = Reflect.construct(target, args, subclass) as Date;
     const machineCall =
       args.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
-    if (machineCall) date.setTime(timeOf(machineCall, date.getTime()));
+    if (machineCall) date.setTime(fakeTimeMs(machineCall, date.getTime()));
     return date;
   }
   function apply(target: DateConstructor): string {
     const machineCall = noteRead({ name: 'Date', kind: 'clock' }, apply);
-    return machineCall === undefined ? target() : String(new target(timeOf(machineCall, 0)));
+    return machineCall === undefined ? target() : String(new target(fakeTimeMs(machineCall, 0)));
   }
   const fakeDate = new Proxy(Date, { construct, apply });
   replace(Date.prototype, 'constructor', fakeDate);
@@ -184,7 +187,7 @@ function fakeFraction({ disguise: { bias, random }, readCount }: MachineCall): n
 }
 
 /** The false time, which never goes back. */
-function timeOf(machineCall: MachineCall, realMs: number): number {
+function fakeTimeMs(machineCall: MachineCall, realMs: number): number {
   if (machineCall.isGentle) return realMs + machineCall.disguise.nowMs;
   machineCall.disguise.nowMs += Math.floor(fakeFraction(machineCall) * dayMs);
   return machineCall.disguise.nowMs;

@@ -26,7 +26,7 @@ export interface LinearizabilityOptions {
    * of the model's states is estimated.
    */
   readonly memoBytesMax?: number;
-  /** Measures the time (default: the machine's). */
+  /** Measures the time (default: the system clock). */
   readonly clock?: Clock;
 }
 
@@ -69,8 +69,8 @@ export interface IllegalHistory<Input, Output> {
    */
   readonly stuck: HistoryOperation<Input, Output>;
   /**
-   * False if time or memory ran out while the history was narrowed. Then an earlier operation than
-   * `stuck` may be the first that cannot be placed, and `prefix` may end earlier.
+   * False if time or memory ran out during the search for the first illegal return. Then an earlier
+   * operation than `stuck` may be the first that cannot be placed, and `prefix` may end earlier.
    */
   readonly isNarrowed: boolean;
   /** All operations of that key, in the order of the history. */

@@ -21,8 +21,9 @@ export interface EventList {
   /** The position of each node among all events. Sentinels come last. */
   readonly position: Int32Array;
   readonly returnOffset: number;
+  /** The sentinel of the list of returns. */
   readonly returnEnds: number;
-  /** By kind. */
+  /** The sentinels of the three lists of calls, by kind. */
   readonly callEnds: readonly [number, number, number];
 }
 

@@ -44,10 +44,10 @@ export interface SequentialModel<State, Input, Output> {
 }
 
 /**
- * Describes an object on which every change leaves a mark: a register's mark is its value, and a
- * list's mark is its last element. The search places read-only operations wherever they first fit,
- * and abandons an order in which a needed mark was replaced and cannot come back. It throws if the
- * marks contradict `step`.
+ * Describes an object whose states each have a mark, a short summary that every change sets: a
+ * register's mark is its value, and a list's mark is its last element. The search places read-only
+ * operations wherever they first fit, and abandons an order in which a needed mark was replaced and
+ * cannot come back. It throws if the marks contradict `step`.
  *
  * For an operation of unknown outcome (`output` is undefined), the functions describe the case that
  * it takes effect.

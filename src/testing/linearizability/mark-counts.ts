@@ -9,11 +9,11 @@ import type { StateMarks } from './history.ts';
 import type { StateTable } from './state-table.ts';
 import type { Task } from './task.ts';
 
-/** Marks are numbers here. -1: none. */
+/** Marks are interned as numbers (see `numbers`); -1 means no mark. */
 export interface MarkCounts<State> {
   /** How many of the operations must be placed; they come first. */
   readonly requiredCount: number;
-  /** By operation. */
+  /** By operation: the mark that it requires, produces, or cannot run with. */
   readonly needs: Int32Array;
   readonly makes: Int32Array;
   readonly avoids: Int32Array;
@@ -27,7 +27,7 @@ export interface MarkCounts<State> {
   readonly makerCount: number[];
   readonly numbers: Map<string, number>;
   readonly marks: StateMarks<State, unknown, unknown>;
-  /** By number of a state. */
+  /** A cache of each state's mark, by the number of the state. */
   readonly ofState: number[];
 }
 
@@ -77,7 +77,7 @@ export function countAsUnplaced(counts: MarkCounts<unknown>, operation: number):
 
 /** Whether a mark that is still needed cannot come at all, from a state with the mark `present`. */
 export function isHopelessFrom(counts: MarkCounts<unknown>, present: number): boolean {
-  return counts.neededCount.some((_, mark) => mark !== present && isLost(counts, mark));
+  return counts.neededCount.some((_, mark) => mark !== present && isNeededButUnreachable(counts, mark));
 }
 
 /** Like `isHopelessFrom`, after `operation` has changed the mark from `before` to `present`. */
@@ -97,8 +97,8 @@ export function isHopelessAfter(
   if (needed >= 0 && needed !== before) {
     throw marksError('an operation was possible without the mark that it needs');
   }
-  if (before !== present && isLost(counts, before)) return true;
-  return made >= 0 && made !== present && isLost(counts, made);
+  if (before !== present && isNeededButUnreachable(counts, before)) return true;
+  return made >= 0 && made !== present && isNeededButUnreachable(counts, made);
 }
 
 /** For a model that says one thing in `marks` and does another in `step`. */
@@ -109,7 +109,7 @@ export function marksError(what: string): KommanderError {
   );
 }
 
-function isLost({ neededCount, makerCount }: MarkCounts<unknown>, mark: number): boolean {
+function isNeededButUnreachable({ neededCount, makerCount }: MarkCounts<unknown>, mark: number): boolean {
   return (neededCount[mark] as number) > 0 && makerCount[mark] === 0;
 }
 

@@ -16,7 +16,7 @@ export interface NarrowedHistory<Input, Output> {
 
 /**
  * @param search the one that found all of `history` illegal
- * @param tryRun runs a search to its end; undefined when its time or memory ended before
+ * @param tryRun runs a search to its end; undefined if it runs out of time or memory
  */
 export function narrow<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
@@ -24,7 +24,10 @@ export function narrow<State, Input, Output>(
   search: Search<State, Input, Output>,
   tryRun: (search: Search<State, Input, Output>) => boolean | undefined,
 ): NarrowedHistory<Input, Output> {
-  /** Cutoffs: up to `legal` the history is linearizable, up to `illegal` it is not. */
+  /**
+   * A cutoff is a number of returns. Up to `legal` the history is linearizable, up to `illegal` it
+   * is not.
+   */
   let legal = search.legalCutoff;
   let illegal = search.task.requiredCount;
   /** An order of everything up to the cutoff `orderedTo`. */
@@ -33,16 +36,16 @@ export function narrow<State, Input, Output>(
   // Most searches get stuck at the very next return, so that return is tried first.
   let cutoff = legal + 1 < illegal ? legal + 1 : legal;
   while (orderedTo + 1 < illegal) {
-    const cut = openSearch(taskOf(model, history, cutoff));
-    const isLegal = tryRun(cut);
+    const prefixSearch = openSearch(taskOf(model, history, cutoff));
+    const isLegal = tryRun(prefixSearch);
     if (isLegal === undefined) break;
     if (isLegal) {
       legal = cutoff;
       orderedTo = cutoff;
-      prefix = placedOrder(cut);
+      prefix = placedOrder(prefixSearch);
     } else {
       illegal = cutoff;
-      legal = Math.max(legal, cut.legalCutoff);
+      legal = Math.max(legal, prefixSearch.legalCutoff);
     }
     cutoff = Math.floor((legal + illegal) / 2);
   }

@@ -67,7 +67,7 @@ export interface Search<State, Input, Output> {
 
 export type SearchOutcome = 'linearizable' | 'illegal' | 'running';
 
-/** How many operations of each required kind are asked whether they can still come. */
+/** How many unplaced operations of each required kind are checked with `model.canStillCome`. */
 const operationsAskedMax = 16;
 
 /** Prepares a search; nothing is tried yet. */
@@ -170,6 +170,7 @@ function tryPlace<State, Input, Output>(
   if (search.placedRequiredCount === task.requiredCount) return true;
   if (!isHopeless(search, operation, before) && tryRemember(search.memo, now)) return true;
   pop(search);
+  // A read-only operation that fits is always the best choice. If it leads nowhere, no other does.
   if (search.kind === Kind.readOnly) search.kind = undefined;
   return false;
 }
@@ -203,11 +204,11 @@ function isHopeless<State, Input, Output>(
     };
     if (isHopelessAfter(marks, operation, change)) return true;
   }
-  return !isUnchanged && task.model.canStillCome !== undefined && !canOthersCome(search);
+  return !isUnchanged && task.model.canStillCome !== undefined && !areNextOutputsPossible(search);
 }
 
-/** Asks the model whether the next operations can still come. */
-function canOthersCome<State, Input, Output>(search: Search<State, Input, Output>): boolean {
+/** Asks the model whether the outputs of the next unplaced operations are still possible. */
+function areNextOutputsPossible<State, Input, Output>(search: Search<State, Input, Output>): boolean {
   const { task, events, states, now } = search;
   const state = states.states[now.state] as State;
   for (const kind of [Kind.readOnly, Kind.changing]) {
@@ -252,20 +253,20 @@ function isMarkNeededNext<State>(
   const made = marks.makes[operation] as number;
   const present = markOfState(marks, now.state, states);
   const endPosition = position[firstReturn(events)] as number;
-  const isAnyAsking = (kind: Kind): boolean => {
+  const isAnyEnabled = (kind: Kind): boolean => {
     let other = firstCall(events, kind);
     while ((position[other] as number) < endPosition) {
-      const isAsking = needs[other] === made || avoids[other] === present;
-      if (isAsking && other !== operation) return true;
+      const isEnabled = needs[other] === made || avoids[other] === present;
+      if (isEnabled && other !== operation) return true;
       other = next[other] as number;
     }
     return false;
   };
-  if (isAnyAsking(Kind.readOnly) || isAnyAsking(Kind.changing)) return true;
-  // There may be many of them.
+  if (isAnyEnabled(Kind.readOnly) || isAnyEnabled(Kind.changing)) return true;
+  // There may be many optional operations, so check the counts before scanning their list.
   const isWanted =
     (marks.wantedCount[made] as number) > 0 || (marks.avoidedCount[present] as number) > 0;
-  return isWanted && isAnyAsking(Kind.optional);
+  return isWanted && isAnyEnabled(Kind.optional);
 }
 
 function push(search: Search<unknown, unknown, unknown>, operation: number, state: number): void {
@@ -276,7 +277,7 @@ function push(search: Search<unknown, unknown, unknown>, operation: number, stat
   search.depth = depth + 1;
   now.state = state;
   lift(events, operation);
-  flip(search, operation);
+  togglePlaced(search, operation);
   if (marks !== undefined) countAsPlaced(marks, operation);
   if (operation < search.task.requiredCount) {
     search.placedRequiredCount += 1;
@@ -287,7 +288,7 @@ function push(search: Search<unknown, unknown, unknown>, operation: number, stat
   search.cursor = firstCall(events, Kind.readOnly);
 }
 
-/** Takes the last operation back; the search stands where it was when it tried it. */
+/** Undoes the last `push`, and leaves the cursor at the operation that was removed. */
 function pop(search: Search<unknown, unknown, unknown>): number {
   const { now, events, marks, task } = search;
   const depth = search.depth - 1;
@@ -296,7 +297,7 @@ function pop(search: Search<unknown, unknown, unknown>): number {
   now.state = search.stackStates[depth] as number;
   now.lastWord = search.stackLastWords[depth] as number;
   putBack(events, operation);
-  flip(search, operation);
+  togglePlaced(search, operation);
   if (marks !== undefined) countAsUnplaced(marks, operation);
   if (operation < task.requiredCount) search.placedRequiredCount -= 1;
   search.kind = kindOf(task, operation);
@@ -305,7 +306,7 @@ function pop(search: Search<unknown, unknown, unknown>): number {
 }
 
 /** Toggles an operation in the set of placed ones. The events must be up to date already. */
-function flip({ now, events, task }: Search<unknown, unknown, unknown>, operation: number): void {
+function togglePlaced({ now, events, task }: Search<unknown, unknown, unknown>, operation: number): void {
   if (operation >= task.requiredCount) {
     const bit = operation - task.requiredCount;
     now.optional[bit >>> 5] = (now.optional[bit >>> 5] as number) ^ (1 << (bit & 31));

@@ -71,7 +71,7 @@ function operationsByCall<Input, Output>(
 /**
  * For each optional operation, the last equal operation before it. Optional operations are bounded
  * only by their calls, so the earlier twin can stand wherever the later one can. Trying twins in
- * one order keeps many lost increments from multiplying the orders.
+ * one order avoids trying every permutation of, for example, many increments of unknown outcome.
  */
 function earlierTwins(
   optional: readonly HistoryOperation<unknown, unknown>[],
@@ -79,17 +79,17 @@ function earlierTwins(
 ): Int32Array {
   const twins = new Int32Array(optional.length).fill(-1);
   /** The latest operation of each set of twins. */
-  const lastOnes: number[] = [];
+  const latestOfSets: number[] = [];
   for (const [at, { input, output }] of optional.entries()) {
-    const kind = lastOnes.findIndex((last) => {
+    const twinSet = latestOfSets.findIndex((last) => {
       const other = optional[last];
       return isDeepStrictEqual(other?.input, input) && isDeepStrictEqual(other?.output, output);
     });
-    if (kind >= 0) {
-      twins[at] = (lastOnes[kind] as number) + offset;
-      lastOnes[kind] = at;
-    } else if (lastOnes.length < distinctOperationsMax) {
-      lastOnes.push(at);
+    if (twinSet >= 0) {
+      twins[at] = (latestOfSets[twinSet] as number) + offset;
+      latestOfSets[twinSet] = at;
+    } else if (latestOfSets.length < distinctOperationsMax) {
+      latestOfSets.push(at);
     }
   }
   return twins;

@@ -78,8 +78,10 @@ export interface Host {
    */
   isLost: boolean;
   /**
-   * The disk was emptied, damaged or replaced by an older image, and the cluster has not noticed
-   * yet; or the node is being readmitted (`processes/operator.ts`).
+   * The data loss that a fault has caused, so that the checks expect its consequences. `wiped`,
+   * `damaged`, `outdated`: the disk was emptied, corrupted or replaced by an older image, and the
+   * cluster has not noticed yet. `readmission`: the node is being readmitted
+   * (`processes/operator.ts`).
    */
   expected: 'wiped' | 'damaged' | 'outdated' | 'readmission' | undefined;
   /** The node's replica id in every partition. */
@@ -142,7 +144,8 @@ export type FaultPoint =
 
 /**
  * The moments of a split or merge. `phaseBegun`: the node is the first to know a new phase.
- * `stepBegun`, `stepApplied`, `sealed`: a replica applies an entry of the change. `stepStored`: the
+ * `stepBegun`, `stepApplied`, `sealed`: a replica begins to apply an entry of the change, has
+ * applied it, or has applied the seal (which freezes the source of a merge). `stepStored`: the
  * resulting state is on its disk. `released`: the node drops the data of a replica, or gets the
  * replica back.
  */
@@ -202,7 +205,7 @@ export interface World {
   readonly network: SimulatedNetwork;
   readonly safety: Safety;
   readonly hosts: ReadonlyMap<NodeId, Host>;
-  /** The first endpoints. */
+  /** The initial endpoint of each node. */
   readonly members: Readonly<Record<NodeId, Endpoint>>;
   /** Undefined unless nodes join, leave or move in this run. */
   readonly fleet: Fleet | undefined;
@@ -245,7 +248,7 @@ export interface World {
   lullUntilMs: number;
   /** The trial under way: a long fault during which others are suppressed, to check progress. */
   trial: Trial | undefined;
-  /** Since when no wall clock is hours off; infinite while one is. */
+  /** The time since which no wall clock has been hours off; infinite while one is. */
   clocksRightSinceMs: number;
   /** Faults and clients have ended. */
   isOver: boolean;
@@ -301,7 +304,10 @@ export function openProcesses(world: World): NodeProcess[] {
   return processes;
 }
 
-/** The core of a process's replica; undefined if the process is not open or lacks the partition. */
+/**
+ * The Raft core of a process's replica; undefined if the process is not open or lacks the
+ * partition.
+ */
 export function raftOf(
   nodeProcess: NodeProcess | undefined,
   partitionId: PartitionId,

@@ -65,8 +65,8 @@ export async function checkMachine<State, Command, Result, Queries>(
   const definition = machine.definition as unknown as AnyDefinition;
   checkArguments(check, definition.queries ?? {});
   const commands = check.commands.map((command, at): CommittedEntry => {
-    const place = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
-    return { ...place, ...machine.encode(command), restored: false };
+    const position = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
+    return { ...position, ...machine.encode(command), restored: false };
   });
   const stores: OwnStore[] = [];
   const specimen = specimenOf(() => {
@@ -99,12 +99,14 @@ async function checkReplicas(specimen: Specimen, input: CheckInput): Promise<voi
         ? 'the firing of a timer'
         : `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
   };
+  // Replay with fake clocks and random sources, to find what the result depends on.
   const dependence = await withDisguises(() => findDependence(specimen, replay));
   // Any use of randomness fails the check, since no number of runs proves that it never changes
   // the state.
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
-  // A database refuses the writes of queries, and undoes a command that fails.
+  // A state in a database needs none of the checks below: the database refuses writes by queries,
+  // and rolls back a command that fails.
   if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, () => []);
   const { queries } = versionsOf(definition).newest;
   await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
@@ -157,8 +159,8 @@ function readsOf(
 }
 
 /**
- * One replica applies all commands. At each stop, it is compared with a replica that was restored
- * from its last snapshot.
+ * One replica applies all commands. After each batch, it is compared with a replica that was
+ * restored from its last snapshot.
  */
 async function checkSteps(
   specimen: Specimen,
@@ -176,10 +178,10 @@ async function checkSteps(
     for (const entry of batch) await applyWithoutBug(machine, entry, replay);
     await restored.apply(batch);
     const states = [await specimen.state(machine), await specimen.state(restored)] as const;
-    const place = await differenceOf(specimen, states);
-    if (place !== undefined)
+    const position = await differenceOf(specimen, states);
+    if (position !== undefined)
       assert.fail(
-        `after ${replay.nameOf(last)}, a replica that was restored from a snapshot differs ${place}\n  The snapshot loses something, or apply uses a variable outside the state.`,
+        `after ${replay.nameOf(last)}, a replica that was restored from a snapshot differs ${position}\n  The snapshot loses something, or apply uses a variable outside the state.`,
       );
     await checkReads(specimen, machine, readsAt(last));
   }

@@ -98,7 +98,7 @@ function defineApply(rule: Rule): void {
     const singly = bench.entries().map((entry) => [entry]);
     await expectEqual(await applied(bench, singly), whole);
     for (let round = 0; round < 3; round++) {
-      const pages = pagesOf(bench.entries(), bench.random());
+      const pages = randomBatchesOf(bench.entries(), bench.random());
       await expectEqual(await applied(bench, pages), whole);
     }
   });
@@ -107,7 +107,7 @@ function defineApply(rule: Rule): void {
     // `MachineUnderTest.apply` checks each batch. This test adds that either all batches return
     // results or none does.
     const entries = bench.entries();
-    const { results } = await applied(bench, pagesOf(entries, bench.random()));
+    const { results } = await applied(bench, randomBatchesOf(entries, bench.random()));
     assert.ok(
       results.length === entries.length || results.length === 0,
       `${results.length} results for ${entries.length} entries: all batches have results, or none`,
@@ -116,7 +116,7 @@ function defineApply(rule: Rule): void {
 
   rule('an empty batch changes nothing', async (bench) => {
     const tested = bench.trial();
-    const [first = [], ...rest] = pagesOf(bench.entries(), bench.random());
+    const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
     await tested.apply([]);
     await tested.apply(first);
     const before = await tested.state();
@@ -137,7 +137,7 @@ function defineApply(rule: Rule): void {
       const untouched = await applied(bench, [bench.entries({ kind })]);
       const tested = bench.trial();
       const results: unknown[] = [];
-      for (const page of pagesOf(bench.entries({ kind }), bench.random())) {
+      for (const page of randomBatchesOf(bench.entries({ kind }), bench.random())) {
         await tested.apply(page);
         // Results may be views of the entry's data, so they are copied before that is overwritten.
         results.push(...structuredClone(tested.results.splice(0)));
@@ -150,7 +150,7 @@ function defineApply(rule: Rule): void {
 
   rule('the data of an entry is left as it was', async (bench) => {
     const given = bench.entries();
-    await applied(bench, pagesOf(given, bench.random()));
+    await applied(bench, randomBatchesOf(given, bench.random()));
     for (const [at, { index, data }] of bench.entries().entries()) {
       const entry = must(given[at], 'a seed gives the same entries every time');
       assert.deepStrictEqual(entry.data.buffer, data.buffer, `the buffer of entry ${index}`);
@@ -162,7 +162,7 @@ function defineSnapshots(rule: Rule): void {
   rule('taking a snapshot does not disturb what is applied later', async (bench) => {
     const withoutSnapshots = await applied(bench, [bench.entries()]);
     const withSnapshots = bench.trial();
-    for (const page of pagesOf(bench.entries(), bench.random())) {
+    for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await withSnapshots.apply(page);
       await snapshotOf(withSnapshots.machine);
     }
@@ -172,7 +172,7 @@ function defineSnapshots(rule: Rule): void {
   rule('a snapshot does not change when the machine goes on', async (bench) => {
     const tested = bench.trial();
     const kept: { readonly bytes: Uint8Array; readonly copy: Uint8Array }[] = [];
-    for (const page of pagesOf(bench.entries(), bench.random())) {
+    for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       const bytes = await snapshotOf(tested.machine);
       kept.push({ bytes, copy: new Uint8Array(bytes) });
       await tested.apply(page);
@@ -216,11 +216,11 @@ function defineSnapshots(rule: Rule): void {
 
   rule('a snapshot of concurrentSnapshots is not disturbed by what is applied', async (bench) => {
     const tested = bench.trial();
-    const [first = [], ...rest] = pagesOf(bench.entries(), bench.random());
+    const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
     await tested.apply(first);
     if (tested.machine.concurrentSnapshots !== true) return;
     const before = await tested.state();
-    const bytes = await takenSlowly(await sourceOf(tested.machine), async () => {
+    const bytes = await readInterleaved(await sourceOf(tested.machine), async () => {
       await tested.apply(rest.shift() ?? []);
     });
     for (const page of rest) await tested.apply(page);
@@ -232,7 +232,7 @@ function defineSnapshots(rule: Rule): void {
 
   rule('a snapshot that is not read to its end disturbs nothing', async (bench) => {
     const tested = bench.trial();
-    for (const page of pagesOf(bench.entries(), bench.random())) {
+    for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await tested.apply(page);
       const source = await sourceOf(tested.machine);
       if (source instanceof Uint8Array) continue;
@@ -351,19 +351,19 @@ function garbled(bytes: Uint8Array, random: Random): Uint8Array {
  */
 async function checkRestorePoints(
   bench: Bench,
-  into: () => MachineUnderTest | Promise<MachineUnderTest>,
+  makeTarget: () => MachineUnderTest | Promise<MachineUnderTest>,
 ): Promise<void> {
-  const whole = await applied(bench, [bench.entries()]);
+  const uninterrupted = await applied(bench, [bench.entries()]);
   const count = bench.entries().length;
   const random = bench.random();
   for (const cut of [0, 1, random.below(count), random.below(count), count]) {
     const stopped = await applied(bench, [bench.entries().slice(0, cut)]);
-    const tested = await into();
+    const tested = await makeTarget();
     await restoreOf(tested.machine, await snapshotOf(stopped.machine));
     assert.deepStrictEqual(await tested.state(), await stopped.state(), `restored behind ${cut}`);
     await tested.apply(bench.entries().slice(cut));
-    assert.deepStrictEqual([...stopped.results, ...tested.results], whole.results, `cut ${cut}`);
-    assert.deepStrictEqual(await tested.state(), await whole.state(), `went on behind ${cut}`);
+    assert.deepStrictEqual([...stopped.results, ...tested.results], uninterrupted.results, `cut ${cut}`);
+    assert.deepStrictEqual(await tested.state(), await uninterrupted.state(), `went on behind ${cut}`);
   }
 }
 
@@ -373,7 +373,7 @@ async function expectEqual(actual: MachineUnderTest, expected: MachineUnderTest)
 }
 
 /** Cuts a list into pages of 1 … 20 items. */
-function pagesOf<Item>(items: readonly Item[], random: Random): Item[][] {
+function randomBatchesOf<Item>(items: readonly Item[], random: Random): Item[][] {
   const pages: Item[][] = [];
   for (let from = 0; from < items.length; ) {
     const end = from + 1 + random.below(20);
@@ -392,7 +392,7 @@ async function wallClockMoved(): Promise<void> {
 }
 
 /** Takes a snapshot piece by piece; `between` is called before every piece but the first. */
-async function takenSlowly(
+async function readInterleaved(
   source: SnapshotBytes,
   between: () => Promise<void>,
 ): Promise<Uint8Array> {

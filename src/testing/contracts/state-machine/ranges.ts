@@ -28,17 +28,17 @@ export function defineRanges(rule: Rule): void {
         machine.snapshotRange !== undefined && machine.restoreRange !== undefined,
         'it has both methods',
       );
-      const whole = await source.state();
+      const fullState = await source.state();
       await digestOf(machine);
       const target = bench.trial();
       await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
-      assert.deepStrictEqual(await source.state(), whole, 'giving a range changes nothing');
-      const given = await target.state();
+      assert.deepStrictEqual(await source.state(), fullState, 'giving a range changes nothing');
+      const transferred = await target.state();
       await checkDigest(bench, target, 'of the new partition of a split');
       await target.machine.restoreRange?.(lower, undefined);
-      assert.deepStrictEqual(await target.state(), given, 'only the keys of the range are given');
+      assert.deepStrictEqual(await target.state(), transferred, 'only the keys of the range are given');
       await machine.restoreRange(upper, undefined);
-      assert.notDeepStrictEqual(await source.state(), whole, 'the range is forgotten');
+      assert.notDeepStrictEqual(await source.state(), fullState, 'the range is forgotten');
       await checkDigest(bench, source, 'of the source of a split');
       for (const pieceBytes of [undefined, 7]) {
         await machine.restoreRange(
@@ -46,7 +46,7 @@ export function defineRanges(rule: Rule): void {
           snapshotDataOf(await snapshotOf(target.machine), pieceBytes),
           otherFirstIndex,
         );
-        assert.deepStrictEqual(await source.state(), whole, 'a merge undoes the split');
+        assert.deepStrictEqual(await source.state(), fullState, 'a merge undoes the split');
         await checkDigest(bench, source, 'after a merge');
       }
     },
@@ -54,12 +54,12 @@ export function defineRanges(rule: Rule): void {
 
   rule('copyRange, if there is one, ends as the way through a snapshot does', async (bench) => {
     const source = await applied(bench, [bench.entries()]);
-    const [whole, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
+    const [fullState, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
     if (copied.machine.copyRange === undefined) return;
     await copied.machine.copyRange(upper, source.machine);
-    assert.deepStrictEqual(await source.state(), whole, 'the source does not change');
-    const given = (await source.machine.snapshotRange?.(upper)) ?? [];
-    await restoreOf(restored.machine, await bytesOfSnapshot(given));
+    assert.deepStrictEqual(await source.state(), fullState, 'the source does not change');
+    const transferred = (await source.machine.snapshotRange?.(upper)) ?? [];
+    await restoreOf(restored.machine, await bytesOfSnapshot(transferred));
     await source.machine.restoreRange?.(upper, undefined);
     await expectSame(copied, restored, 'a split');
     await copied.machine.copyRange(lower, source.machine, otherFirstIndex);
@@ -69,7 +69,10 @@ export function defineRanges(rule: Rule): void {
   });
 }
 
-/** The digest must equal that of a replica that has passed the split or merge by a snapshot. */
+/**
+ * The digest must equal that of a replica that missed the split or merge, and caught up from a
+ * snapshot.
+ */
 async function checkDigest(
   bench: Bench,
   { machine }: MachineUnderTest,

@@ -17,7 +17,7 @@ import { describeDifference, shown } from '../../determinism/differences.ts';
 
 /** The most entries that fire timers. A timer that sets itself again would never end. */
 export const firingsMax = 100;
-/** The most executions of each command before which the state is copied. */
+/** Copying the state is costly, so at most this many executions of each command are checked. */
 const copiesMax = 50;
 
 /** The entries of the commands, and after them those that fire the timers, each at its time. */
@@ -42,8 +42,8 @@ export async function withFirings(
 }
 
 /**
- * A first replica finds the runs of commands that fail, so that a second one need not copy its
- * state before every run.
+ * Applies the entries twice. The first pass finds the executions that fail, so that the second
+ * needs to copy the state only before those.
  *
  * @returns the mistake of the first command that changes the state and then refuses or throws
  */

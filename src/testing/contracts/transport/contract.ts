@@ -90,11 +90,12 @@ export function transportContract(
     'bytes arrive as they were sent, although they are changed once the transport says that it may be',
     async (bench) => {
       const [a, b] = await bench.connected('a', 'b');
-      // Together more than an outbox takes: buffers are used again while others wait.
+      // The chunks together exceed the outbox, so some buffers are reused while others are still
+      // queued.
       const [pieceCount, pieceBytes] = [32, 262_144];
-      const idle: Uint8Array[] = [];
+      const freeBuffers: Uint8Array[] = [];
       const snapshot = { index: 1, byteLength: pieceCount * pieceBytes, checksum: 0 };
-      const place = {
+      const chunkHeader = {
         kind: 'snapshotPiece',
         partitionId: 1,
         snapshot,
@@ -102,10 +103,10 @@ export function transportContract(
         checksum: 0,
       } as const;
       for (let number = 1; number <= pieceCount; number++) {
-        const bytes = (idle.pop() ?? new Uint8Array(pieceBytes)).fill(number);
-        const items = [{ ...place, bytes }];
+        const bytes = (freeBuffers.pop() ?? new Uint8Array(pieceBytes)).fill(number);
+        const items = [{ ...chunkHeader, bytes }];
         const sent = (): void => {
-          idle.push(bytes.fill(0));
+          freeBuffers.push(bytes.fill(0));
         };
         // A full outbox accepts the frame later.
         while (!a.transport.send('b', Lane.bulk, { timestamp: number, items }, sent))

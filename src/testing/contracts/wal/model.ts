@@ -163,11 +163,11 @@ const metaNames = ['', 'genesis', 'incarnation', 'zeit/µs'];
 
 /** A valid batch on top of `model`. Most payloads have up to `payloadBytesMax` bytes. */
 export function randomBatch(random: Random, model: WalModel, payloadBytesMax = 24): WalBatch {
-  const ahead = copyModel(model);
+  const modelAfterWrites = copyModel(model);
   const writes: PartitionWrite[] = [];
   for (let count = 1 + random.below(3); count > 0; count--) {
-    const write = randomWrite(random, ahead, payloadBytesMax);
-    writePart(ahead, write);
+    const write = randomWrite(random, modelAfterWrites, payloadBytesMax);
+    writePart(modelAfterWrites, write);
     writes.push(write);
   }
   const meta = new Map<string, Uint8Array | undefined>();
@@ -180,8 +180,8 @@ export function randomBatch(random: Random, model: WalModel, payloadBytesMax = 2
 
 function randomWrite(random: Random, model: WalModel, payloadBytesMax: number): PartitionWrite {
   const partitionId = partitionIds[random.below(partitionIds.length)] ?? 0;
-  const probe = copyModel(model);
-  const partition = probe.partitions.get(partitionId) ?? emptyModelPartition();
+  const scratchModel = copyModel(model);
+  const partition = scratchModel.partitions.get(partitionId) ?? emptyModelPartition();
   const base = random.below(3) === 0 ? randomBase(random, partition) : undefined;
   const resetLog = base !== undefined && random.below(5) === 0;
   const hardState: HardState = {
@@ -197,8 +197,8 @@ function randomWrite(random: Random, model: WalModel, payloadBytesMax: number): 
     entries: [],
     compactThroughIndex: undefined,
   };
-  probe.partitions.set(partitionId, partition);
-  writePart(probe, write);
+  scratchModel.partitions.set(partitionId, partition);
+  writePart(scratchModel, write);
   const entries = random.below(4) > 0 ? randomEntries(random, partition, payloadBytesMax) : [];
   const compacts = random.below(4) === 0;
   return {
@@ -235,8 +235,8 @@ function randomEntries(
 ): Entry[] {
   const firstIndexMin = partition.base.index + 1;
   const appendIndex = lastIndexOf(partition) + 1;
-  const back = random.below(3) > 0 ? 0 : random.below(random.below(4) === 0 ? 1_000 : 12);
-  let index = Math.max(firstIndexMin, appendIndex - back);
+  const overwrittenCount = random.below(3) > 0 ? 0 : random.below(random.below(4) === 0 ? 1_000 : 12);
+  let index = Math.max(firstIndexMin, appendIndex - overwrittenCount);
   let term = termAt(partition, index - 1);
   const entries: Entry[] = [];
   for (let stretches = 1 + random.below(3); stretches > 0; stretches--) {

@@ -49,11 +49,11 @@ export function defineReads(define: Rule<Store>): void {
 
   define('every range within and across runs can be read', async (store) => {
     await writeThreeRuns(store);
-    const facts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
+    const entryTexts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
     for (let from = 1; from <= 15; from++) {
       for (let end = from + 1; end <= 16; end++) {
         const read = await factsOfLog(store.wal, 1, { from, end });
-        assert.deepEqual(read, facts.slice(from - 1, end - 1));
+        assert.deepEqual(read, entryTexts.slice(from - 1, end - 1));
       }
     }
   });
@@ -90,8 +90,8 @@ export function defineReads(define: Rule<Store>): void {
     await writeThreeRuns(store);
     const entries = entriesFrom(12, 9, ['n', 'o']);
     const writing = store.wal.write({ ...batchOf(partitionWrite(1, { entries })), sync: true });
-    const facts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
-    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 12 }), facts.slice(0, 11));
+    const entryTexts = (store.model.partitions.get(1)?.entries ?? []).map(entryText);
+    assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 12 }), entryTexts.slice(0, 11));
     await writing;
   });
 }

@@ -46,14 +46,15 @@ export function checkComparisonEvent(
   const { name, level, fields } = event;
   const { nodeId } = nodeProcess.host;
   const partitionId = Number(fields.partitionId);
-  const isOfComparing = name === 'comparison-failed' || name === 'outcomes-not-compared';
-  if (name === 'digest-failed' || (isOfComparing && level === 'error')) {
+  const isComparisonEvent = name === 'comparison-failed' || name === 'outcomes-not-compared';
+  if (name === 'digest-failed' || (isComparisonEvent && level === 'error')) {
     const { error } = fields;
     const what = `${nodeId}: ${error instanceof Error ? error.stack : JSON.stringify(error)}`;
     world.violation ??= new ViolationError('Every replica gives its digest', what, partitionId);
   }
   if (name !== 'replicas-differ') return;
   const { index, groups, path } = fields as unknown as Verdict;
+  // The alarm is justified if the simulation itself has altered one of these digests.
   if (groups.flat().some((each) => world.alteredDigests.has(`${partitionId} ${each}`))) return;
   world.violation ??= new ViolationError(
     'Replicas that have applied the same entries give the same digest, and raise no alarm',

@@ -13,7 +13,7 @@ import { type AppliedOrder, entriesOf, resultRule } from '../records/applied-ord
 import { ViolationError } from '../records/violation.ts';
 import type { World } from '../world.ts';
 
-/** Each tried read costs a snapshot, so of more reads only an even selection is tried. */
+/** Each tried read costs a snapshot, so at most this many are tried, evenly spread. */
 const readsMax = 1_000;
 /** Real time after which a state machine that waits for real input is given up. */
 const realTimeoutMs = 1_000;
@@ -31,13 +31,13 @@ export async function explainViolation(
 }
 
 async function withRealTimeout<Value>(work: Promise<Value>): Promise<Value | undefined> {
-  const { promise: late, resolve } = Promise.withResolvers<undefined>();
+  const { promise: timedOut, resolve } = Promise.withResolvers<undefined>();
   const timers = [
     systemClock.setTimer(realTimeoutMs, () => resolve(undefined)),
     systemClock.keepAlive?.(),
   ];
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([work, timedOut]);
   } finally {
     for (const timer of timers) timer?.cancel();
   }
@@ -70,8 +70,8 @@ async function mistakeIn(
   if (dependence.difference !== undefined && dependence.sources.length > 0)
     return new ViolationError(resultRule, dependenceText(dependence), partitionId);
   const stride = Math.ceil(reads.length / readsMax);
-  const tried = reads.filter((_, at) => at % stride === 0);
-  const readsAt = Map.groupBy(tried, ({ index }) => index);
+  const sampledReads = reads.filter((_, at) => at % stride === 0);
+  const readsAt = Map.groupBy(sampledReads, ({ index }) => index);
   const machine = specimen.machine();
   for (const entry of [undefined, ...entriesOf(order)]) {
     if (entry !== undefined) await machine.apply([entry]);

@@ -22,10 +22,10 @@ export function unsettledFleet(world: World): string | undefined {
     if (what !== undefined) return `${member.nodeId} ${what}`;
   }
   for (const [partitionId, { confState }] of configurations) {
-    const stray = membersOf(confState).find((id) =>
+    const orphanedReplicaId = membersOf(confState).find((id) =>
       processes.every(({ host }) => host.replicaId !== id),
     );
-    if (stray !== undefined) return `no node has replica ${stray} of partition ${partitionId}`;
+    if (orphanedReplicaId !== undefined) return `no node has replica ${orphanedReplicaId} of partition ${partitionId}`;
   }
   return calls.size > 0 ? 'a call of the operator has no answer' : undefined;
 }
@@ -37,6 +37,7 @@ function unsettledMember(
   const { wishes, configurations } = fleetOf(world);
   const host = hostOf(world, nodeId);
   const wish = wishes.get(nodeId);
+  // `order`: a change is pending. `isContested`: a competing call may have overridden the role.
   if (wish?.order !== undefined || wish?.isContested === true)
     return `is still to become ${wish.role}`;
   if (phase !== 'member') return `is ${phase}`;
@@ -47,8 +48,8 @@ function unsettledMember(
   )
     return 'does not reach all members';
   for (const [partitionId, { confState }] of configurations) {
-    const other = confState.learners.includes(host.replicaId) ? 'learner' : 'none';
-    const role = confState.voters.includes(host.replicaId) ? 'voter' : other;
+    const nonVotingRole = confState.learners.includes(host.replicaId) ? 'learner' : 'none';
+    const role = confState.voters.includes(host.replicaId) ? 'voter' : nonVotingRole;
     // With placements, a node need not hold every partition.
     const mayDiffer =
       partitionId > 0 && world.ranges?.isPlaced && (role === 'none' || wish?.role === 'voter');

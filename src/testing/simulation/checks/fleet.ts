@@ -20,6 +20,7 @@ import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
 export function checkFleetNode(world: World, host: Host, layers: Layers): void {
+  // `genesis` holds the bootstrap record; until it is complete, the node has no cluster.
   if (!layers.cluster.genesis.isComplete) return;
   const fleet = fleetOf(world);
   if (fleet.recordHash === undefined) {
@@ -119,6 +120,7 @@ const joinedAs = {
 
 function noteAdmitted(world: World, { nodeId }: RosterMember): void {
   const fleet = fleetOf(world);
+  // How the node was told to enter: as an initial member, or by joining with a role.
   const entrance = fleet.entrances.get(nodeId);
   const role = entrance === 'learner' || entrance === 'none' ? entrance : 'voter';
   setWish(fleet, nodeId, { role, order: undefined });
@@ -141,6 +143,7 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   const votedUntil = new Map(former?.votedUntil);
   for (const id of former === undefined ? [] : votersOf(former.confState))
     votedUntil.set(id, index);
+  // The latest configuration that is not joint.
   const plain = isJoint(confState) ? (former?.plain ?? confState) : confState;
   noteWishes(world);
   fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
@@ -182,11 +185,11 @@ function checkVoteRemovalDurable(
 
 function checkNoRemovedVoter({ roster, configurations, owners }: Fleet): void {
   for (const [partitionId, { confState }] of configurations) {
-    const gone = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
-    if (gone === undefined) continue;
+    const removedVoter = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
+    if (removedVoter === undefined) continue;
     throw new ViolationError(
       droppedRule,
-      `${owners.get(gone)} (${gone}) is one at version ${roster?.version}`,
+      `${owners.get(removedVoter)} (${removedVoter}) is one at version ${roster?.version}`,
       partitionId,
     );
   }
@@ -196,12 +199,12 @@ function checkNoRemovedVoter({ roster, configurations, owners }: Fleet): void {
 export function checkRemoved(world: World, { nodeId, replicaId, durable }: Host): void {
   const { roster, disks } = fleetOf(world);
   // A data directory that never took part has no replica id, so it is judged by its node's name.
-  const isTrue =
+  const isReallyRemoved =
     roster !== undefined &&
     (disks.get(replicaId) === durable
       ? isRemoved(roster, replicaId)
       : memberNamed(roster, nodeId) === undefined);
-  if (!isTrue)
+  if (!isReallyRemoved)
     world.violation ??= new ViolationError(
       'Only a removed node stops as removed',
       `${nodeId} is a member`,

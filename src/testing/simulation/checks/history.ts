@@ -36,10 +36,10 @@ export function checkHistory(
   clients: Clients,
   parts: { readonly model: Model; readonly isUnique: boolean },
 ): boolean {
-  const unknown = parts.isUnique
+  const unknownWrites = parts.isUnique
     ? resolveUnknownWrites(world, clients)
     : clients.unknown.map(asUnanswered);
-  const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
+  const histories = Map.groupBy([...clients.history, ...unknownWrites], (row) => row.object);
   let isChecked = true;
   // The whole history is linearizable if the history of each object is.
   for (const history of histories.values()) {
@@ -88,7 +88,7 @@ function inLogOrder(
       ordered.push(operation);
       continue;
     }
-    // Moments are whole numbers, so nothing else happens at a half.
+    // Moments are integers, so adding 0.5 gives a time strictly between two events.
     const afterPredecessor = (entries.get(entry.after)?.moment ?? 0) + 0.5;
     const calledAt = Math.max(operation.calledAt, afterPredecessor);
     const returnedAt = Math.min(operation.returnedAt, entry.moment);

@@ -52,13 +52,13 @@ const recoveryMs = 20_000;
 export async function waitUntilSettled(world: World): Promise<void> {
   const { time, settings } = world;
   const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
-  const quickEndMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
-  let endMs = quickEndMs;
+  const baseDeadlineMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
+  let endMs = baseDeadlineMs;
   for (;;) {
     if (world.violation !== undefined) return;
     const unsettled = firstUnsettled(world);
     if (unsettled === undefined) break;
-    endMs = Math.max(endMs, quickEndMs + backlogMs(world));
+    endMs = Math.max(endMs, baseDeadlineMs + backlogMs(world));
     if (time.monotonicMs() >= endMs) {
       throw new ViolationError(
         'Liveness: a healed cluster has one leader per partition and equal replicas within a bound',
@@ -96,6 +96,7 @@ function firstUnsettled(world: World): Unsettled | undefined {
 
 function unsettledHost({ isLost, nodeProcess, expected }: Host): string | undefined {
   if (!isLost && nodeProcess?.layers?.node.state !== 'running') return 'does not run';
+  // `expected` names the data loss, if any, that a fault has caused on this host.
   if (expected === 'outdated') return 'runs on an older image';
   return expected === 'readmission' ? 'is not readmitted' : undefined;
 }
@@ -228,25 +229,25 @@ function checkStoredEntry(
       activeModel?.stopsAll?.({ type, data }) ? undefined : contentOf(type, data),
     );
   for (const [index, content] of contents) {
-    const given = order.entries.get(index);
-    if (given?.content === content && (given?.term ?? entry.term) === entry.term) continue;
+    const appliedEntry = order.entries.get(index);
+    if (appliedEntry?.content === content && (appliedEntry?.term ?? entry.term) === entry.term) continue;
     throw new ViolationError(
       'The stored logs of all members are equal',
-      `entry ${index} of ${host.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
+      `entry ${index} of ${host.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${appliedEntry?.term}, ${JSON.stringify(appliedEntry?.content)}`,
       order.partitionId,
     );
   }
 }
 
 async function stateText(machine: StateMachine | undefined): Promise<string | undefined> {
-  // Equal databases have different files.
+  // Equal databases may have different files, so they are compared by digest.
   const isDatabase = instanceOf(machine)?.store !== undefined;
   const source = await (isDatabase ? machine?.stateDigest?.() : machine?.snapshot?.());
   if (source === undefined) return undefined;
   return Buffer.from(await bytesOfSnapshot(source)).toString('latin1');
 }
 
-/** Checks that the recorded inputs of one replica lead a fresh core to the same state. */
+/** Checks that the recorded inputs of one replica lead a fresh Raft core to the same state. */
 export function checkRecording(world: World): void {
   const processes = openProcesses(world);
   const nodeProcess = processes[world.settings.seed % Math.max(1, processes.length)];

@@ -25,6 +25,7 @@ const newStages = (): WeakMap<Partition, Stage> => new WeakMap();
 
 export function noteStage(world: World, nodeProcess: NodeProcess, partition: Partition): void {
   const { id: partitionId, ranging } = partition;
+  // `applied` is the key range as of the last applied entry; `stored` is its version on disk.
   const { applied, isChanging, sinceIndex } = ranging;
   const stored = storedRangeVersion(partition);
   const stages = partOf(world, newStages);

@@ -35,11 +35,11 @@ export function checkMaps(world: World, nodeProcess: NodeProcess): void {
     checkedMaps.add(map);
     const known = ranges.maps.get(map.version) ?? map;
     ranges.maps.set(map.version, known);
-    const broken = isDeepStrictEqual(known, map) ? brokenRangeRuleOf(map) : 'all nodes agree';
-    if (broken !== undefined)
+    const brokenRule = isDeepStrictEqual(known, map) ? brokenRangeRuleOf(map) : 'all nodes agree';
+    if (brokenRule !== undefined)
       world.violation ??= new ViolationError(
         'Every key has exactly one owner at every version of the map, the same on all nodes',
-        `version ${map.version} on ${host.nodeId} breaks this: ${broken}`,
+        `version ${map.version} on ${host.nodeId} breaks this: ${brokenRule}`,
         0,
       );
     if (map.version > ranges.map.version) followMap(world, nodeProcess, map);
@@ -84,7 +84,11 @@ function followMap(world: World, nodeProcess: NodeProcess, map: PartitionMap): v
   }
 }
 
-/** Checks an applied entry, which the replica's state counts as write `count` of `hash`. */
+/**
+ * Checks that no earlier write of a key was lost or duplicated. The replica's state counts the
+ * applied entry as write number `count` of its key hash (`tally.ts`). That must equal the `ordinal`
+ * that the simulator gave the entry when the first replica applied it.
+ */
 export function checkCounted(
   world: World,
   nodeProcess: NodeProcess,
@@ -126,8 +130,8 @@ function checkOwner(
   const ranges = rangesOf(world);
   const change = changeOf(ranges.map, partitionId);
   // A partition that has abandoned its split or merge owns its former keys, before the map says so.
-  const isGivenUp = layers && change && skipOfChange(layers.replicas, partitionId, change.version);
-  const map = (isGivenUp && ranges.maps.get(change.version)) || ranges.map;
+  const isAbandoned = layers && change && skipOfChange(layers.replicas, partitionId, change.version);
+  const map = (isAbandoned && ranges.maps.get(change.version)) || ranges.map;
   const ownerId = ownerOfHash({ ...ranges, map }, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
   const applied = layers?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
@@ -169,7 +173,8 @@ export function checkSourceKept(world: World, { host }: NodeProcess, target: Par
   if (storedRangeVersion(target) >= version) return;
   const change = rangesOf(world).changes.get(version);
   if (change?.kind !== 'merge' || change.targetId !== target.id) return;
-  // What remains of a deleted partition is a base (the start of a stored log) without members.
+  // Return unless the source was deleted. What remains of a deleted partition is a base (the start
+  // of a stored log) without members.
   if (host.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
   throw new ViolationError(
     'The source of a merge is kept until the target beside it has stored the merged state',

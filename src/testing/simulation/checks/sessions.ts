@@ -1,6 +1,6 @@
-// The simulator's checks of each replica's session table: its table of sessions (which deduplicate
-// retried writes) and tickets (entries that await commit or rollback). They are equal after equal
-// entries, their number is bounded, and they expire in the end.
+// The simulator's checks of each replica's session table, which holds sessions (which deduplicate
+// retried writes) and tickets (entries that await commit or rollback). The tables must be equal
+// after equal entries, their size must be bounded, and their contents must eventually expire.
 
 import { crc32 } from 'node:zlib';
 import { partOf } from '../../../base/parts.ts';
@@ -43,8 +43,8 @@ export function checkSessionTable(world: World, { host }: NodeProcess, partition
   const { sessionsMax = Infinity } = world.settings.nodeSettings;
   // A merge unites two session tables, which together may exceed the limit.
   if (sessionTable.writes.size <= sessionsMax || world.ranges !== undefined) return;
-  const receipts = [...sessionTable.writes.values()];
-  const keyCount = receipts.filter(({ id }) => id?.session.startsWith(keyPrefix)).length;
+  const cachedResponses = [...sessionTable.writes.values()];
+  const keyCount = cachedResponses.filter(({ id }) => id?.session.startsWith(keyPrefix)).length;
   if (keyCount > sessionsMax)
     throw new ViolationError(
       'A partition remembers at most sessionsMax keys',

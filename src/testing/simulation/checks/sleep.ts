@@ -18,11 +18,11 @@ export function checkSleep(
     return;
   }
   nodeProcess.sleepers.add(id);
-  const lost = sleep.partners.find(({ state }) => state !== 'up');
-  if (lost === undefined) return;
+  const unreachablePartner = sleep.partners.find(({ state }) => state !== 'up');
+  if (unreachablePartner === undefined) return;
   throw new ViolationError(
     'A replica sleeps only while its node hears those that it relies on',
-    `${nodeProcess.host.nodeId} sleeps without ${lost.peer}`,
+    `${nodeProcess.host.nodeId} sleeps without ${unreachablePartner.peer}`,
     id,
   );
 }

@@ -14,12 +14,17 @@ import { ViolationError } from '../records/violation.ts';
 import { fleetOf, openProcesses, type World } from '../world.ts';
 
 /** Election timeouts for which a call that has ended may still have an effect. */
-const aftermathElections = 20;
+const lateEffectElections = 20;
 
-/** Notes what may justify the loss of a vote. Called regularly and before changes of members. */
+/**
+ * Records what may justify the loss of a vote: when each node was last not firmly wanted as a voter
+ * (`unwantedAtMs`), and the fewest voters of each merge's target (`targetCounts`). Called regularly
+ * and before changes of members.
+ */
 export function noteWishes(world: World): void {
   const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
-  // A paused process makes no steps, while its calls run out of time.
+  // `noteSilence` normally runs after a step. A paused process makes no steps, but its calls still
+  // time out, so it is checked here too.
   for (const { layers } of openProcesses(world))
     if (layers !== undefined) noteSilence(world, layers);
   for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
@@ -65,12 +70,12 @@ export function checkVoterCount(
 ): void {
   const [before, after] = [votingNodes(world, change.before), votingNodes(world, change.after)];
   if (after.size >= before.size) return;
-  const sinceMs = world.time.monotonicMs() - aftermathElections * world.settings.electionMs;
+  const sinceMs = world.time.monotonicMs() - lateEffectElections * world.settings.electionMs;
   const { unwantedAtMs, wishes } = fleetOf(world);
-  const wanted = [...before].filter(
+  const stillWantedVoters = [...before].filter(
     (nodeId) => wishes.has(nodeId) && (unwantedAtMs.get(nodeId) ?? -Infinity) < sinceMs,
   );
-  if (after.size >= Math.min(wanted.length, fewestAskedFor(world, partitionId))) {
+  if (after.size >= Math.min(stillWantedVoters.length, fewestAskedFor(world, partitionId))) {
     world.coverage.votersLowered += 1;
     return;
   }

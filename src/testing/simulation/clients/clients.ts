@@ -147,10 +147,10 @@ export function sendBurst(
     if (isRead !== isReading || ownerOf(world, operation) !== partitionId) continue;
     count += 1;
     clients.busyCount += 1;
-    const turn = { random, client: `rush ${world.nextMoment}`, home, isHomeOnly: true };
+    const clientCall = { random, client: `rush ${world.nextMoment}`, home, isHomeOnly: true };
     const done = isRead
-      ? read(world, clients, { ...turn, operation })
-      : write(world, clients, { ...turn, operation });
+      ? read(world, clients, { ...clientCall, operation })
+      : write(world, clients, { ...clientCall, operation });
     done.then(() => {
       clients.busyCount -= 1;
     }, failRun(world));
@@ -190,15 +190,16 @@ interface ClientCall<Operation> {
 async function write(
   world: World,
   clients: Clients,
-  turn: ClientCall<Exclude<AnyOperation, { kind: 'read' }>>,
+  clientCall: ClientCall<Exclude<AnyOperation, { kind: 'read' }>>,
 ): Promise<void> {
-  const { client, operation } = turn;
-  const way = drawWay(world, turn.random, operation);
+  const { client, operation } = clientCall;
+  // How the operation is routed to its partition (`ways.ts`).
+  const way = drawWay(world, clientCall.random, operation);
   const { object } = way;
   const writes = operation.kind === 'batch' ? operation.writes : [operation];
   const inputs: ProposalInput[] = writes.map(({ type, data }) => ({ type, data }));
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...turn, way }, (node, options, nodeProcess) =>
+  const outcome = await attempt(world, { ...clientCall, way }, (node, options, nodeProcess) =>
     writeBy(
       world,
       { way, node, nodeProcess, options },
@@ -272,14 +273,14 @@ function noteRead(
       if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
 }
 
-async function read(world: World, clients: Clients, turn: ClientCall<AnyRead>): Promise<void> {
-  const { client, operation } = turn;
+async function read(world: World, clients: Clients, clientCall: ClientCall<AnyRead>): Promise<void> {
+  const { client, operation } = clientCall;
   const { consistency = 'linearizable' } = operation;
-  const way = drawWay(world, turn.random, operation);
+  const way = drawWay(world, clientCall.random, operation);
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...turn, way }, async (node, options, nodeProcess) => {
-    const visit = { way, node, nodeProcess, options: { ...options, consistency } };
-    const reading = await readBy(world, visit, (machine) => {
+  const outcome = await attempt(world, { ...clientCall, way }, async (node, options, nodeProcess) => {
+    const nodeCall = { way, node, nodeProcess, options: { ...options, consistency } };
+    const reading = await readBy(world, nodeCall, (machine) => {
       noteRead(world, clients, { machine, operation });
       return callUserCode('the output of a read', () => operation.output(machine));
     });
@@ -393,8 +394,8 @@ const workloadErrors: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /**
- * After a call's timeout, its answer is awaited for a few rounds of so many ticks, since the
- * process may have been paused.
+ * After a call's timeout, its answer is awaited for `answerChecksMax` more periods of `answerTicks`
+ * ticks each, since the process may have been paused.
  */
 const answerTicks = 5;
 const answerChecksMax = 4;
@@ -404,7 +405,7 @@ function watchAnswer(
   world: World,
   nodeProcess: NodeProcess,
   timeoutMs: number,
-  broken: (error: ViolationError) => void,
+  onViolation: (error: ViolationError) => void,
 ): { isAnswered: boolean } {
   const watch = { isAnswered: false };
   const laterMs = answerTicks * (world.settings.nodeSettings.tickMs ?? 50);
@@ -415,7 +416,7 @@ function watchAnswer(
       return;
     }
     const what = `${nodeProcess.host.nodeId} has not, long after ${timeoutMs} ms`;
-    broken(new ViolationError('Every caller gets an answer within its time', what));
+    onViolation(new ViolationError('Every caller gets an answer within its time', what));
   };
   nodeProcess.clock.setTimer(timeoutMs, () => check(answerChecksMax));
   return watch;

@@ -20,8 +20,8 @@ import { type NodeProcess, rangesOf, type World } from '../world.ts';
 
 export interface Way {
   /**
-   * `guess` calls the owner of the first attempt, with the option `key`. `query` differs from
-   * `route` only in reads.
+   * `guess` keeps calling the partition that owned the key at the first attempt, and passes the
+   * option `key`. `query` writes as `route` does, but reads with `route.query`.
    */
   readonly kind: 'id' | 'partitionOf' | 'guess' | 'route' | 'query';
   /** For a key, this is the partition that owned it when the way was drawn. */
@@ -29,7 +29,7 @@ export interface Way {
   readonly key: string;
   /** Operations on one object form one history: a partition, or a hash wherever it moves. */
   readonly object: string;
-  /** How long the reader of a route takes. The range may change meanwhile. */
+  /** How long the callback of `route.read` takes. A split or merge may happen meanwhile. */
   readonly readerMs?: number;
   /** The machine of the key, if the run has named state machines. */
   readonly name?: MachineName;
@@ -43,7 +43,7 @@ interface NodeCall<Options> {
   readonly options: Options;
 }
 
-/** Of so many operations, one goes to each partition without keys. */
+/** Each partition that owns no key range gets one operation in this many. */
 const keylessOneIn = 12;
 
 /** The partition that an operation is meant for now. */
@@ -110,6 +110,7 @@ export async function readBy(
   };
   if (way.kind === 'query') {
     const { queries, answers } = rangesOf(world);
+    // Functions cannot be sent, so the request and the answer are indexes into shared lists.
     const request = encode(whole, queries.push(readMachine) - 1);
     const { partitionId, answer } = await routeOf(way, node, nodeProcess).query(request, options);
     if (lacksReplica(nodeProcess, partitionId)) world.coverage.queryWithoutReplica += 1;

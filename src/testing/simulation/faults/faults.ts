@@ -124,7 +124,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     };
     nodeProcess.clock.input(() => {
       node.close().then(end, (error: unknown) => {
-        // The store did not close in time: its operator ends the process.
+        // The log store did not close in time, so the process is killed, as an operator would do.
         world.log.note('close-failed', { nodeId: host.nodeId }, { error: String(error) });
         end();
       });
@@ -136,11 +136,11 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const others = world.settings.nodeIds.filter((other) => other !== nodeId);
     const state = drawLinkFault(random);
     const direction = oneOf(random, ['both', 'both', 'in', 'out'] as const);
-    const reached = random.below(3) === 0 ? [oneOf(random, others)] : others;
+    const affectedPeers = random.below(3) === 0 ? [oneOf(random, others)] : others;
     const pairs = pairsBetween(world, [nodeId]).filter(([from, to]) =>
       from === nodeId
-        ? direction !== 'in' && reached.includes(to)
-        : direction !== 'out' && reached.includes(from),
+        ? direction !== 'in' && affectedPeers.includes(to)
+        : direction !== 'out' && affectedPeers.includes(from),
     );
     disturbLinks(world, pairs, state, drawDurationMs(world, random));
   },
@@ -282,8 +282,8 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   checkpoint(world, random) {
     const partitionId = somePartition(world, random);
     const nodeProcess = leaderOrAny(world, random, partitionId);
-    const holder = random.below(2) === 0 ? someProcess(world, random) : undefined;
-    if (holder !== undefined) retainLogForAWhile(world, random, holder, partitionId);
+    const retainingProcess = random.below(2) === 0 ? someProcess(world, random) : undefined;
+    if (retainingProcess !== undefined) retainLogForAWhile(world, random, retainingProcess, partitionId);
     if (nodeProcess !== undefined) askForCheckpoint(world, nodeProcess, partitionId);
   },
 
@@ -364,7 +364,10 @@ const crashStates = {
   snapshot: 'crashInSnapshot',
 } as const;
 
-/** Ends a process in the next step, since the present step is a call of that process. */
+/**
+ * Ends a process in the next step of the simulation, since the caller is still running inside that
+ * process.
+ */
 function dieSoon(
   world: World,
   nodeProcess: NodeProcess,
@@ -421,7 +424,7 @@ function retainLogForAWhile(
   });
 }
 
-/** Draws a process, which may still be opening. */
+/** Picks a random process, whose node may still be opening. */
 function someProcess(world: World, random: Random): NodeProcess | undefined {
   const processes = [...world.hosts.values()].flatMap(({ nodeProcess }) => nodeProcess ?? []);
   if (processes.length === 0) return undefined;

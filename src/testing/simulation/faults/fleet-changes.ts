@@ -91,8 +91,9 @@ export const fleetChanges: Readonly<
     if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'power');
     wipeHost(world, host, random);
     host.expected = 'readmission';
-    // Restarted with its first options, a single first member or a founder could form a second
-    // cluster.
+    // With an empty disk and its original options, a sole initial member or a founder could form a
+    // second cluster, so it must join instead. `entrances` says how each node enters the cluster;
+    // `listed` means by the initial member list.
     const mayStayListed = entrances.get(host.nodeId) === 'listed' && firstNodes.length > 1;
     if (!mayStayListed || random.below(3) === 0) entrances.set(host.nodeId, 'voter');
     world.log.note('emptied', { nodeId: host.nodeId }, { entrance: entrances.get(host.nodeId) });
@@ -126,10 +127,10 @@ export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
   const { firstNodes, entrances } = fleetOf(world);
   const random = randomStreamOf(seed, 'founders');
-  const some = firstNodes.filter(
+  const separatedFounders = firstNodes.filter(
     (nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0,
   );
-  disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
+  disturbLinks(world, pairsBetween(world, separatedFounders), 'cut', random.below(8 * electionMs));
 }
 
 function spareHosts(world: World): Host[] {
@@ -147,10 +148,10 @@ function moveHost(world: World, random: Random, host: Host): void {
 
 /** The members that may get a new order, sometimes even if their last one is unfinished. */
 function candidates(world: World, random: Random): NodeId[] {
-  const mayContest = random.below(3) === 0;
+  const mayOverrideOrder = random.below(3) === 0;
   return [...fleetOf(world).wishes]
     .filter(
-      ([nodeId, { order }]) => !hostOf(world, nodeId).isLost && (mayContest || order === undefined),
+      ([nodeId, { order }]) => !hostOf(world, nodeId).isLost && (mayOverrideOrder || order === undefined),
     )
     .map(([nodeId]) => nodeId);
 }
@@ -161,18 +162,18 @@ function tryOrder(
   wanted: Readonly<Record<NodeId, WantedRole>>,
 ): boolean {
   const fleet = fleetOf(world);
-  const named = Object.entries(wanted);
-  if (named.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId))) return false;
+  const wantedRoles = Object.entries(wanted);
+  if (wantedRoles.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId))) return false;
   const voters = [...fleet.wishes].filter(
     ([nodeId, { role, mayBeRemoved }]) => (wanted[nodeId] ?? role) === 'voter' && !mayBeRemoved,
   );
   const hasVoters = voters.length >= (world.settings.hasTrials ? 3 : 1);
-  const demoted = named.flatMap(([nodeId, role]) => (role === 'voter' ? [] : nodeId));
+  const demoted = wantedRoles.flatMap(([nodeId, role]) => (role === 'voter' ? [] : nodeId));
   const lost = withoutDisk(world);
   if (!hasVoters || (lost.length > 0 && !hasTwoStableVoters(world, [...lost, ...demoted])))
     return false;
   const order: Order = { kind, dueMs: 0, callCount: 0 };
-  for (const [nodeId, role] of named) setWish(fleet, nodeId, { role, order });
+  for (const [nodeId, role] of wantedRoles) setWish(fleet, nodeId, { role, order });
   return true;
 }
 

@@ -77,19 +77,20 @@ function call(world: World, order: Order): void {
   const nodeProcess = isLeave ? hostOf(world, first).nodeProcess : someProcess(world);
   const node = nodeProcess?.node;
   if (nodeProcess === undefined || node === undefined) return;
-  // A complete list would undo the orders that were given since.
+  // Send a complete member list only if this order still covers every node. Otherwise the list
+  // would undo later orders.
   const isList = order.kind === 'setList' && orderWishes.length === fleet.wishes.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
-  const open: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);
+  const requestedRoleOf: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);
   const limits = { timeoutMs: oneOf(fleet.random, [1, 5, 20]) * electionMs };
   const where = { nodeId: node.nodeId };
   if (fleet.calls.size > 0) world.coverage.callsOverlapped += 1;
   if (order.callCount++ > 0) world.coverage.callRepeated += 1;
   order.dueMs = Infinity;
-  fleet.calls.add(open);
+  fleet.calls.add(requestedRoleOf);
   world.log.note('call', where, { wanted, isLeave });
   const end = (problem: string | undefined): void => {
-    if (!fleet.calls.delete(open)) return;
+    if (!fleet.calls.delete(requestedRoleOf)) return;
     world.log.note('call-ended', where, { wanted, problem });
     fleet.calledAtMs = world.time.monotonicMs();
     order.dueMs = fleet.calledAtMs + fleet.random.below(2 * electionMs);
@@ -124,6 +125,7 @@ function advanceReadmission(world: World, host: Host): void {
     callNode(world, someProcess(world), (node) => node.readmit(host.nodeId));
     return;
   }
+  // The readmission is complete when no partition lists the node's former replica id any more.
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
   if (replicas.some((id) => isFormerReplicaIdOf(host.replicaId, id))) return;
   host.expected = undefined;

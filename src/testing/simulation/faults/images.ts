@@ -35,7 +35,10 @@ export function takeImage(host: Host): HostImage {
   return { host, replicaId, mount };
 }
 
-/** Replaces the disk by the image as soon as all other nodes know a later start of this node. */
+/**
+ * Replaces the disk by the image as soon as all other nodes have recorded a later start of this
+ * node, by which they can detect the rollback.
+ */
 export function restoreWhenKnown(
   world: World,
   image: HostImage,

@@ -45,11 +45,11 @@ export function changeMembers(
   const lostCount = wanted.voters.filter((nodeId) => lost.has(nodeId)).length;
   if (wanted.voters.length < votersMin) return;
   if (2 * (wanted.voters.length - lostCount) <= wanted.voters.length) return;
-  const different = differences(nodeIds, { voters, learners }, wanted);
-  if (different.length === 0) return;
+  const minimalChanges = differences(nodeIds, { voters, learners }, wanted);
+  if (minimalChanges.length === 0) return;
   const calledProcess = random.below(2) === 0 ? leader : oneOf(random, openProcesses(world));
   const isLeader = calledProcess === leader;
-  const changes = isLeader ? different : changesToReach(nodeIds, wanted);
+  const changes = isLeader ? minimalChanges : changesToReach(nodeIds, wanted);
   world.wantedVoters.push({ partitionId, voters: wanted.voters });
   const promotes = changes.some(
     ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
@@ -89,7 +89,10 @@ export function changeVoters(
   callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
 
-/** All nodes but a bare majority of the new voters; often a majority of the former voters. */
+/**
+ * The nodes to disturb after a change: all except a bare majority of the new voters. They often
+ * include a majority of the former voters.
+ */
 function formerSide(
   nodeIds: readonly NodeId[],
   former: readonly NodeId[],
@@ -126,7 +129,10 @@ function checkNotChanged(
     readonly partitionId: PartitionId;
     readonly wanted: Members;
     readonly asked: NodeProcess;
-    /** The leader's index at the call. A lagging node may have had the wanted members earlier. */
+    /**
+     * The index of the leader's configuration at the call. A lagging node may have had the wanted
+     * members earlier.
+     */
     readonly confIndex: LogIndex;
   },
 ): void {
@@ -206,8 +212,8 @@ export function keepsQuorumsWithout(world: World, host: Host): boolean {
   // Any nodes may become the voters of a partition.
   if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
   return possibleVoters(world).every((voters) => {
-    const left = voters.filter((nodeId) => !lost.has(nodeId)).length;
-    return 2 * left > voters.length;
+    const intactCount = voters.filter((nodeId) => !lost.has(nodeId)).length;
+    return 2 * intactCount > voters.length;
   });
 }
 
@@ -226,14 +232,14 @@ function lostHosts(world: World): Set<NodeId> {
 
 /** The voters of every configuration that a replica has now, or that was asked for in this run. */
 function possibleVoters(world: World): (readonly NodeId[])[] {
-  const found: (readonly NodeId[])[] = [world.settings.nodeIds];
+  const voterSets: (readonly NodeId[])[] = [world.settings.nodeIds];
   for (const { layers } of openProcesses(world)) {
     for (const { raft } of layers?.replicas.partitions.values() ?? []) {
-      found.push(...halvesOf(raft.confState).map((half) => namesOf(world, half)));
+      voterSets.push(...halvesOf(raft.confState).map((half) => namesOf(world, half)));
     }
   }
-  for (const { voters } of world.wantedVoters) found.push(voters);
-  return found;
+  for (const { voters } of world.wantedVoters) voterSets.push(voters);
+  return voterSets;
 }
 
 function halvesOf({ voters, votersOutgoing }: ConfState): (readonly number[])[] {

@@ -56,7 +56,7 @@ interface Alternation {
 /**
  * Cuts the leader off until another leader is elected or a timeout passes, and then does the same
  * to the new leader. That happens after a grace period, or as soon as a quorum has its inherited
- * entries but none of its own term (Figure 8).
+ * entries but none of its own term (Figure 8 of the Raft paper; the fault point `fragile`).
  */
 export function alternate(world: World, alternation: Alternation): void {
   const { random, partitionId, rounds, cutOff, state } = alternation;
@@ -80,15 +80,15 @@ export function alternate(world: World, alternation: Alternation): void {
     timer?.cancel();
     timer = world.time.setTimer(ms, () => nextRound(roundsLeft));
   };
-  let next: NodeId | undefined;
+  let nextLeaderId: NodeId | undefined;
   const listener: MomentListener = (moment, ofPartition, nodeId) => {
     if (ofPartition !== partitionId || nodeId === leader) return;
     if (moment === 'elected') {
-      next = nodeId;
+      nextLeaderId = nodeId;
       // Without grace, the new leader is cut off before any of its messages can arrive.
       if (graceMs === 0) nextRound(rounds - 1);
       else wait(graceMs, rounds - 1);
-    } else if (moment === 'fragile' && nodeId === next) {
+    } else if (moment === 'fragile' && nodeId === nextLeaderId) {
       nextRound(rounds - 1);
     }
   };
@@ -123,9 +123,9 @@ function atNextFaultPoint(
 }
 
 /**
- * Figure 8 of the paper. Two leaders in a row are cut off, each with entries that no other node
- * has. The first one comes back, leads again and brings its old entries to a quorum. Before it can
- * do so with a new entry, the second one takes its place (at the fault point `fragile`).
+ * Figure 8 of the Raft paper. Two leaders in a row are cut off, each with entries that no other
+ * node has. The first one comes back, leads again and brings its old entries to a quorum. Before it
+ * can do so with a new entry, the second one takes its place (at the fault point `fragile`).
  */
 export function duel(world: World, random: Random, partitionId: PartitionId): void {
   const first = leaderOf(world, partitionId)?.host.nodeId;
@@ -176,7 +176,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   const companions = [...others.slice(start), ...others].slice(0, companionCount);
   const pairs = pairsBetween(world, [nodeId, ...companions]);
 
-  const againMs = random.below(2 * electionMs);
+  const transferDelayMs = random.below(2 * electionMs);
   const readMs = random.below(electionMs / 2);
   const knownIndex = raftOf(leader, partitionId)?.log.commitIndex ?? 0;
   const rush = { random, partitionId, countMax: rushMax };
@@ -192,10 +192,10 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
     });
     whenCompacted(world, { partitionId, index: knownIndex + 1 }, () => {
       setLinks(world, pairs, 'up');
-      world.time.setTimer(againMs, () => {
-        const present = leaderOf(world, partitionId);
-        if (world.isOver || present === undefined) return;
-        transfer(world, present, { partitionId, to: nodeId });
+      world.time.setTimer(transferDelayMs, () => {
+        const currentLeader = leaderOf(world, partitionId);
+        if (world.isOver || currentLeader === undefined) return;
+        transfer(world, currentLeader, { partitionId, to: nodeId });
       });
     });
   });
@@ -272,9 +272,9 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
   const confState = raftOf(leader, partitionId)?.confState;
   if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
   const others = nodeIds.filter((nodeId) => nodeId !== leader.host.nodeId);
-  const left = [leader.host.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
-  if (left.length < votersMin || confState.voters.length < nodeIds.length) return;
-  const pairs = pairsBetween(world, left);
+  const remainingVoters = [leader.host.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
+  if (remainingVoters.length < votersMin || confState.voters.length < nodeIds.length) return;
+  const pairs = pairsBetween(world, remainingVoters);
   const dieMs = random.below(20);
   const apartMs = (2 + random.below(4)) * electionMs;
   atNextFaultPoint(world, { moment: 'changeCommitted', partitionId }, (nodeId) => {
@@ -286,7 +286,7 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
       });
     });
   });
-  changeVoters(world, partitionId, left);
+  changeVoters(world, partitionId, remainingVoters);
   world.time.setTimer(apartMs + momentElections * electionMs, () => {
     if (!world.isOver) changeVoters(world, partitionId, nodeIds);
   });

@@ -45,7 +45,8 @@ export function mergeRanges(world: World, random: Random): void {
 }
 
 /**
- * Fixed partitions (never split or merged) have the lowest hashes, so the others are neighbours.
+ * Fixed partitions (never split or merged) have the lowest hashes, so the other ranges, which are
+ * returned here, are contiguous.
  */
 function changingRanges(world: World): HashRange[] {
   return rangesOf(world).map.ranges.filter(({ partitionId }) => !isFixed(world, partitionId));

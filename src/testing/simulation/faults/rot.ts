@@ -6,7 +6,7 @@ import { type Host, hostOf, openProcesses, type World } from '../world.ts';
 import { keepsQuorumsWithout } from './membership.ts';
 
 /**
- * Flips a bit of a stored snapshot whose name begins with `beginning`.
+ * Flips a bit of a stored snapshot whose name begins with `namePrefix`.
  * @returns whether the node has such a snapshot
  */
 export function tryCorruptSnapshot(world: World, host: Host, namePrefix?: string): boolean {
@@ -38,7 +38,7 @@ export function isExpendable(world: World, host: Host): boolean {
   return keepsQuorumsWithout(world, host);
 }
 
-/** Until all first members have met, an emptied disk cannot be told from a new one. */
+/** Until all initial members have met, an emptied disk cannot be told from a new one. */
 function isFormed(world: World): boolean {
   return openProcesses(world).every(({ layers }) => layers?.cluster.genesis.isComplete === true);
 }

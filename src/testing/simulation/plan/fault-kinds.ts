@@ -89,7 +89,7 @@ export type FaultKind =
   | TrialKind;
 
 /**
- * Faults that count quorums among the first nodes, so a run whose nodes change cannot have them.
+ * Faults that count quorums among the initial nodes, so a run whose nodes change cannot have them.
  */
 export const fixedNodeFaults: readonly FaultKind[] = [
   'damage',

@@ -149,7 +149,10 @@ export interface SimulationSettings {
   readonly isFleet: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
-  /** Progress is judged during some faults. The run keeps three voters, so one can be sick. */
+  /**
+   * The run has trials: long faults under which progress is checked. It keeps three voters, so that
+   * one can be faulty.
+   */
   readonly hasTrials: boolean;
   readonly durationMs: number;
   readonly clients: number;
@@ -227,17 +230,18 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   };
 }
 
+/** Whether the profile has any fault of `changes`. It must then have none of `excluded`. */
 function hasChanges(
   { weights }: FaultProfile,
   changes: object,
   excluded: readonly FaultKind[],
 ): boolean {
   const kinds = Object.entries(weights).flatMap(([kind, weight]) => (weight > 0 ? kind : []));
-  const changing = kinds.find((kind) => kind in changes);
-  const fixed = excluded.find((kind) => kinds.includes(kind));
-  if (changing !== undefined && fixed !== undefined)
-    throw invalid('faults', `has ${changing} and ${fixed}, which cannot be in one run`);
-  return changing !== undefined;
+  const changeKind = kinds.find((kind) => kind in changes);
+  const conflictingKind = excluded.find((kind) => kinds.includes(kind));
+  if (changeKind !== undefined && conflictingKind !== undefined)
+    throw invalid('faults', `has ${changeKind} and ${conflictingKind}, which cannot be in one run`);
+  return changeKind !== undefined;
 }
 
 function machinesOf({ machines = 'inMemory', model }: AnySimulationOptions): MachineKind {

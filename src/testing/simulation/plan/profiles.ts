@@ -180,7 +180,7 @@ export type ProfileName =
   | 'calm';
 
 export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
-  /** For every change: all faults, at a high rate. */
+  /** To run after every code change: all common faults, at a high rate. */
   quick: profile({ weights: commonWeights, gapMs: [100, 300], promises: swarmPromises }),
   /** Faults of the network, and those of the next four profiles; each seed omits some. */
   swarm: profile({ weights: commonWeights, promises: swarmPromises }),
@@ -311,8 +311,9 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     ],
   }),
   /**
-   * Nodes are restored from older images. Connections lose no frames, as with TCP, because a node
-   * must hear of its later start before anything else.
+   * Nodes are restored from older images. Connections lose no frames, as with TCP, because the
+   * first thing that a restored node hears from a peer must be that the peer knows a later start of
+   * it.
    */
   images: profile({
     weights: {
@@ -389,7 +390,9 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'replicaReleased',
     ],
   }),
-  /** As `elastic`, with two machines by name, whose partitions come to exist among the faults. */
+  /**
+   * As `elastic`, with two named state machines, whose partitions are created while faults occur.
+   */
   named: profile({
     weights: {
       ...fleetWeights,
@@ -451,8 +454,8 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     promises: ['replicaWoken', 'crashAsleep'],
   }),
   /**
-   * Replaced leaders, suspended machines, and clocks that are 5 % off. Wall clocks do not jump
-   * here, because a clock that is set back could hide a suspension.
+   * For leader leases: replaced leaders, suspended hosts, and clocks that are 5 % off. Wall clocks
+   * do not jump here, because a clock that is set back could hide a suspension.
    */
   leases: profile({
     weights: {

@@ -15,7 +15,7 @@ import {
 export interface DiskFiles extends Pick<SimulatedFiles, 'losePower' | 'wipe'> {
   /**
    * Simulates bit rot: flips a bit of a snapshot, finished or not, whose name begins with
-   * `beginning`.
+   * `namePrefix`.
    * @returns its name, if there is one
    */
   tryRot(namePrefix?: string): string | undefined;

@@ -56,7 +56,7 @@ export interface SimulatedDisk {
    */
   tryDamage(): boolean;
   /**
-   * Simulates bit rot: flips a bit of a stored snapshot whose name begins with `beginning`.
+   * Simulates bit rot: flips a bit of a stored snapshot whose name begins with `namePrefix`.
    * @returns its name, if there is one
    */
   tryRot(namePrefix?: string): string | undefined;
@@ -69,9 +69,9 @@ export interface SimulatedDisk {
   /** Milliseconds that a sync takes: drawn from [0, `syncMsMax`). */
   syncMsMax: number;
   /**
-   * `full`: writes are refused, mostly before they begin. Otherwise the library runs out of room in
-   * the middle of a record and must be opened again. `failing`: syncs fail, and written data may be
-   * lost.
+   * `full`: writes are refused, mostly before they begin. In the other cases RocksDB runs out of
+   * space in the middle of a record, and must be reopened. `failing`: syncs fail, and written data
+   * may be lost.
    */
   state: 'good' | 'full' | 'failing';
   /** Syncs that failed since the disk was made. */
@@ -166,11 +166,14 @@ interface Disk extends DiskBase {
   table: RowStore;
   /** The records that were written since that open. */
   log: LogRecord[];
-  /** How many records of `log` an answered sync covers. */
+  /** How many records of `log` are covered by a sync that has returned to its caller. */
   syncedCount: number;
   /** The log as the last crash or close left it; undefined while a process has the store open. */
   closedLog: Uint8Array | undefined;
-  /** Copies of logs that the engine set aside, to tell damage from a torn end (`provenBatch`). */
+  /**
+   * Copies of logs that the engine saved before recovery. `provenBatch` searches them for sync
+   * markers, to tell corruption from a torn write at the end.
+   */
   aside: Uint8Array[];
   owner: ProcessClock | undefined;
   /** The process that opened it last. */
@@ -292,7 +295,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
       if (isExhausted) throw noteDiskFull(disk);
       if (disk.state === 'full') {
         isExhausted = true;
-        writePart(disk, operations);
+        writeTruncatedRecord(disk, operations);
         throw noteDiskFull(disk);
       }
       await write(disk, { clock, rows, operations, sync });
@@ -314,7 +317,7 @@ function noteDiskFull(disk: Disk): KommanderError {
 }
 
 /** Writes the beginning of a record, as on a disk that runs out of room. */
-function writePart(disk: Disk, operations: readonly RocksDbOperation[]): void {
+function writeTruncatedRecord(disk: Disk, operations: readonly RocksDbOperation[]): void {
   const record = encodeBatch(operations);
   const bytes = record.subarray(0, disk.random.below(record.byteLength));
   disk.log.push({ bytes, writtenAtMs: disk.nowMs(), syncedAtMs: Number.POSITIVE_INFINITY });
@@ -332,16 +335,16 @@ async function write(
   const { clock, rows, operations, sync } = batch;
   const now = disk.nowMs();
   const bytes = encodeBatch(operations);
-  const { deadly } = disk;
-  if (deadly !== undefined && sync) {
+  const { deadly: plannedCrash } = disk;
+  if (plannedCrash !== undefined && sync) {
     disk.deadly = undefined;
     const never = Number.POSITIVE_INFINITY;
     disk.log.push({
       bytes,
-      writtenAtMs: deadly.phase === 'beforeWrite' ? never : now,
-      syncedAtMs: deadly.phase === 'beforeAnswer' ? now : never,
+      writtenAtMs: plannedCrash.phase === 'beforeWrite' ? never : now,
+      syncedAtMs: plannedCrash.phase === 'beforeAnswer' ? now : never,
     });
-    deadly.die();
+    plannedCrash.die();
     return new Promise<never>(() => {});
   }
   const writtenAtMs = now + disk.random.below(100) / 1_000;
@@ -436,9 +439,9 @@ function tryDamage(disk: Disk): boolean {
     starts.push(at);
     at += encodeBatch(batch).byteLength;
   }
-  const candidates = starts.length - recordsAfterDamageMin;
-  if (candidates <= 0) return false;
-  const chosen = disk.random.below(candidates);
+  const candidateCount = starts.length - recordsAfterDamageMin;
+  if (candidateCount <= 0) return false;
+  const chosen = disk.random.below(candidateCount);
   const from = starts[chosen] ?? 0;
   const end = starts[chosen + 1] ?? at;
   const place = from + disk.random.below(end - from);
@@ -448,5 +451,8 @@ function tryDamage(disk: Disk): boolean {
   return true;
 }
 
-/** Records that must follow a damaged one; unsynced commit indexes among them prove nothing. */
+/**
+ * How many records must follow a damaged one. One is not enough, because an unsynced write of a
+ * commit index does not prove that the damaged record was synced.
+ */
 export const recordsAfterDamageMin = 4;

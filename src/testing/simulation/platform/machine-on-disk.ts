@@ -1,7 +1,7 @@
 // Runs a user's state machine with its state on a simulated disk of its own (`appliedIndex`). The
 // machine starts from the stored state, writes after every batch or every entry, syncs at random,
-// and may delete its state before it restores another. Some run exercises each behaviour that the
-// `StateMachine` interface allows.
+// and may delete its state before it restores another. These choices are random, so that across
+// runs every behaviour that the `StateMachine` interface allows is exercised.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -35,7 +35,7 @@ export interface MachineOnDisk {
 interface Behaviour {
   /** Whether it writes its state after every entry, rather than after every batch. */
   readonly writesEntries: boolean;
-  /** Of so many writes one is synced. */
+  /** One write in this many is synced. */
   readonly syncOneIn: number;
   /** Whether it syncs when it is asked for its index. */
   readonly syncsWhenAsked: boolean;

@@ -3,9 +3,9 @@
 // delay, low bandwidth, and silence in one direction. A frame in flight still arrives after its
 // sender has died.
 //
-// No transport duplicates or reorders frames, but the core must tolerate both. Only forwarded
-// writes are never duplicated. A link has several lanes (control, bulk and snapshot), none of which
-// waits for another.
+// No transport duplicates or reorders frames, but the Raft core must tolerate both. Only forwarded
+// writes and calls are never duplicated. A link has several lanes (control, bulk and snapshot),
+// none of which waits for another.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -140,7 +140,7 @@ interface Connection {
   isBroken: boolean;
 }
 
-/** As the gRPC transport's `keepAliveMs`, three times. */
+/** The time until a dead connection is noticed: three times the gRPC transport's `keepAliveMs`. */
 const keepAliveMs = 3_000;
 const askTimeoutMs = 2_000;
 const reconnectMsMin = 10;
@@ -491,17 +491,20 @@ function deliver(
     if (!to.isOpen) return;
     const { lane, bytes, isCopy } = arrival;
     const { frame, skippedCount, firstProblem } = to.decoder.decode(bytes);
-    // Raft would repeat what is skipped, and so hide a bug of the sender.
+    // Fail loudly: Raft would resend a skipped item, and so hide the sender's bug.
     if (skippedCount > 0) throw new Error(`${from.nodeId} sent a malformed item: ${firstProblem}`);
-    const taken = isCopy ? repeatablePart(frame) : frame;
+    const deliveredFrame = isCopy ? repeatablePart(frame) : frame;
     if (from.clock.isDead) network.coverage.messageFromThePast += 1;
     if (isCopy) network.coverage.messageDuplicated += 1;
-    network.arriving?.(from.nodeId, to.nodeId, lane, taken);
-    to.context.receive(from.nodeId, lane, taken);
+    network.arriving?.(from.nodeId, to.nodeId, lane, deliveredFrame);
+    to.context.receive(from.nodeId, lane, deliveredFrame);
   });
 }
 
-/** A `Transport` delivers frames at most once, but only forwarded writes and calls rely on that. */
+/**
+ * A `Transport` delivers frames at most once, but only forwarded writes and calls rely on that. So
+ * a duplicate frame leaves them out.
+ */
 function repeatablePart(frame: Frame): Frame {
   return {
     ...frame,

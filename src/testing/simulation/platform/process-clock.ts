@@ -63,6 +63,8 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
       const dueMs = time.monotonicMs() - suspendedMs + delayMs / rate;
       const fire = (): void => {
         if (isCancelled) return;
+        // If the host was suspended meanwhile, its monotonic clock stood still, so wait for the
+        // rest.
         if (knownSuspendedMs === suspendedMs) return callback();
         knownSuspendedMs = suspendedMs;
         timer = arm(Math.max(0, dueMs + suspendedMs - time.monotonicMs()));

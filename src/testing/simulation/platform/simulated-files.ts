@@ -45,7 +45,9 @@ interface SimulatedFile {
   unsynced: { readonly position: number; readonly bytes: Uint8Array }[];
   /** The number of synced writes. */
   syncedCount: number;
-  /** The numbers of the blocks that a write has skipped, and none has reached since. */
+  /**
+   * The unallocated blocks of a sparse file: a write has skipped them, and none has filled them.
+   */
   readonly holes: Set<number>;
 }
 
@@ -132,8 +134,8 @@ export function simulatedFiles(
       const drawn = isLost ? 'lost' : must(fates[random.below(fates.length)], 'one of them');
       const fate = [...files].some((file) => file.unsynced.length > 0) ? drawn : 'none';
       // Changes of names reach the disk in their order.
-      const kept = isLost ? 0 : random.below(changes.length + 1);
-      names = new Map(kept === 0 ? syncedNames : changes[kept - 1]);
+      const survivingChangeCount = isLost ? 0 : random.below(changes.length + 1);
+      names = new Map(survivingChangeCount === 0 ? syncedNames : changes[survivingChangeCount - 1]);
       for (const file of files) loseUnsynced(file, random, fate);
       syncedNames = new Map(names);
       changes = [];
@@ -185,9 +187,9 @@ function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): Store
       try {
         await owner.before('write', addedBytes + holes.length * blockBytes);
       } catch (error) {
-        const refused = holes.length > 0 ? (holes[random.below(holes.length)] as number) : 0;
-        if (refused * blockBytes > position)
-          store(file, position, bytes.subarray(0, refused * blockBytes - position));
+        const failingBlock = holes.length > 0 ? (holes[random.below(holes.length)] as number) : 0;
+        if (failingBlock * blockBytes > position)
+          store(file, position, bytes.subarray(0, failingBlock * blockBytes - position));
         throw error;
       }
       store(file, position, bytes);

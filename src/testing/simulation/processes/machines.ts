@@ -48,7 +48,8 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
   const random = randomStreamOf(settings.seed, `machine ${streamName}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
-  // A node asks a temporary database for no `appliedIndex`, and so would not ask its wrapper.
+  // A machine with a temporary database gets no simulated store: the node never calls
+  // `appliedIndex` on such a machine, and so would not call it on the wrapper either.
   const hasStore = !isFixed(world, partitionId) && instanceOf(inner)?.store === undefined;
   const store = hasStore ? storeOf(world, nodeProcess, partitionId) : undefined;
   const isAltered = (): boolean => world.activeModel?.isAltered(inner) === true;
@@ -75,7 +76,8 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       'concurrently',
       'captured',
     ]),
-    // Nodes that copy ranges in memory work beside nodes that do not.
+    // About a third of the nodes get no `copyRange`, so that clusters mix both ways to move a
+    // range.
     tallyOf:
       randomStreamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
         ? undefined
@@ -203,8 +205,8 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
 }
 
 /**
- * Notes the nodes that a configuration lacks. If one of them returns, the log may have been
- * compacted past its entries.
+ * Notes the nodes that a configuration lacks. If one of them becomes a member again, the log may
+ * legitimately have been compacted past its entries.
  */
 export function noteMembers(world: World, partitionId: PartitionId, confState: ConfState): void {
   const members = new Set(membersOf(confState));
@@ -213,7 +215,10 @@ export function noteMembers(world: World, partitionId: PartitionId, confState: C
   }
 }
 
-/** Called when a log without a state machine skips to a checkpoint, past its listeners. */
+/**
+ * Called when a log without a state machine skips to a checkpoint, so that its listeners miss
+ * entries.
+ */
 export function noteSkipToCheckpoint(
   world: World,
   nodeProcess: NodeProcess,

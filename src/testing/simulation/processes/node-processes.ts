@@ -243,10 +243,11 @@ function retireHost(world: World, host: Host): void {
 /** Empties the disk of a host without a process. */
 export function wipeHost(world: World, host: Host, random: Random): void {
   host.disk.wipe();
-  // The operator may keep the stores of state machines, except where partitions change: a node
-  // refuses that.
+  // The operator may keep the stores of the state machines while wiping the log. In a run whose
+  // partitions change, a node would refuse that, so they are always cleared.
   if (random.below(2) === 0 || world.ranges !== undefined) host.machineStores.clear();
-  // A node on an older image has acknowledged nothing, so the view of its former disk stays.
+  // `durableBefore` keeps what earlier commits relied on. A node on an older image has acknowledged
+  // nothing, so the record of the disk from before that image is kept.
   if (host.expected !== 'outdated') {
     host.durableBefore = { replicaId: host.replicaId, view: host.durable };
   }
@@ -328,7 +329,7 @@ function onLogEvent(world: World, nodeProcess: NodeProcess, event: ObservedEvent
   if (nodeProcess.clock.isDead) return;
   const { name, level, fields } = event;
   const { nodeId } = nodeProcess.host;
-  // The id of a cluster without listed members is truly random.
+  // Leave out the cluster id: without listed members it is not seeded, so equal runs would differ.
   const { partitionId, error, clusterId: _clusterId, ...rest } = fields;
   const reported = error === undefined ? rest : { ...rest, error: textOf(error) };
   const where = typeof partitionId === 'number' ? { nodeId, partitionId } : { nodeId };
@@ -354,7 +355,7 @@ function onLogEvent(world: World, nodeProcess: NodeProcess, event: ObservedEvent
     world.ranges.balancedAtMs = world.time.monotonicMs();
     world.coverage[fields.kind === 'leader' ? 'leaderBalanced' : 'replicaBalanced'] += 1;
   }
-  // One step may bring several versions.
+  // One step may apply several versions of the partition map, so check each as it appears.
   if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, nodeProcess);
   if (name === 'cluster-formed') nodeProcess.host.replicaId = Number(fields.replicaId);
   if (name === 'leadership-given-away' && Number(fields.stalledMs) > 0) {

@@ -21,7 +21,7 @@ import { loseHost } from './node-processes.ts';
 
 /** Milliseconds between two checks of a readmission. */
 const pollMs = 100;
-/** Of so many emptied nodes one is given up. */
+/** One in this many wiped nodes is abandoned instead of readmitted. */
 const givenUpOneIn = 4;
 
 /** Called when a node reports that the cluster has refused it. */
@@ -61,12 +61,12 @@ export function noteRefused(world: World, { host, number }: NodeProcess): void {
 function isReadmitted(world: World, host: Host): boolean {
   if (host.nodeProcess?.layers?.node.state !== 'running') return false;
   return [0, ...partitionIds(world)].every((partitionId) => {
-    const present = raftOf(host.nodeProcess, partitionId)?.id ?? 0;
+    const currentReplicaId = raftOf(host.nodeProcess, partitionId)?.id ?? 0;
     const members = membersOfPartition(world, partitionId);
     const isSettled = (nodeProcess: NodeProcess): boolean => {
       const { confState } = must(raftOf(nodeProcess, partitionId), 'a member has a replica');
       return (
-        !isJoint(confState) && !membersOf(confState).some((id) => isFormerReplicaIdOf(present, id))
+        !isJoint(confState) && !membersOf(confState).some((id) => isFormerReplicaIdOf(currentReplicaId, id))
       );
     };
     return members.length > 0 && members.every(isSettled);

@@ -1,6 +1,6 @@
 // Checks that the state machines of one partition, over all replicas and processes, get the same
-// sequence of entries, with none twice and none left out (state machine safety, Figure 3).
-// Snapshots carry a hash chain over the sequence, so restored states are checked too.
+// sequence of entries, with none twice and none left out (state machine safety, Figure 3 of the
+// Raft paper). Snapshots carry a hash chain over the sequence, so restored states are checked too.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
@@ -60,7 +60,7 @@ export function contentOf(type: string, data: Uint8Array): string {
   return `${type} ${Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString('latin1')}`;
 }
 
-/** A replica at `place` is given `entry` at `moment`. @returns its new place */
+/** Records and checks that a replica at `position` applies `entry`. @returns its new position */
 export function noteApplied(
   order: AppliedOrder,
   position: AppliedPosition,

@@ -93,7 +93,8 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
   const random = randomStreamOf(seed, 'fleet');
   const entrance = oneOf(random, ['listed', 'founder'] as const);
   const expectedCount = oneOf(random, hasTrials ? [3] : [1, 2, 3, 3]);
-  // Twice as many founders may form two clusters (`foundingQuorum`).
+  // Stay below twice `expectedCount`: that many founders could form two clusters
+  // (`foundingQuorum`).
   const extraCount = entrance === 'founder' ? random.below(expectedCount) : 0;
   const firstNodes = nodeIds.slice(0, expectedCount + extraCount);
   return {
@@ -128,12 +129,12 @@ export function setWish(
   { role, order }: Pick<Wish, 'role' | 'order'>,
 ): void {
   const former = fleet.wishes.get(nodeId);
-  const rivals = [...fleet.calls].flatMap((roleOf) => roleOf(nodeId) ?? []);
-  if (former?.order !== undefined) rivals.push(former.role);
+  const competingRoles = [...fleet.calls].flatMap((roleOf) => roleOf(nodeId) ?? []);
+  if (former?.order !== undefined) competingRoles.push(former.role);
   fleet.wishes.set(nodeId, {
     role,
     order,
-    isContested: former?.isContested === true || rivals.some((rival) => rival !== role),
-    mayBeRemoved: former?.mayBeRemoved === true || [role, ...rivals].includes('removed'),
+    isContested: former?.isContested === true || competingRoles.some((rival) => rival !== role),
+    mayBeRemoved: former?.mayBeRemoved === true || [role, ...competingRoles].includes('removed'),
   });
 }

@@ -23,6 +23,7 @@ export function ownerOfHash(
 ): PartitionId | undefined {
   const name = nameOfHash(hash);
   const isFirst = names === undefined || (names.hasStateMachine && name === 'even');
+  // Each machine has a hash space of its own. Space 0 is that of the option `stateMachine`.
   const space = isFirst ? 0 : map.machines.indexOf(name);
   return space === -1 ? undefined : partitionOfHash(map.ranges, space * hashEnd + hash);
 }

@@ -30,7 +30,9 @@ export interface Ranges {
   readonly changes: Map<number, RangeChange>;
   /** The fewest voters that the operator asks for. Disks are emptied only if this is three. */
   readonly votersMin: number;
-  /** Whether placements are asked for, so that the balancer works. */
+  /**
+   * Whether the run sets placements (replication factors and labels), which activate the balancer.
+   */
   readonly isPlaced: boolean;
   /** When the balancer made its last move. */
   balancedAtMs: number;

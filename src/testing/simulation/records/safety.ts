@@ -1,4 +1,4 @@
-// The safety rules of a whole simulated cluster (Figure 3 of the paper, and the promises to
+// The safety rules of a whole simulated cluster (Figure 3 of the Raft paper, and the promises to
 // callers): election safety, leader append-only, log matching, leader completeness, commit
 // monotonicity, one vote per term, and nothing acknowledged or committed before it is durable.
 // After every step they are checked on whatever that step has changed.
@@ -53,7 +53,7 @@ export interface ReplicaWatch {
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
   confIndex: LogIndex;
-  /** How far a quorum has this leader's inherited entries; at first, its commit index. */
+  /** The highest entry of an earlier term that a quorum has; at the election, the commit index. */
   inheritedIndex: LogIndex;
   /**
    * The replica leads without a committed entry of its term. It is then checked even if only its
@@ -281,7 +281,8 @@ function checkOwnVote({ safety, record, watch, raft }: Replica): void {
   const { currentTerm: term, id } = raft;
   const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (hardState?.term === term && hardState.votedFor === id) return;
-  // The first leader after a split has the term of its base, for which nobody campaigns.
+  // Exception: the first leader of a partition that a split has created is not elected. It leads in
+  // the term at which its log begins.
   if (hardState?.term === term && termAt(raft.log, raft.log.compactedIndex) === term) return;
   throw new ViolationError(
     "Durable before acknowledged: a leader's own vote is on disk before it leads",
@@ -418,10 +419,10 @@ function checkAcknowledgement(
   if (stored === undefined || durableTermNumber > message.term) return;
   const { index } = message;
   // Within one term no acknowledged entry is replaced, so the log still has it.
-  const isPresent = raft?.currentTerm === message.term;
-  const term = isPresent ? termAt(raft.log, index) : durableTerm(stored, index);
-  const isThere = index <= Math.max(stored.lastIndex, stored.base.index);
-  if (isThere && (term === undefined || holdsDurably(stored, { index, term }))) return;
+  const isSameTerm = raft?.currentTerm === message.term;
+  const term = isSameTerm ? termAt(raft.log, index) : durableTerm(stored, index);
+  const isIndexStored = index <= Math.max(stored.lastIndex, stored.base.index);
+  if (isIndexStored && (term === undefined || holdsDurably(stored, { index, term }))) return;
   const what = `${from} acknowledges entry ${index} of term ${term}; its disk ends at ${stored.lastIndex} and has term ${durableTerm(stored, index)} there`;
   throw new ViolationError(rule, what, partitionId);
 }

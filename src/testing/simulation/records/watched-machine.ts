@@ -197,7 +197,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return index;
   }
 
-  /** One capture in four finds too little memory. */
+  /** Simulates a capture (see `Giving`). One in four fails, as if memory were short. */
   async function* captureWithin(): AsyncGenerator<number> {
     const delayMs = options.delayMs();
     isSnapshotting = true;
@@ -321,8 +321,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     await passFaultPoint('restore');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
-    const other = must(options.tallyOf?.(source), 'the source is a machine of this process');
-    await tally?.copyRange(range, other, sourceIndex);
+    const sourceTally = must(options.tallyOf?.(source), 'the source is a machine of this process');
+    await tally?.copyRange(range, sourceTally, sourceIndex);
     checkInvariant();
   }
 
@@ -340,7 +340,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       ...(inner.stateDigest === undefined ? {} : { stateDigest }),
       ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
       ...(tally && options.tallyOf && { copyRange }),
-      // The queries of a service take the direct path only if the node finds the same function.
+      // Do not bind the `query` of a service: the node uses its direct path for queries only if it
+      // finds the original function.
       ...(inner.query && {
         query: instanceOf(inner) ? Reflect.get(inner, 'query') : inner.query.bind(inner),
       }),
@@ -376,7 +377,8 @@ function forwardedMembers(machine: StateMachine): Partial<StateMachine> {
     ...(machine.recallsResults && { recallsResults: true }),
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
     ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
-    // A build has no number until its dry runs have passed.
+    // A build (bundled service) gets its version number only after the dry runs of its migration
+    // have passed, so it needs `tryVersion`.
     ...(instanceOf(machine)?.follow &&
       machine.tryVersion && { tryVersion: machine.tryVersion.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
@@ -396,10 +398,10 @@ function stateIn(
   partitionId: PartitionId,
 ): { readonly place: AppliedPosition; readonly bytes: Uint8Array } {
   const end = snapshot.byteLength - checksumBytes;
-  const isWhole =
+  const isIntact =
     end >= 0 &&
     new ByteReader(snapshot.subarray(end)).uint32() === crc32(snapshot.subarray(0, end));
-  if (!isWhole) {
+  if (!isIntact) {
     throw new ViolationError(
       'A state machine is given the bytes that one gave, whatever became of them on a disk or on the way',
       `${snapshot.byteLength} bytes are not those of a snapshot`,

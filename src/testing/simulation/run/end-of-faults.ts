@@ -36,7 +36,7 @@ export async function heal(world: World, clients: Clients): Promise<void> {
     if (host.nodeProcess !== undefined) world.touched.add(host.nodeProcess);
     startProcess(world, host);
   }
-  // Clients give up after a while.
+  // Wait for pending operations. Each ends at the latest when its client times out.
   await waitFor(world, clients, 'a client');
   await waitUntilSettled(world);
   if (world.ranges?.isPlaced) await checkBalancer(world);

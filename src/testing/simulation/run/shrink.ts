@@ -52,7 +52,7 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
       : { operationsMax: originalOptions.operationsMax }),
   };
   let { report } = first;
-  const fails = async (smaller: Smaller): Promise<boolean> => {
+  const stillFails = async (smaller: Smaller): Promise<boolean> => {
     if (runCount >= runsMax) return false;
     const result = await run(smaller);
     if (result.violation?.rule !== violation.rule || result.report === undefined) return false;
@@ -63,37 +63,37 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
     );
     return true;
   };
-  await shrinkTime(first, () => best, fails);
-  await shrinkFaults(() => best, fails);
-  await shrinkOperations(() => best, fails);
-  await shrinkFaults(() => best, fails);
+  await shrinkTime(first, () => best, stillFails);
+  await shrinkFaults(() => best, stillFails);
+  await shrinkOperations(() => best, stillFails);
+  await shrinkFaults(() => best, stillFails);
   return { ...best, report, runCount };
 }
 
 type Try = (smaller: Smaller) => Promise<boolean>;
 
 /** Nothing that comes after the violation can have caused it, unless it was found at the end. */
-async function shrinkTime(first: SimulationResult, best: () => Smaller, fails: Try): Promise<void> {
+async function shrinkTime(first: SimulationResult, best: () => Smaller, stillFails: Try): Promise<void> {
   const foundMs = Math.ceil(first.virtualMs);
   // The plan of faults ends before the run does, and must still include all faults before the
   // violation.
   const durationMs = Math.ceil((foundMs + 1) / faultPhaseShare);
-  if (durationMs < best().durationMs) await fails({ ...best(), durationMs });
+  if (durationMs < best().durationMs) await stillFails({ ...best(), durationMs });
   for (let halfMs = Math.ceil(best().durationMs / 2); halfMs > 500; ) {
-    if (!(await fails({ ...best(), durationMs: halfMs }))) break;
+    if (!(await stillFails({ ...best(), durationMs: halfMs }))) break;
     halfMs = Math.ceil(halfMs / 2);
   }
 }
 
 /** Leaves out halves, quarters, … of the faults (delta debugging). */
-async function shrinkFaults(best: () => Smaller, fails: Try): Promise<void> {
+async function shrinkFaults(best: () => Smaller, stillFails: Try): Promise<void> {
   for (let parts = 2; best().onlyFaults.length > 0; ) {
     const faults = best().onlyFaults;
     const size = Math.ceil(faults.length / parts);
     let isSmaller = false;
     for (let at = 0; at < faults.length && !isSmaller; at += size) {
       const onlyFaults = [...faults.slice(0, at), ...faults.slice(at + size)];
-      isSmaller = await fails({ ...best(), onlyFaults });
+      isSmaller = await stillFails({ ...best(), onlyFaults });
     }
     if (isSmaller) {
       parts = Math.max(2, parts - 1);
@@ -104,9 +104,9 @@ async function shrinkFaults(best: () => Smaller, fails: Try): Promise<void> {
   }
 }
 
-async function shrinkOperations(best: () => Smaller, fails: Try): Promise<void> {
+async function shrinkOperations(best: () => Smaller, stillFails: Try): Promise<void> {
   for (const operationsMax of [1, 2, 4, 8, 16, 32, 64, 128]) {
     if (operationsMax >= (best().operationsMax ?? Number.POSITIVE_INFINITY)) return;
-    if (await fails({ ...best(), operationsMax })) return;
+    if (await stillFails({ ...best(), operationsMax })) return;
   }
 }

@@ -102,7 +102,7 @@ export interface ModelOptions {
 }
 
 /**
- * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the
+ * Runs one seed. Equal options give equal runs, whatever the host, the Node.js version or the
  * time of day.
  *
  * @throws INVALID_ARGUMENT an option is not valid. A broken rule is not thrown: it is in the
@@ -231,7 +231,7 @@ async function runFaultPhase(
   while (world.trial?.isUnjudged) await run(world, settings.electionMs);
 }
 
-/** A cluster may have nodes of several engines. */
+/** Each node draws its log engine, segments or RocksDB, so a cluster may mix them. */
 function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDisk {
   const random = randomStreamOf(seed, `disk ${nodeId}`);
   const isSegment = randomStreamOf(seed, `engine ${nodeId}`).below(2) === 0;
@@ -279,9 +279,9 @@ function newWorld(
       if (host === undefined) return [];
       // An older image that has replaced the disk does not count towards a commit.
       const isPresent = host.replicaId === replicaId && host.expected !== 'outdated';
-      const present = isPresent ? [host.durable] : [];
-      const before = host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
-      return [...present, ...before];
+      const currentViews = isPresent ? [host.durable] : [];
+      const formerViews = host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
+      return [...currentViews, ...formerViews];
     },
     isOutdated: (nodeId) => hosts.get(nodeId)?.expected === 'outdated',
     nodeIdOf,

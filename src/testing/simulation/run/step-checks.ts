@@ -190,10 +190,10 @@ function noteLeaderStates(
 ): void {
   const { coverage } = world;
   const { log, progress, currentTerm } = raft;
-  const onQuorum = quorumIndex(raft.confState, (id) => progress.get(id)?.matchIndex ?? 0);
-  const isInherited = (termAt(log, onQuorum) ?? currentTerm) < currentTerm;
-  if (isInherited && onQuorum > watch.inheritedIndex) {
-    watch.inheritedIndex = onQuorum;
+  const quorumMatchIndex = quorumIndex(raft.confState, (id) => progress.get(id)?.matchIndex ?? 0);
+  const isFromEarlierTerm = (termAt(log, quorumMatchIndex) ?? currentTerm) < currentTerm;
+  if (isFromEarlierTerm && quorumMatchIndex > watch.inheritedIndex) {
+    watch.inheritedIndex = quorumMatchIndex;
     coverage.oldTermOnQuorum += 1;
     announceFaultPoint(world, 'fragile', partitionId, nodeProcess);
   }

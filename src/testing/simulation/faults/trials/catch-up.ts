@@ -25,7 +25,7 @@ export async function catchUp(world: World, context: TrialContext): Promise<void
   const { trial, random, nodeProcess } = context;
   const { electionMs, applyMsMax, nodeSettings } = world.settings;
   const { trailingEntries = 0, checkpointEntries = 0 } = nodeSettings;
-  // Otherwise the state machine is too slow, or the log is not compacted within a trial.
+  // Skip the trial if the state machine is too slow, or if the log would not be compacted in time.
   if (applyMsMax > 5 || Math.max(trailingEntries, checkpointEntries) > 100) return;
   const followed = followedIds(world, nodeProcess);
   if (followed.length === 0 || world.activeModel?.examine === undefined) return;
@@ -75,12 +75,12 @@ async function fallBehindAndReturn(
       leaderRaft.confIndex,
       world.ranges?.map.version,
     ].join();
-  const first = circumstances();
+  const initialCircumstances = circumstances();
   const isDisturbed = (): boolean => {
     world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
     const isChanging = (world.ranges?.map.changes.length ?? 0) > 0;
     return (
-      isChanging || leader.clock.isDead || nodeProcess.clock.isDead || circumstances() !== first
+      isChanging || leader.clock.isDead || nodeProcess.clock.isDead || circumstances() !== initialCircumstances
     );
   };
   setAllLinks(world, nodeId, 'cut');

@@ -21,7 +21,7 @@ import {
 } from '../../world.ts';
 import { steadyProcesses, type TrialContext, waitUntil } from './health.ts';
 
-/** What a fault leaves of the cluster. */
+/** What may still be expected of the cluster under a fault. */
 interface Degradation {
   /** The time that the fault may add to a write, and to the recovery from its onset. */
   readonly delayMs: number;
@@ -40,7 +40,7 @@ type FaultStarter = (world: World, context: TrialContext, slowMs: number) => Deg
 const writeElections = 12;
 /** Entries that a replica may lack before the clients pause. */
 const backlogMax = 8;
-/** Rounds of writes before the verdict. */
+/** Rounds of writes after which the trial counts as passed. */
 const roundsMin = 4;
 
 export async function degrade(world: World, context: TrialContext): Promise<void> {
@@ -76,7 +76,10 @@ export async function degrade(world: World, context: TrialContext): Promise<void
   }
 }
 
-/** Clients that give up and call again would offer a slow cluster more than it can ever do. */
+/**
+ * Whether a replica lags so far that the clients must pause. Otherwise their timeouts and retries
+ * would overload a slow cluster permanently.
+ */
 function hasBacklog(world: World): boolean {
   return partitionIds(world).some((id) => {
     const lastIndex = raftOf(leaderOf(world, id), id)?.log.lastIndex ?? 0;
@@ -169,7 +172,8 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
 
   pausedTogether(world, context, slowMs) {
     const runMs = world.settings.electionMs / 2;
-    // As with one slow command on hosts of different speeds.
+    // The pauses begin together but differ in length, as when hosts of different speeds run one
+    // slow command.
     for (const nodeProcess of openProcesses(world)) {
       const savedMs = (context.random.unit() * slowMs) / 3;
       keepPausing(world, context, nodeProcess, {
@@ -217,7 +221,8 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
 };
 
 /**
- * With a small window, the waiting entries of all clients may need a round trip and a sync each.
+ * The rounds of replication that clear a backlog. With a small window of in-flight appends, the
+ * waiting entries of all clients may need a round trip and a sync each.
  */
 function backlogRounds({ settings: { clients, nodeSettings } }: World): number {
   return (backlogMax + 2 * clients) / (nodeSettings.inflightMessagesMax ?? 1);

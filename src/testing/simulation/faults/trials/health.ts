@@ -55,7 +55,7 @@ export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
 }
 
 /**
- * Checks `holds` four times per election timeout.
+ * Checks `condition` four times per election timeout.
  * @returns whether it became true within `elections` and before the end of the trial
  */
 export async function waitUntil(

@@ -13,7 +13,7 @@ import { hasQuorumsWithout, steadyProcesses, type TrialContext, waitUntil } from
 const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
 type Sickness = (typeof sicknesses)[number];
 
-/** Election timeouts for which a node is sick without a model, and at most with one. */
+/** How long the node is sick, in election timeouts: without a test model, and at most with one. */
 const sickElections = 20;
 const sickElectionsMax = 200;
 

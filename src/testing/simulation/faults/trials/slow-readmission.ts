@@ -1,7 +1,7 @@
 // A trial (a long simulated fault under which progress is checked) of readmission. A member loses
-// its disk, and its new disk is so slow that it stays a learner for a while. Partitions are merged,
-// split and placed during that time. `checks/voter-count.ts` judges their voters, and the end of
-// the run checks that all changes finish.
+// its disk, and its new disk is so slow that it stays a learner for a while. During that time,
+// partitions are merged, split and given new placements. `checks/voter-count.ts` judges their
+// voters, and the end of the run checks that all changes finish.
 
 import type { Random } from '../../../../base/random.ts';
 import { isFormerReplicaIdOf } from '../../../../cluster/roster.ts';

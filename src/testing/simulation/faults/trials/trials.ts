@@ -20,8 +20,8 @@ type Scenario = (world: World, context: TrialContext) => Promise<void>;
 const rangeFaults = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
 const partitionFaults = [...rangeFaults, 'transfer', 'checkpoint'] as const;
 /**
- * Changes of the nodes often take the healthy quorum away for a while, and then nothing can be
- * judged. So half of the trials have none.
+ * Membership changes often leave no healthy quorum for a while, and progress cannot be checked
+ * then. So only half of the trials that can use this list do.
  */
 const partitionAndNodeFaults = [
   ...partitionFaults,

@@ -24,20 +24,20 @@ export async function wrongClock(
     startProcess(world, host);
   };
   let isWrong = true;
-  const correct = (): void => {
+  const correctClock = (): void => {
     if (!isWrong) return;
     isWrong = false;
-    shift(world, host, -byMs);
+    shiftWallClock(world, host, -byMs);
     world.clocksRightSinceMs = world.time.monotonicMs();
   };
   const isRunningAfter = async (elections: number): Promise<boolean> => {
     await pause(world, elections * electionMs);
     return world.trial === trial;
   };
-  trial.remedies.push(correct);
+  trial.remedies.push(correctClock);
   world.clocksRightSinceMs = Infinity;
   world.coverage[byMs > 0 ? 'clockAhead' : 'clockBehind'] += 1;
-  shift(world, host, byMs);
+  shiftWallClock(world, host, byMs);
   const wrongElections = oneOf(random, [0.5, 3, 10]);
   if (random.below(3) === 0) {
     world.coverage.startedWithWrongClock += 1;
@@ -46,7 +46,7 @@ export async function wrongClock(
   if (!(await isRunningAfter(wrongElections))) return;
   if (random.below(2) === 0) handOverTo(world, host);
   if (!(await isRunningAfter(wrongElections))) return;
-  correct();
+  correctClock();
   if (random.below(3) === 0) restart();
   if (!(await isRunningAfter(2))) return;
   handOverTo(world, host);
@@ -55,7 +55,7 @@ export async function wrongClock(
     world.coverage.ledAfterWrongClock += 1;
 }
 
-function shift(world: World, host: Host, byMs: number): void {
+function shiftWallClock(world: World, host: Host, byMs: number): void {
   world.log.note('clock-set', { nodeId: host.nodeId }, { byMs });
   host.wallOffsetMs += byMs;
   host.nodeProcess?.clock.jumpWall(byMs);
