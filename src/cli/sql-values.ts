@@ -1,9 +1,10 @@
-// The values of the routes of `kommander sql`, for the databases that the command itself opens.
+// Converts between the JSON cells that the HTTP API uses for `kommander sql` and the values of
+// `node:sqlite`, for the local databases that import and export open.
 
 import type { SQLInputValue, SQLOutputValue } from 'node:sqlite';
 import type { SqlCell } from '../http/operators/services/sql.ts';
 
-/** Some versions of Node.js bind an array without memory as NULL. */
+/** An empty blob with a backing buffer: some versions of Node.js bind one without it as NULL. */
 const noBytes = new Uint8Array(new ArrayBuffer(1), 0, 0);
 
 /** What to bind, so that SQLite gets the type of the cell. */

@@ -1,6 +1,7 @@
 // The dialog for an operator's action: choose a node, review the plan, confirm, and see the result.
 // The plan is made again when it is confirmed, and carried out only if it is still the one that was
-// shown. Nothing is retried automatically.
+// shown. Nothing is retried automatically. A task's phases are `choosing`, `planning`, `planned`,
+// `running`, and then `done` or `failed`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, ActionOutcome, Plan } from './actions.ts';
@@ -75,7 +76,10 @@ function advance({ stop }: Task, changes: Partial<Task>): void {
   if (state.task?.stop === stop) update({ task: { ...state.task, ...changes } });
 }
 
-/** Running work is stopped only by its button, and the dialog stays to say what that means. */
+/**
+ * Closes the dialog. While an action runs, Escape (`cancel`) is ignored, and the button only stops
+ * the waiting: the dialog stays open to say what may have happened.
+ */
 function dismiss(event: Event): void {
   event.preventDefault();
   const isRunning = state.task?.phase === 'running';
@@ -90,7 +94,7 @@ function form(task: Task): TemplateResult {
   const isReady = phase === 'planned' && canAct();
   const submit = (event: Event): void => {
     event.preventDefault();
-    // The button that has the focus is about to be disabled.
+    // Move the focus, because the button that has it is about to be disabled.
     document.getElementById('progress')?.focus();
     void confirm(task);
   };

@@ -43,7 +43,7 @@ export interface ActionOutcome {
   readonly parts: readonly {
     readonly title: string;
     readonly count: number;
-    /** The first few. */
+    /** The first few of the `count` items. */
     readonly entries: readonly {
       readonly name: string;
       readonly href: string | undefined;
@@ -174,6 +174,7 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
         signal,
       });
       const live = connected(await fetchJson<ClusterOverview>('cluster', { signal }));
+      // The partitions whose final voters would lose their quorum with one more failure.
       const fragile = [
         ...new Map(steps.map(({ partition, voters }) => [partition, voters])).values(),
       ].filter(

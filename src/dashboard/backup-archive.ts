@@ -50,7 +50,7 @@ async function* framesOf(
   let rest: Bytes = new Uint8Array();
   let takenBytes = 0;
 
-  async function take(length: number): Promise<Bytes | undefined> {
+  async function readExactly(length: number): Promise<Bytes | undefined> {
     takenBytes += length;
     if (takenBytes > archiveBytesMax) {
       await reader.cancel();
@@ -73,8 +73,8 @@ async function* framesOf(
   }
 
   for (;;) {
-    const head = await take(frameHeadBytes);
-    const bytes = head && (await take(new DataView(head.buffer).getUint32(1, true)));
+    const head = await readExactly(frameHeadBytes);
+    const bytes = head && (await readExactly(new DataView(head.buffer).getUint32(1, true)));
     if (!head || !bytes) return;
     yield { kind: head[0] ?? 0, bytes };
   }

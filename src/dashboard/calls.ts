@@ -31,7 +31,10 @@ export interface CallRow extends Readonly<Meter['outcomes']> {
   readonly tailMs: number | undefined;
 }
 
-/** Adds the reports of an answer to those of the last minute, which stay in their order. */
+/**
+ * Appends each node's newest report to its earlier ones, and drops those that are older than a
+ * minute.
+ */
 export function withReports(
   recent: readonly NodeReport[],
   { nodes }: ClusterOverview,

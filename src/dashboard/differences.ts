@@ -1,5 +1,5 @@
-// Which replicas differ. It is read from the reports, because a finding names only some of the
-// partitions and at most one node.
+// Finds the replicas whose states differ. It reads the nodes' reports, because a finding (a
+// diagnosed problem) names only some of the partitions and at most one node.
 
 import type { ClusterOverview } from '../index.ts';
 

@@ -17,6 +17,7 @@ export interface ClusterEvent {
   readonly atMs: number;
   readonly tone: Tone;
   readonly text: string;
+  /** Set for changes of partitions, so that later ones of the same kind can be merged into it. */
   readonly run?: PartitionChanges;
 }
 
@@ -103,7 +104,7 @@ function findingChanges(before: ClusterOverview, cluster: ClusterOverview): Chan
   const problems = ({ findings }: ClusterOverview): Finding[] =>
     findings.filter(({ severity }) => severity !== 'info');
   const [earlier, present] = [problems(before), problems(cluster)];
-  // Summaries have figures, which change while the problem stays.
+  // Findings are matched by cause and node, because the figures in a summary change between polls.
   const keyOf = ({ cause, nodeId }: Finding): string => `${cause} ${nodeId}`;
   return [
     ...missing(earlier, present, keyOf).map(
@@ -124,9 +125,10 @@ function nodeChanges(
   const started = nodes.flatMap(({ nodeId, report }): Change[] => {
     const last = earlier.find((each) => each.nodeId === nodeId);
     if (!last || !report) return [];
-    // A node without a report may just have been slow, and then has run since before its silence.
-    const isNew = report.uptimeMs < (last.report?.uptimeMs ?? last.silentMs + gapMs);
-    return isNew ? [['info', `Node ${nodeId} started`, report.uptimeMs]] : [];
+    // A drop in uptime means a restart. If the last poll had no report, the node may just have been
+    // slow, so it has restarted only if its uptime is shorter than its silence.
+    const hasRestarted = report.uptimeMs < (last.report?.uptimeMs ?? last.silentMs + gapMs);
+    return hasRestarted ? [['info', `Node ${nodeId} started`, report.uptimeMs]] : [];
   });
   return [
     ...started,

@@ -26,7 +26,10 @@ export type Point = { readonly atMs: number; readonly slowestDisk?: string | und
 
 interface PollResults {
   readonly atMs: number;
-  /** The last report of each node. A slow node misses polls, and is the one that matters. */
+  /**
+   * The last report of each node. It may be older than the last poll: a slow node misses polls, and
+   * must not drop out of the plots.
+   */
   readonly before: readonly NodeReport[];
   readonly cluster: ClusterOverview;
 }
@@ -64,7 +67,8 @@ function pointOf({ atMs, before, cluster }: PollResults): Point {
   });
   if (pairs.length === 0) return { atMs };
   const failed = (calls: Meters['writes']): number => sum(Object.values(calls.failures));
-  // A slow disk syncs so seldom that it would vanish among the others.
+  // The sync tail is that of the slowest node. A slow disk has so few samples that it would vanish
+  // in a percentile over all nodes.
   const [slowest] = pairs
     .map((pair) => ({ nodeId: pair.to.nodeId, ms: quantileMs([pair], 'sync', 0.99) ?? 0 }))
     .filter(({ ms }) => ms > 0)

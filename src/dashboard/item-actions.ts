@@ -82,7 +82,8 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
       apply: (item) => verb.apply(item, timeoutSignal()),
       signal,
       onProgress(result) {
-        // Progress is shown once per `nowMs`: drawing for each item would outlast the requests.
+        // Throttled to one update per tick of `state.nowMs`: drawing for each item would take
+        // longer than the requests.
         if (shownMs === state.nowMs) return;
         shownMs = state.nowMs;
         const total = count === undefined ? '' : ` of ${formatInteger(count)}`;

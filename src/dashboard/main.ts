@@ -1,5 +1,5 @@
-// The dashboard as a whole: follows the address, and draws after every change of the state. This
-// folder runs in the browser, and takes only types from others.
+// The entry point of the dashboard: follows the URL, and redraws after every change of the state.
+// This folder runs in the browser, and imports only types from other folders.
 
 import { html, render } from 'lit-html';
 import { actionDialog } from './action-dialog.ts';
@@ -13,8 +13,8 @@ import { mayShow, state, update } from './state.ts';
 import { applyTheme } from './theme.ts';
 import { verdictOf } from './verdict.ts';
 
-// Not at once: drawing can cause events, such as the loss of the focus, that change the state
-// again.
+// Drawing is deferred, because it can cause events, such as the loss of the focus, that change the
+// state again.
 addEventListener('statechange', () => queueMicrotask(draw));
 addEventListener('keydown', (event) => {
   const isTyping = event.target instanceof HTMLInputElement && event.target.type !== 'checkbox';
@@ -64,6 +64,7 @@ function draw(): void {
   }
   if (signIn) document.getElementById('token')?.focus();
   const isWaiting = page.read && mayShow(page) && (reading.answer ?? reading.error) === undefined;
+  // `isArriving` is set from a navigation until the new page is first drawn with its data.
   if (!state.isArriving || !cluster || isWaiting) return;
   update({ isArriving: false });
   restoreScrollAndFocus();

@@ -4,7 +4,9 @@
 
 import type { ClusterOverview, Finding, FindingCause, PartitionOverview } from '../index.ts';
 
-/** The findings that take a node, or some of its replicas, out of the vote and do nothing else. */
+/**
+ * The causes of findings whose only effect is that a node, or some of its replicas, cannot vote.
+ */
 const outageCauses: ReadonlySet<FindingCause> = new Set([
   'node-failed',
   'node-down',

@@ -9,8 +9,8 @@ export interface MemoryFigures {
   readonly usedBytes: number;
   readonly limitBytes: number;
   /**
-   * The share of the use at which writes are refused, which may lie below the limit itself. At most
-   * 100.
+   * The use as a percentage of the threshold at which writes are refused, at most 100. That
+   * threshold may lie below the limit itself.
    */
   readonly percent: number;
   readonly isRefusing: boolean;

@@ -13,7 +13,9 @@ export function navigateTo(href: string): void {
   location.hash = href;
 }
 
-/** For what changes with each key that is typed, and so deserves no entry in the history. */
+/**
+ * Changes the address without a new history entry, for parameters that change with each keystroke.
+ */
 export function replaceAddress(href: string): void {
   history.replaceState(history.state, '', href);
   dispatchEvent(new Event('hashchange'));
@@ -21,8 +23,8 @@ export function replaceAddress(href: string): void {
 
 export function trackScrollPositions(): void {
   history.scrollRestoration = 'manual';
-  // Until its data has come, a page is short, and the browser scrolls up by itself. That position
-  // must not replace the stored one.
+  // Until its data has come (`isArriving`), a page is short, and the browser scrolls up by itself.
+  // That position must not replace the stored one.
   const savePosition = (): void => {
     if (!state.isArriving) history.replaceState({ scrollY }, '');
   };

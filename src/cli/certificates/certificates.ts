@@ -24,7 +24,7 @@ import { type CertificateContent, signCertificate } from './x509.ts';
 export interface CertificateOrder {
   /** Created if it does not exist. */
   readonly directory: string;
-  /** Node ids. `ca` and `client` are names of other files. */
+  /** Node ids. `ca` and `client` are not allowed, because other files have those names. */
   readonly nodes: readonly string[];
   /**
    * Host names and IP addresses of the nodes, for programs that check them, such as browsers and
@@ -153,7 +153,7 @@ async function addCertificate(
   return describeCertificate(name, await writePair(directory, name, { privateKey, pem }));
 }
 
-/** @throws INVALID_OPTION a certificate of `present` also belongs to another node of `nodes` */
+/** @throws INVALID_OPTION an existing certificate has the id of another node as a host name */
 async function checkHostsOf(
   directory: string,
   present: readonly string[],
@@ -199,8 +199,8 @@ async function readPair(directory: string, name: string): Promise<CertificateWit
   const [hasPem, hasKey] = [existsSync(files.pem), existsSync(files.key)];
   if (!hasPem && !hasKey) return undefined;
   if (!hasPem || !hasKey) {
-    const [there, missing] = hasPem ? [files.pem, files.key] : [files.key, files.pem];
-    throw invalid('out', `${there} exists without ${missing}: restore that file, or remove both`);
+    const [existing, missing] = hasPem ? [files.pem, files.key] : [files.key, files.pem];
+    throw invalid('out', `${existing} exists without ${missing}: restore that file, or remove both`);
   }
   let certificate: X509Certificate;
   let privateKey: KeyObject;

@@ -106,8 +106,8 @@ function extensionsOf(library: Asn1Library, content: CertificateContent): Extens
 }
 
 /**
- * Names the issuer's key as the issuer's own certificate does, if it does: another program may have
- * made it.
+ * Copies the key identifier from the issuer's certificate, if it has one. It is not computed here,
+ * because another program may have made that certificate and derived its identifier differently.
  */
 function authorityKeyIdentifier(
   library: Asn1Library,

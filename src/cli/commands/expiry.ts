@@ -24,9 +24,12 @@ export interface LifetimeFlags {
 
 /** Milliseconds between two attempts to write a key again. */
 const retryMs = 1_000;
-/** Milliseconds for each of the last two calls of `keep`. After them the key expires by itself. */
+/**
+ * The timeout of the delete and of the revoke with which `keep` ends. If they fail, the key expires
+ * by itself.
+ */
 const leaveMsMax = 3_000;
-/** Milliseconds between SIGTERM and SIGKILL for what a command leaves running. */
+/** Milliseconds between SIGTERM and SIGKILL for the processes that COMMAND leaves running. */
 const graceMs = 10_000;
 
 export function addLifetimeOptions(put: Command): Command {
@@ -127,7 +130,8 @@ async function keep(context: KeepContext, words: readonly string[]): Promise<voi
       show(command, { key, index: first.index }, jsonLine);
       return await signalled;
     }
-    // Unlike a lock, a lost lease is no reason to stop the program.
+    // Unlike with a lock, the program keeps running when the lease is lost. So it runs under a
+    // stand-in lease that never expires.
     const endlessLease = { signal: ending.signal, restMs: () => leaseTtls.max };
     const { exitCode, failure } = await runUnderLease(endlessLease, {
       words,
@@ -153,7 +157,10 @@ async function register(context: KeepContext, signal: AbortSignal): Promise<Regi
   }
 }
 
-/** Resolves when `signal` has fired, and the key is deleted and its lease revoked. */
+/**
+ * Writes the key again, with a new lease, whenever its lease is lost. When `signal` fires, deletes
+ * the key, revokes the lease and resolves.
+ */
 async function keepRegistered(
   context: KeepContext,
   first: Registration,
@@ -190,7 +197,7 @@ async function untilAborted(signals: AbortSignal[]): Promise<void> {
   if (!any.aborted) await once(any, 'abort');
 }
 
-/** A second signal ends the process at once. */
+/** Resolves at the first termination signal. A second one ends the process at once. */
 function untilSignal(): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {

@@ -27,9 +27,12 @@ interface Flags {
 
 interface ServiceJson {
   readonly service: string;
-  /** With `--check`, the one that freezing would make. Absent while 0.5.0's folder is unchanged. */
+  /**
+   * The hash of the current build; with `--check`, of the build that freezing would make. Absent
+   * while the folder is unchanged since release 0.5.0 wrote it.
+   */
   readonly build: string | undefined;
-  /** Counts the folder's builds. A cluster has numbers of its own. */
+  /** The serial number of the build in its folder. A cluster numbers its versions independently. */
   readonly version: number;
   readonly isNew: boolean;
   readonly changes: readonly string[];
@@ -86,12 +89,12 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { lostCounter } = await import('../../sqlite/migration-counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const { ownerOf } = await import('../../frozen/freeze/base-history.ts');
-  const found = await servicesIn(esbuild, files);
+  const foundServices = await servicesIn(esbuild, files);
   const replace = flags.replace?.map((name) => {
-    const owner = ownerOf(found, name);
+    const owner = ownerOf(foundServices, name);
     return owner === undefined ? name : `${owner}=${name}`;
   });
-  const orders = ordersOf(found, { ...flags, ...(replace && { replace }) });
+  const orders = ordersOf(foundServices, { ...flags, ...(replace && { replace }) });
   const planned = await plansFor({ esbuild, searches: { lostTriggers, lostCounter } }, orders);
   const needed = flags.prune ? await withoutUnneededBuilds(planned, command) : planned;
   const plans = await withKeptBuilds(needed, flags.keep ?? []);
@@ -112,7 +115,7 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
       note(command, ...migrations.map((name) => `${service} takes the migration ${name}`));
   if (flags.replace !== undefined)
     note(command, 'a cluster that has run a replaced migration will not run its replacement');
-  show(command, { services }, () => linesText(services.map(flags.check ? verdictOf : reportOf)));
+  show(command, { services }, () => linesText(services.map(flags.check ? checkResultLine : freezeResultLine)));
   if (flags.check && services.some(({ changes }) => changes.length > 0))
     process.exitCode = exitCodes.failed;
 }
@@ -122,11 +125,11 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
   const replaced = byService('--replace', flags.replace, services);
   return services.map((service) => {
     const folder = folders.get(service.name);
-    const given = replaced.get(service.name);
+    const replacedMigration = replaced.get(service.name);
     return {
       ...service,
       migrationsFolder: folder === undefined ? undefined : resolve(folder),
-      replaced: given !== undefined && /^[1-9]\d*$/.test(given) ? Number(given) : given,
+      replaced: replacedMigration !== undefined && /^[1-9]\d*$/.test(replacedMigration) ? Number(replacedMigration) : replacedMigration,
     };
   });
 }
@@ -138,18 +141,19 @@ function byService(
   services: readonly Service[],
 ): Map<string, string> {
   const names = services.map(({ name }) => name);
-  const found = new Map<string, string>();
+  const valuesByService = new Map<string, string>();
   for (const text of values ?? []) {
     const [, named, value = text] = /^([\w$]+)=(.+)$/s.exec(text) ?? [];
     const name = named ?? (names.length === 1 ? names[0] : undefined);
     if (name === undefined || !names.includes(name))
       throw badOption(flag, text, `begin it with one of ${names.join('=, ')}=`);
-    if (found.has(name)) throw badOption(flag, text, `it is given twice for ${name}`);
-    found.set(name, value);
+    if (valuesByService.has(name)) throw badOption(flag, text, `it is given twice for ${name}`);
+    valuesByService.set(name, value);
   }
-  return found;
+  return valuesByService;
 }
 
+/** For `--keep`: adds the earlier builds with these hashes to the plans, from Git if need be. */
 async function withKeptBuilds(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
   const { keeping } = await import('../../frozen/freeze/carried-builds.ts');
   let plans = [...planned];
@@ -170,6 +174,7 @@ async function withKeptBuilds(planned: readonly Plan[], ids: readonly string[]):
 const missingBuildAdvice =
   'Fetch the whole history; or, if the folder is not committed, freeze the deployed commit first';
 
+/** For `--prune`: asks the cluster which builds it or its backup needs, and drops the others. */
 async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): Promise<Plan[]> {
   const { pruned } = await import('../../frozen/freeze/carried-builds.ts');
   const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
@@ -208,14 +213,14 @@ function neededVersionOf({ neededVersion, backupNeededVersion }: MachineJson): n
   return Math.min(neededVersion ?? 0, backupNeededVersion ?? Number.POSITIVE_INFINITY);
 }
 
-function reportOf(service: ServiceJson): string {
+function freezeResultLine(service: ServiceJson): string {
   const { isNew, removed } = service;
   const state = `${isNew ? 'is frozen as' : 'stays at'} ${titleOf(service)}`;
   const gone = removed.length > 0 ? `; removed: ${removed.join(', ')}` : '';
   return `${service.service} ${state}${gone}`;
 }
 
-function verdictOf(service: ServiceJson): string {
+function checkResultLine(service: ServiceJson): string {
   const { service: name, changes } = service;
   return changes.length === 0
     ? `${name} is as it was frozen in ${titleOf(service)}`

@@ -24,7 +24,7 @@ export interface LeaseFlags {
 /** How a command gets its lease, and what it does with it. */
 export interface Holder<Held extends Lease> {
   readonly obtain: (client: Client, leaseMs: number, waitOptions: PatienceOptions) => Promise<Held>;
-  /** For `--no-wait`. It resolves with the reason if there is no lease to be had. */
+  /** For `--no-wait`. If the lease is not available, it resolves with a string that says why. */
   readonly tryObtain?: (client: Client, leaseMs: number) => Promise<Held | string>;
   readonly program: (held: Held) => Omit<Program, 'graceMs'>;
   /** Called when the program has ended under the lease. Default: releases it. */
@@ -69,7 +69,10 @@ export async function runHolding<Held extends Lease>(
   }
 }
 
-/** Resolves with undefined after a signal. The waiter is then still removed from the wait queue. */
+/**
+ * Waits for the lease, or resolves with undefined after a termination signal. The signal aborts the
+ * wait instead of ending the process, so that the waiter is removed from the wait queue.
+ */
 async function untilSignal<Held extends Lease>(
   wait: (signal: AbortSignal) => Promise<Held>,
 ): Promise<Held | undefined> {
@@ -108,6 +111,7 @@ async function runProgram<Held extends Lease>(
   const { variables, ...rest } = program(held);
   try {
     // The holder treats the lease as lost a third of its duration before the replicas expire it.
+    // With a grace period of a quarter, the program is killed before another holder can start.
     const ending = await runUnderLease(held, {
       ...rest,
       variables: { KOMMANDER_FENCING_TOKEN: `${held.token}`, ...variables },

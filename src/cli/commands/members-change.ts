@@ -29,7 +29,7 @@ const pollMs = 100;
 export type Roles = Readonly<Record<string, WantedRole>>;
 type PartitionJson = StepsJson['partitions'][number];
 
-/** One run of a command. */
+/** The context of one invocation of a `kommander members` subcommand. */
 export interface Change {
   readonly command: Command;
   readonly progress: Progress;
@@ -92,8 +92,9 @@ export async function removeNode(change: Change, node: string): Promise<void> {
 }
 
 /**
- * In each partition, `next` gets the higher of the two nodes' roles. No step of the replacement
- * changes that higher role, so an interrupted command can be repeated.
+ * Replaces the node `old` with `next`. In each partition, `next` gets the higher of the two nodes'
+ * roles. No step of the replacement changes that higher role, so an interrupted command can be
+ * repeated.
  */
 export async function replaceNode(
   change: Change,
@@ -112,10 +113,10 @@ export async function replaceNode(
     });
   }
   // A change of the old node's role would wait until that node has joined, which may never happen.
-  const leaves: Roles = isPermanent && replaced.phase === 'joining' ? {} : { [old]: 'none' };
+  const oldNodeRole: Roles = isPermanent && replaced.phase === 'joining' ? {} : { [old]: 'none' };
   const requests = [...groups]
     .map(([role, group]) => ({
-      members: { ...leaves, [next]: role },
+      members: { ...oldNodeRole, [next]: role },
       partitions: group.map(({ partition }) => partition),
     }))
     .sort((a, b) => Number(a.partitions.includes(0)) - Number(b.partitions.includes(0)));
@@ -128,13 +129,15 @@ export async function replaceNode(
 type MemberList = MembersJson['members'];
 
 /**
- * The members, after the named nodes that stay have finished joining: until then their roles change
- * by themselves.
+ * Returns the member list. It first waits until the named nodes, except those to be removed, have
+ * finished joining, because the cluster changes the roles of a joining node by itself.
  *
  * @throws UNKNOWN_NODE a node that stays is not a member
  */
 async function settledMembers(change: Change, named: Roles): Promise<MemberList> {
   const staying = Object.entries(named).filter(([, role]) => role !== 'removed');
+  // With an empty list of partitions, a request changes no role. Planning it validates the node
+  // ids.
   const request = { members: Object.fromEntries(staying), partitions: [] };
   await planOf(change, request);
   let memberList = await readMembers(change);
@@ -233,15 +236,15 @@ async function planAndApply(
   if (!isJson(command)) print(text);
   for (const request of requests)
     await withPolling(requestUntilDone(change, request), async (signal) => {
-      const restCount = await countSteps(change, requests, signal);
-      change.progress(`${Math.max(0, steps.length - restCount)} of ${steps.length} steps done`);
+      const remainingCount = await countSteps(change, requests, signal);
+      change.progress(`${Math.max(0, steps.length - remainingCount)} of ${steps.length} steps done`);
     });
   if (removedLast.length > 0) await requestUntilDone(change, removalOf(removedLast));
   show(command, { outcome: 'done', steps, removed, kept: retainedNodes }, () => 'done\n');
 }
 
 function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): void {
-  // The last step of a partition counts.
+  // The map keeps the last step of each partition, which has the final number of voters.
   const counts = new Map(steps.map(({ partition, voters }) => [partition, voters.length]));
   const text = twoVotersIn([...counts].flatMap(([id, count]) => (count === 2 ? id : [])));
   if (text !== undefined) note(command, `warning: after this change, ${text}`);
@@ -299,7 +302,7 @@ function remainingMsOf({ deadlineMs }: Change): number {
   return Math.max(1, Math.ceil(deadlineMs - systemClock.monotonicMs()));
 }
 
-/** Adds what to do when the node that was asked is gone. */
+/** If the contacted node has stopped answering, returns an error that says how to resume. */
 function withRetryAdvice(error: unknown): unknown {
   const codes: readonly string[] = ['OUTCOME_UNKNOWN', 'TRANSPORT_FAILED', 'SERVER_CLOSING'];
   if (!isKommanderError(error) || !codes.includes(error.code)) return error;

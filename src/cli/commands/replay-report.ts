@@ -26,11 +26,11 @@ export interface ReplayOptions {
 
 /** @returns whether the replay matched the recording */
 export function runReplay(file: string, options: ReplayOptions): boolean {
-  const from = firstNumber(options.from);
+  const from = firstInputNumber(options.from);
   const report = readReport(file);
   if (!options.json) print(heading(report));
   const outcome = replayCrashReport(report, (round) => {
-    if (lastNumber(round) < from) return;
+    if (lastInputNumber(round) < from) return;
     print(options.json ? jsonLines(round) : textOf(round));
   });
   const isAsRecorded =
@@ -39,7 +39,7 @@ export function runReplay(file: string, options: ReplayOptions): boolean {
   return isAsRecorded;
 }
 
-function firstNumber(text: string | undefined): number {
+function firstInputNumber(text: string | undefined): number {
   if (text === undefined) return 1;
   if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
   throw usageError(`--from: "${text}" is not the number of an input, such as 120`, {
@@ -59,7 +59,10 @@ function readReport(file: string): CrashReport {
   return parseCrashReport(`${text.replaceAll('\r\n', '\n').trimEnd()}\n`);
 }
 
-function lastNumber({ number, times, steps }: CrashReportRound): number {
+/**
+ * The number of a round's last input. A round is a sequence of inputs that repeats `times` times.
+ */
+function lastInputNumber({ number, times, steps }: CrashReportRound): number {
   return number + times * steps.length - 1;
 }
 
@@ -89,7 +92,7 @@ function textOf(round: CrashReportRound): string {
   if (times > 1) {
     const what = steps.length === 1 ? 'the input above' : `the ${steps.length} inputs above`;
     const again = times === 2 ? 'once' : `${(times - 1).toLocaleString('en-US')} times`;
-    lines.push(`  … ${what} ${again} more, up to #${lastNumber(round)}`);
+    lines.push(`  … ${what} ${again} more, up to #${lastInputNumber(round)}`);
   }
   return linesText(lines);
 }
@@ -108,7 +111,7 @@ function jsonOutcome({ error, ...outcome }: CrashReportOutcome): string {
 
 function verdict({ failure }: CrashReport, outcome: CrashReportOutcome): string {
   const { kind, error, inputCount, differences, end } = outcome;
-  const facts = Object.entries(end).map(([name, fact]) => `${name} ${fact}`);
+  const endState = Object.entries(end).map(([name, fact]) => `${name} ${fact}`);
   const thrown = oneLine(`${error?.name}: ${error?.message}`);
   const recorded =
     failure === undefined ? 'no failure' : oneLine(`${failure.name}: ${failure.message}`);
@@ -127,5 +130,5 @@ function verdict({ failure }: CrashReport, outcome: CrashReportOutcome): string 
     differences.length === 0
       ? 'the core ended in the recorded state'
       : `the core did not end in the recorded state: ${differences.join(', ')}`;
-  return `\n${texts[kind]}\n${state}: ${facts.join(', ')}\n`;
+  return `\n${texts[kind]}\n${state}: ${endState.join(', ')}\n`;
 }

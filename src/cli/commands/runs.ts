@@ -174,6 +174,7 @@ interface ListFlags {
   readonly before?: string;
 }
 
+/** An unsettled run has left effects behind, or its effects are unknown after a recovery. */
 function statusText({ status, isStopping, isUnsettled }: RunSummary): string {
   if (isStopping) return `${status}, undoing`;
   return isUnsettled ? `${status}, unsettled` : status;

@@ -1,5 +1,5 @@
-// `kommander serve` and `kommander demo`: their help, and the step from their options to their
-// work.
+// `kommander serve` and `kommander demo`: declares both commands, reads their options, and starts
+// the server or the demo.
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -59,6 +59,7 @@ export function addServeCommand(program: Command, entryFile: string): void {
       throw badOption('--machines', String(flags.machines), 'FILE is given too: leave one out');
     const sources = { flags: { machines: file, ...flags }, environment: process.env };
     const options = readServeOptions(sources);
+    // With `--nodes`, this process starts the nodes as children; only they have a position.
     const isParent = options.nodes !== undefined && ownPosition(process.env) === undefined;
     const multiNode = isParent ? await import('../../server/serve/several-nodes.ts') : undefined;
     const nodes = multiNode?.plannedNodes(options, sources) ?? [];

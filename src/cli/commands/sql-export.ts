@@ -33,7 +33,7 @@ export interface Export {
   readonly partition: number | undefined;
   /** `-` is the standard output. */
   readonly path: string;
-  /** Both are undefined for an SQLite file. */
+  /** `table` and `format` are undefined when all tables are written as an SQLite file. */
   readonly table: string | undefined;
   readonly format: TableFormat | undefined;
 }
@@ -49,7 +49,7 @@ export const exportSilence = { msMax: 60_000 };
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const [sqliteFull, sqliteConstraint] = [13, 19];
 
-/** @throws INVALID_OPTION, DISK_FULL, ABORTED, and as a read */
+/** @throws INVALID_OPTION, DISK_FULL, ABORTED, and the errors of a read */
 export async function exportRows(command: Command, options: Export): Promise<void> {
   const { path, format } = options;
   const stop = new AbortController();
@@ -101,6 +101,7 @@ async function transfer(
       let section = { table: '', isInternal: false };
       for await (const lines of exportLines(reply.body, askedUrl(target))) {
         timer.cancel();
+        // A line is the header (`shape`), the start of a table's section (`table`), or a row.
         for (const line of lines) {
           if ('shape' in line) outcome.partitions = line.partitions;
           else if ('table' in line) section = line;

@@ -26,7 +26,7 @@ export interface Import extends FileOptions {
 
 /** How far an import has come. */
 interface Counts {
-  /** Of the file; undefined until it has been checked. */
+  /** The rows in the file; undefined until the file has been checked. */
   rowCount: number | undefined;
   /** The file's rows that are in the table, and those of them that this run has written. */
   doneCount: number;
@@ -43,7 +43,7 @@ export const futileRoundsMax = 5;
  */
 const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', 'COMMAND_REFUSED'];
 
-/** @throws INVALID_LINE, INVALID_OPTION, and as a write */
+/** @throws INVALID_LINE, INVALID_OPTION, and the errors of a write */
 export async function importRows(command: Command, options: Import): Promise<void> {
   const counts: Counts = { rowCount: undefined, doneCount: 0, writtenCount: 0 };
   const source = await openSource(options.path, options);
@@ -64,6 +64,7 @@ export async function importRows(command: Command, options: Import): Promise<voi
   show(command, json, () => linesText([outcomeText(options, counts)]));
 }
 
+/** One attempt: scans the file to find the rows that are not imported yet, and writes them. */
 async function importRest(
   command: Command,
   source: RowSource,
@@ -71,15 +72,15 @@ async function importRest(
 ): Promise<void> {
   const { service, table, idempotencyKey } = options;
   const target = targetOf(command);
-  const described = await callRoute<ImportsJson>(target, '/v1/sql/imports', {
+  const tableDescription = await callRoute<ImportsJson>(target, '/v1/sql/imports', {
     body: { service, table },
   });
-  const skipBy = options.skipsExisting ? primaryKeyOf(described) : [];
+  const skipBy = options.skipsExisting ? primaryKeyOf(tableDescription) : [];
   const survey = await withProgress(command, 'checking', (progress) => {
     const onRow = (count: number): void => {
       if (count % 1_000 === 0) progress(rowsText(count));
     };
-    return surveyOf(source, { described, idempotencyKey, skipBy, onRow });
+    return surveyOf(source, { described: tableDescription, idempotencyKey, skipBy, onRow });
   });
   const { rowCount, doneCount } = survey;
   if (counts.rowCount === undefined) noteRemarks(command, source);
@@ -93,7 +94,7 @@ async function importRest(
       counts.writtenCount += count;
       progress(`${counts.doneCount.toLocaleString('en')} of ${rowsText(rowCount)}`);
     };
-    return writeBatches(source, { target, service, described, survey, skipBy, onBatch });
+    return writeBatches(source, { target, service, described: tableDescription, survey, skipBy, onBatch });
   });
 }
 

@@ -53,6 +53,8 @@ export async function writeRows(
       if (parts.length > 1) note(command, `so far ${rowsIn(changed)}`);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
+      // The rows or the partition's range have changed since the plan. Plan again, and continue if
+      // the partitions that are not written yet still have the same number of rows to change.
       const isOutdated = error.code === 'COMMAND_REFUSED' || error.code === 'PARTITION_MOVED';
       const mayPlan = isOutdated && (isByRow || changed.length === 0) && planCount++ < plansMax;
       const next = mayPlan ? await plan().catch(() => undefined) : undefined;
@@ -92,10 +94,10 @@ function partialWriteError(
   remainingParts: readonly PlanPart[],
 ): KommanderError {
   const { code, details, mayHaveCommitted } = error;
-  const unknown = mayHaveCommitted ? remainingParts.slice(0, 1) : [];
-  const unchanged = remainingParts.slice(unknown.length);
+  const perhapsChanged = mayHaveCommitted ? remainingParts.slice(0, 1) : [];
+  const unchanged = remainingParts.slice(perhapsChanged.length);
   const cause = `partition ${remainingParts[0]?.partition}: ${error.message}`;
-  if (changed.length + unknown.length === 0)
+  if (changed.length + perhapsChanged.length === 0)
     return new UntypedKommanderError(`nothing was changed; ${cause}`, {
       code,
       details,
@@ -103,7 +105,7 @@ function partialWriteError(
     });
   const lines = [
     `the statement has not finished; ${cause}`,
-    ...Object.entries({ changed, 'perhaps changed': unknown, 'not changed': unchanged })
+    ...Object.entries({ changed, 'perhaps changed': perhapsChanged, 'not changed': unchanged })
       .filter(([, titledParts]) => titledParts.length > 0)
       .map(([title, titledParts]) => `  ${title}: ${rowsIn(titledParts)}`),
     'A retry may change rows twice. Look at them, and use --partition for the rest',

@@ -78,7 +78,9 @@ async function showStatus(
   if (!node.restart.isSafe) process.exitCode = 1;
 }
 
-/** @returns the last verdict */
+/**
+ * Polls until the node may be restarted safely, or `waitMs` has passed. @returns the last verdict
+ */
 async function awaitSafe(
   target: Target,
   { nodeId, waitMs }: { readonly nodeId: string; readonly waitMs: number },
@@ -114,7 +116,10 @@ function nodeIn({ nodes }: UpgradeJson, nodeId: string): NodeJson {
   );
 }
 
-/** @throws UPGRADE_NEEDED, and as `request` */
+/**
+ * Tries the URLs until a node has the route; nodes of earlier releases do not. @throws
+ * UPGRADE_NEEDED, and the errors of `request`
+ */
 async function askUpgraded(target: Target): Promise<UpgradeJson> {
   for (let { urls } = target; urls.length > 0; ) {
     const rest = { ...target, urls };

@@ -99,7 +99,8 @@ export async function runRepair(command: Command, path: string): Promise<void> {
 }
 
 /**
- * The addresses of a cluster include the stopped node, so those that do not answer are left out.
+ * The peers from which a repair fetches entries. The URLs of a cluster include that of the stopped
+ * node, so URLs that do not answer are left out.
  */
 async function peersOf(command: Command): Promise<RepairPeers> {
   const { from, url, http, profile } =
@@ -116,7 +117,7 @@ async function peersOf(command: Command): Promise<RepairPeers> {
   const urls = target.urls.filter(
     (_, at) => probes[at]?.status === 'fulfilled' && probes[at].value,
   );
-  // If none answers, a repair that needs them says why.
+  // If no peer answers, keep all URLs: a repair that needs a peer then reports the actual error.
   if (urls.length === 0) return httpPeers(target.urls, target.credentials);
   for (const url of target.urls)
     if (!urls.includes(url))

@@ -1,5 +1,5 @@
 // `kommander watch`: prints the changes of keys as lines of JSON. The client library reconnects and
-// continues for it.
+// resumes the watch after a failure.
 
 import { once } from 'node:events';
 import type { Command } from 'commander';
@@ -40,13 +40,13 @@ export function addWatchCommand(program: Command): void {
 }
 
 async function printChanges(target: Target, prefix: string, flags: WatchFlags): Promise<void> {
-  let rest = countOf(flags);
+  let remainingCount = countOf(flags);
   const client = await clientOf(target);
   exitOnClosedPipe();
   for await (const event of client.watch({ prefix, from: flags.from, list: flags.list })) {
     if (!process.stdout.write(lineOf(event))) await once(process.stdout, 'drain');
-    if ('key' in event) rest -= 1;
-    if (rest === 0) return;
+    if ('key' in event) remainingCount -= 1;
+    if (remainingCount === 0) return;
   }
 }
 

@@ -18,9 +18,9 @@ const lagEntriesMax = 2_000;
 export class Cluster {
   readonly nodes: readonly NodeProcess[];
   readonly leaders: LeaderTracker = new LeaderTracker();
-  readonly #views = new Map<NodeProcess, StatusJson>();
+  readonly #statuses = new Map<NodeProcess, StatusJson>();
   readonly #polling = new AbortController();
-  #polled: Promise<void> = Promise.resolve();
+  #pollLoop: Promise<void> = Promise.resolve();
 
   constructor(options: readonly NodeProcessOptions[]) {
     this.nodes = options.map((each) => new NodeProcess(each));
@@ -31,12 +31,12 @@ export class Cluster {
     const first = this.nodes.slice(0, count);
     for (const node of first) node.phase = 'member';
     await Promise.all(first.map((node) => node.start()));
-    this.#polled = this.#poll(this.#polling.signal);
+    this.#pollLoop = this.#poll(this.#polling.signal);
   }
 
   /** The last status of the node, while it runs. */
   viewOf(node: NodeProcess): StatusJson | undefined {
-    return node.state === 'running' ? this.#views.get(node) : undefined;
+    return node.state === 'running' ? this.#statuses.get(node) : undefined;
   }
 
   /** Nodes that run, as far as the demo knows. */
@@ -85,35 +85,35 @@ export class Cluster {
   }
 
   async kill(node: NodeProcess): Promise<void> {
-    this.#views.delete(node);
+    this.#statuses.delete(node);
     await node.kill();
   }
 
   /** Stops every node and the polling. Idempotent. */
   async stop(): Promise<void> {
     this.#polling.abort();
-    await this.#polled;
+    await this.#pollLoop;
     await Promise.all(this.nodes.map((node) => node.stop()));
   }
 
   async #poll(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await Promise.all(this.running().map((node) => this.#look(node)));
+      await Promise.all(this.running().map((node) => this.#fetchStatus(node)));
       await pause(pollMs, signal);
     }
   }
 
-  async #look(node: NodeProcess): Promise<void> {
+  async #fetchStatus(node: NodeProcess): Promise<void> {
     const signal = AbortSignal.timeout(statusMsMax);
     try {
       const view = await callRoute<StatusJson>(targetAt(node.url), '/v1/status', { signal });
-      this.#views.set(node, view);
+      this.#statuses.set(node, view);
       for (const { partition, role, term } of view.partitions) {
         if (role === 'leader') this.leaders.observe(partition, term, node.nodeId);
       }
     } catch (error) {
       if (!isKommanderError(error) && !signal.aborted) throw error;
-      this.#views.delete(node);
+      this.#statuses.delete(node);
     }
   }
 }

@@ -62,7 +62,7 @@ interface DemoContext {
 /** Where progress is shown. */
 interface Screen {
   say(text: string): void;
-  /** Says a line that stays above the figures. */
+  /** Prints a line that stays above the redrawn table. */
   readonly sayAbove: (text: string) => void;
   /** Shows the latest figures: as a table that is redrawn, or as a line. */
   show(figures: LiveFigures): void;
@@ -162,7 +162,7 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   const client = createClient({ urls: cluster.nodes.map(({ url }) => url) });
   const { clients: clientCount, partitions: partitionCount, seconds, thinkMs } = options;
   if (options.fillMib !== undefined) screen.say(`Writing ${options.fillMib} MiB …`);
-  const filled = await fill(client, options.fillMib ?? 0, ending.signal);
+  const fillLedgers = await fill(client, options.fillMib ?? 0, ending.signal);
   const load = startLoad({ client, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
@@ -181,19 +181,20 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   screen.say('Reading everything back …');
   const isHealthy = await cluster.becomesHealthy(healthyMsMax);
   if (!isHealthy) run.failure ??= `the cluster was not healthy ${healthyMsMax} ms after the load`;
-  const problems = await verify(cluster, [...load.ledgers, ...filled]);
+  const problems = await verify(cluster, [...load.ledgers, ...fillLedgers]);
   const leaderChanges = cluster.leaders.changeCount;
   const summary = {
     ...summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length }),
     ...(options.split && { pausesMs: run.pauses }),
   };
-  // In other runs, nodes end, and failed writes are expected.
+  // Only `--split` reports failed writes. In the other modes nodes may be stopped, so failures are
+  // expected.
   const failures = options.split ? load.failures : [];
-  const complain = options.json ? (text: string) => run.screen.say(text) : linesTo(process.stderr);
+  const printProblem = options.json ? (text: string) => run.screen.say(text) : linesTo(process.stderr);
   for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
-    complain(problem);
+    printProblem(problem);
   }
-  if (run.failure !== undefined) complain(run.failure);
+  if (run.failure !== undefined) printProblem(run.failure);
   const text = options.json
     ? JSON.stringify(summary)
     : `\n${summaryText(summary)}\n\nThe data of this run stays in ${directory} until the next run.`;
@@ -220,17 +221,17 @@ async function killLeaders(run: DemoContext): Promise<void> {
     dueMs = performance.now() + everyMs;
     if (victim === undefined) continue;
     const led = cluster.leaders.ledBy(victim.nodeId).join(', ');
-    event(run, `killed ${victim.nodeId}, which led ${led}`);
+    reportEvent(run, `killed ${victim.nodeId}, which led ${led}`);
     await cluster.kill(victim);
     await pause(downtimeMs, signal);
     await victim.start();
-    event(run, `restarted ${victim.nodeId}`);
+    reportEvent(run, `restarted ${victim.nodeId}`);
   }
 }
 
 /**
- * Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or when the change
- * before is done.
+ * Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or as soon as the
+ * previous change is done if that takes longer.
  */
 async function rotateSecrets(run: DemoContext): Promise<void> {
   const { options, security, ending } = run;
@@ -240,7 +241,7 @@ async function rotateSecrets(run: DemoContext): Promise<void> {
   for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
     await pause(dueMs - performance.now(), signal);
     if (signal.aborted) return;
-    await security.rotateSecret((text) => event(run, text), signal);
+    await security.rotateSecret((text) => reportEvent(run, text), signal);
   }
 }
 
@@ -275,7 +276,7 @@ async function watch(run: DemoContext, load: Load): Promise<void> {
   }
 }
 
-function event(run: DemoContext, text: string): void {
+function reportEvent(run: DemoContext, text: string): void {
   run.lastEvent = text;
   if (!process.stdout.isTTY || run.options.json) run.screen.say(text);
 }

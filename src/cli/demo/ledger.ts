@@ -55,7 +55,7 @@ export function markIndeterminate(ledger: KeyLedger, sequence: number): void {
 }
 
 /**
- * Judges what a linearizable read returned that began after the ledger's last entry.
+ * Checks the result of a linearizable read that began after the last write in the ledger had ended.
  *
  * The log orders all writes. Nothing that is older in the log than the acknowledged write may be
  * found. What is found at its index is that write itself; what is found at a later index can only

@@ -29,7 +29,10 @@ export const readBackEvery = 8;
 /** Keys per partition, over all writers: enough that every partition has some. */
 const keysPerPartition = 64;
 const problemsKeptMax = 20;
-/** Milliseconds after which a measured key that takes no write is given up. */
+/**
+ * Milliseconds after which a probe (a key that is written to measure pauses) stops retrying a
+ * write.
+ */
 const gapMsMax = 30_000;
 
 export interface Load {
@@ -37,8 +40,8 @@ export interface Load {
   readonly ledgers: readonly KeyLedger[];
   readonly counts: LoadCounts;
   /**
-   * Latency of acknowledged writes in microseconds: of the whole run, and since the table last
-   * looked.
+   * Latency of acknowledged writes in microseconds: of the whole run, and since the last update of
+   * the display.
    */
   readonly latency: RecordableHistogram;
   readonly recentLatency: RecordableHistogram;
@@ -50,7 +53,7 @@ export interface Load {
   readonly failures: string[];
   /**
    * Writes each key without a pause, from before `change` until after it.
-   * @returns the longest time between two acknowledgements of one
+   * @returns the longest time between two acknowledged writes of the same key
    */
   longestGapMs(keys: readonly string[], change: () => Promise<unknown>): Promise<number>;
   /** Ends the load; resolves when every writer has its last answer. */
@@ -84,12 +87,13 @@ export function startLoad(options: {
   );
   const startMs = performance.now();
   const partitions = Array.from({ length: partitionCount }, (_, at) => at + 1);
-  // Gaps are measured by equal shares of the hashes, which stay when partitions are split.
-  const shareOf = (key: string): number =>
+  // Availability is measured per fixed, equal slice of the hash space and not per partition,
+  // because splits change the partitions during the run.
+  const hashSliceOf = (key: string): number =>
     Math.ceil(((hashOfKey(key) + 1) * partitionCount) / hashEnd);
   const ledgers = writers.flat();
   const order = new LogOrder();
-  const partitionsOf = new Map<KeyLedger, number>();
+  const lastPartitions = new Map<KeyLedger, number>();
   let isRunning = true;
 
   const load: Load = {
@@ -129,7 +133,7 @@ export function startLoad(options: {
 
   async function write(ledger: KeyLedger): Promise<boolean> {
     const sequence = beginWrite(ledger);
-    const formerPartition = partitionsOf.get(ledger);
+    const formerPartition = lastPartitions.get(ledger);
     const formerIndex = order.lastIndex(formerPartition);
     counts.writes += 1;
     const beganMs = performance.now();
@@ -141,9 +145,10 @@ export function startLoad(options: {
       counts.acknowledged += 1;
       load.latency.record(latencyUs);
       load.recentLatency.record(latencyUs);
-      load.availability.acknowledged(shareOf(ledger.key), nowMs);
-      partitionsOf.set(ledger, partition);
-      // In another partition, only the key's own version must grow.
+      load.availability.acknowledged(hashSliceOf(ledger.key), nowMs);
+      lastPartitions.set(ledger, partition);
+      // If a split or merge has moved the key, the old partition's last index does not apply. The
+      // new index must then only exceed that of the key's previous write.
       const lastIndexBefore =
         partition === formerPartition ? formerIndex : (ledger.acknowledged?.index ?? 0);
       recordViolation(order.acknowledged({ partition, index, lastIndexBefore }));

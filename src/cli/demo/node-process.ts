@@ -35,7 +35,7 @@ export type NodeProcessState = 'stopped' | 'starting' | 'running' | 'ending';
 
 export class NodeProcess {
   readonly nodeId: string;
-  /** Of its HTTP API. */
+  /** The URL of its HTTP API. */
   readonly url: string;
   readonly logFile: string;
   /** What the demo has asked of the node. One that is `leaving` ends by itself. */
@@ -129,7 +129,7 @@ export class NodeProcess {
     return ['serve', ...flags, ...this.#options.flags, '--stop-with-parent'];
   }
 
-  /** @returns the state before */
+  /** @returns the state that the process had before its exit */
   #noteExit({ code, reason }: NodeExit): NodeProcessState {
     const state = this.#state;
     this.#child = undefined;

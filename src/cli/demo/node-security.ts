@@ -8,7 +8,10 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { DemoOptions } from './options.ts';
 
-/** Nodes check their secrets every second, and use a file that has stopped changing. */
+/**
+ * The wait after each step. Nodes poll their secret file every second, and load it once it has
+ * stopped changing.
+ */
 const reloadMs = 3_000;
 
 export interface NodeSecurity {
@@ -17,7 +20,8 @@ export interface NodeSecurity {
   /**
    * Gives all nodes another secret, and reports each step. Does nothing with certificates.
    *
-   * @param signal ends it between two steps, when the nodes accept each other too
+   * @param signal stops the rotation between two steps, which is safe: the nodes still accept each
+   * other
    */
   rotateSecret(say: (text: string) => void, signal: AbortSignal): Promise<void>;
 }

@@ -32,8 +32,8 @@ export interface Summary {
 }
 
 /**
- * The summary of a load that has ended after `loadMs`; `lost` counts what reading everything at the
- * end found too.
+ * The summary of a load that has ended after `loadMs`; `lost` includes the losses that the final
+ * read of all keys has found.
  */
 export function summaryOf(
   load: Load,

@@ -13,9 +13,9 @@ import type { Cluster } from './cluster.ts';
 import { join, timeOf } from './growth.ts';
 import type { Load } from './load.ts';
 
-/** Partitions at which the other nodes join. */
+/** The number of partitions at which the two other nodes join. */
 const joinCount = 8;
-/** Merges, moved leaders, and measurements without a change. */
+/** The most repetitions of each measurement: a merge, a leadership transfer, and no change. */
 const repeatsMax = 8;
 const balanceMsMax = 600_000;
 /** Attempts of a request that the balancer's moves get in the way of. */
@@ -36,6 +36,7 @@ interface SplitContext {
   readonly signal: AbortSignal;
 }
 
+/** A partition that owns a range of key hashes. */
 type Owner = PartitionsJson['partitions'][number] & Hashes;
 
 /** @throws Error a change was refused, or the cluster did not become balanced */
@@ -144,7 +145,7 @@ async function withRetries<Result>(
   }
 }
 
-/** In the order of their hashes. */
+/** The partitions that own keys, in the order of their hash ranges. */
 async function owners(run: SplitContext): Promise<Owner[]> {
   const { partitions } = await fetchPartitions(targetOf(run));
   return partitions

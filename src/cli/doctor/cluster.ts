@@ -46,8 +46,9 @@ export function judgeCluster(
 }
 
 /**
- * Warns of two voters, for a node that does not run. A peer's member list is more recent than the
- * options, which only describe a new cluster.
+ * Warns if partitions would have exactly two voters, which tolerate no failure. Used for a node
+ * that is not running. A peer's member list is more recent than the options, which only describe a
+ * new cluster.
  */
 export function judgeSize(
   options: ServeOptions,
@@ -71,7 +72,7 @@ type ClusterWideOptions = Readonly<Record<string, string | number | undefined>>;
 function localOptionsOf(options: ServeOptions, isNew: boolean): ClusterWideOptions {
   const { members, keyRouting, bootstrapExpect } = options;
   return {
-    // Later the list may differ: nodes move, join and leave.
+    // Compared only for a new node. Later the list may differ, because nodes move, join and leave.
     '--members': isNew && members ? memberItems(members).toSorted().join() : undefined,
     '--partitions': clusterOptionsOf(options).partitions,
     '--key-routing': keyRouting ?? (isNew && members ? 'key' : undefined),
@@ -85,7 +86,8 @@ function optionsOfFormedCluster({ genesis: { record } }: MemberAnswer): ClusterW
   );
   return {
     '--members': list.sort().join(),
-    // As for the node itself, any number will do after a restore with named machines.
+    // Not compared if the first map has named state machines, as after a restore. A starting node
+    // accepts any number then, too.
     '--partitions': record.map.machines.length === 0 ? record.map.entries.size : undefined,
     '--key-routing': record.map.keyRouting,
   };

@@ -27,6 +27,7 @@ const unfitFileSystems: ReadonlyMap<number, string> = new Map([
   [0xfe534d42, 'SMB, where syncs and locks depend on the network'],
 ]);
 
+/** `new`: no log store yet. `open`: a process has the store open. `closed`: none has. */
 export type DirectoryState = DirectoryFacts['state'] | 'unusable';
 
 interface Directory {
@@ -109,7 +110,8 @@ export async function checkSync(
   electionMs: number,
   clock: Pick<Clock, 'monotonicMs'>,
 ): Promise<Check> {
-  // Log stores ignore such a name (`ignored-names.ts`), should this process be killed.
+  // If this process is killed, the file stays behind. Log stores ignore such a name
+  // (`ignored-names.ts`).
   const path = join(directory, `._doctor-${process.pid}-${systemClock.wallMs()}`);
   const timesMs: number[] = [];
   try {

@@ -34,16 +34,18 @@ import { judgeFiles } from './verdicts.ts';
 export async function examineLocally(options: ServeOptions): Promise<Examination> {
   const { nodeId } = options;
   const settings = await checkSettings(options);
-  const mayAsk = settings.verdict !== 'failed';
+  const areSettingsValid = settings.verdict !== 'failed';
   const directory = await checkDirectory(options);
   const ports = await checkPorts(options);
+  // The node runs if a port is taken and its log store is open. With `--wal memory` there is no
+  // store on disk, so the node is asked.
   const isRunning =
     ports.some(({ verdict }) => verdict === 'failed') &&
     (options.wal === 'memory'
-      ? mayAsk && (await isNodeListening(options))
+      ? areSettingsValid && (await isNodeListening(options))
       : directory.state === 'open');
   const peers = configuredPeers(options);
-  const replies = mayAsk ? withoutFormerMembers(await askAt(options, peers)) : [];
+  const replies = areSettingsValid ? withoutFormerMembers(await askAt(options, peers)) : [];
   const answers = replies.flatMap(({ answer }) => (isKommanderError(answer) ? [] : answer));
   const checks = [
     settings,
@@ -56,7 +58,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
       peers.map(({ endpoint }) => endpoint),
     ),
     ...judgeReplies(options, replies),
-    ...(mayAsk
+    ...(areSettingsValid
       ? uncheckedPeers(options, replies)
       : [unchecked('peers', 'the settings have to be right first')]),
     judgeCluster(options, answers, directory.state === 'new' && !isRunning),
@@ -147,8 +149,8 @@ async function fetchNodeReport(options: ServeOptions): Promise<readonly Check[]>
         failed('node', found, 'See its log, and whether its process is paused.'),
         ...uncheckedItems,
       ];
-    const isEarlier = isKommanderError(error, 'ROUTE_NOT_FOUND');
-    return [unchecked('node', found, isEarlier ? undefined : step), ...uncheckedItems];
+    const isEarlierRelease = isKommanderError(error, 'ROUTE_NOT_FOUND');
+    return [unchecked('node', found, isEarlierRelease ? undefined : step), ...uncheckedItems];
   }
 }
 
@@ -174,7 +176,7 @@ function localTarget(options: ServeOptions): Target {
   );
 }
 
-/** Where this host reaches what listens at `endpoint`. */
+/** The address to connect to for a listen address: a wildcard host is replaced by loopback. */
 function connectableEndpoint(endpoint: string): string {
   if (!isWildcardEndpoint(endpoint)) return endpoint;
   const { host, port } = parseEndpoint(endpoint, { option: 'listen' });

@@ -16,8 +16,9 @@ const mib = 1_048_576;
 /** About the resident memory of a server that has only restored its snapshots. */
 const leastNeed = { baseBytes: 96 * mib, perStoredByte: 1.1 } as const;
 /**
- * The resident memory with filled caches, with what the allocator keeps after large requests, and
- * with a log that has added as much again, which is when the next checkpoint comes.
+ * The likely peak of resident memory. It includes full caches, what the allocator retains after
+ * large requests, and a log that has grown as large as the snapshots, at which point the next
+ * checkpoint is made.
  */
 const likelyNeed = { baseBytes: 240 * mib, perStoredByte: 2.2 } as const;
 
@@ -35,7 +36,7 @@ export interface MemoryLimits {
 export async function checkMemory(options: ServeOptions, state: DirectoryState): Promise<Check[]> {
   const { data, memoryBytesMax = Infinity, quotaBytes, memoryGuard } = options;
   const memoryBytes = Math.min(process.constrainedMemory() || Infinity, totalmem(), memoryBytesMax);
-  // Other systems count their caches as used.
+  // Outside Linux, `freemem` counts the file cache as used, so its figure is ignored.
   const leftBytes = process.platform === 'linux' ? process.memoryUsage.rss() + freemem() : Infinity;
   const limits = {
     heapBytes: getHeapStatistics().heap_size_limit,
@@ -103,7 +104,9 @@ export function judgeSnapshotFit(states: readonly StateSize[], limits: MemoryLim
   );
 }
 
-/** The verdict is that of the node's own finding. */
+/**
+ * Checks a running node. The verdict follows the node's own diagnosis of its memory, if it has one.
+ */
 export function judgeMemory(report: NodeReport, findings: readonly Finding[]): Check[] {
   const { nodeId, memory, largestStates = [] } = report;
   if (!memory)

@@ -13,8 +13,8 @@ import { type Check, failed, ok, warning } from './check.ts';
 import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';
 
 /**
- * A list of first members may still name nodes that have left or moved. What happens at their old
- * addresses does not count.
+ * A list of first members may still name nodes that have left or moved. Drops the replies and
+ * errors from their old addresses, by the newest member list that a peer has sent.
  */
 export function withoutFormerMembers(replies: readonly Reply[]): readonly Reply[] {
   const [roster] = replies
@@ -75,7 +75,9 @@ function judgeReply(
   return failed('peers', found, 'Correct the address in --members or --advertise.');
 }
 
-/** Silence is only a warning: one node has to start first. */
+/**
+ * A peer that does not answer is only a warning, because some node has to be the first to start.
+ */
 function judgeError(
   { security }: ServeOptions,
   error: KommanderError,

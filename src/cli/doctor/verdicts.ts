@@ -15,7 +15,7 @@ export function judgeSpace(space: DiskSpace, isFull: boolean): Check {
   return isNearlyFull(space) ? warning('disk', found, step) : ok('disk', found);
 }
 
-/** `sample` says which syncs the median is of. */
+/** `syncMs` is the median fsync time, and `sample` describes the syncs that were measured. */
 export function judgeSync(
   sample: string,
   { syncMs, electionMs }: Record<'syncMs' | 'electionMs', number>,
@@ -55,7 +55,7 @@ export function judgeExpiry(
     : warning('certificate', found, step);
 }
 
-/** How far a peer's clock is ahead, and by how much that may be wrong. */
+/** How far a peer's clock is ahead, and the error bound of that measurement. */
 export interface PeerClock {
   readonly peer: string;
   readonly aheadMs: number;

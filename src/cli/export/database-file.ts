@@ -15,6 +15,7 @@ import type { ExportWriter } from './lines.ts';
 
 const isTable = (definition: string): boolean => /^CREATE (?:VIRTUAL )?TABLE/i.test(definition);
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+/** A TEXT value that is not valid UTF-8, which the export sends as base64. */
 const isRawText = (cell: ExportCell): cell is { text: string } =>
   typeof cell === 'object' && cell !== null && 'text' in cell;
 
@@ -42,7 +43,7 @@ export function databaseWriter(path: string): ExportWriter {
 
   function begin(firstLine: ExportHead): void {
     head = firstLine;
-    // A constraint on the date may no longer hold for an old row.
+    // CHECK constraints are off, because one that uses the current date may fail for an old row.
     database.exec(
       'PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON',
     );
@@ -52,12 +53,13 @@ export function databaseWriter(path: string): ExportWriter {
   }
 
   function beginSection(header: ExportSection): void {
-    // A virtual table begins with some rows in its shadow tables.
+    // Creating a virtual table puts rows into its shadow tables. The exported rows replace them.
     if (!startedTables.has(header.table) && header.table !== 'sqlite_sequence')
       database.exec(`DELETE FROM ${quoted(header.table)}`);
     startedTables.add(header.table);
     const exists = database.prepare('SELECT 1 FROM sqlite_schema WHERE name = ?').get(header.table);
-    // SQLite keeps its sequences after the last table with AUTOINCREMENT is dropped.
+    // The source keeps `sqlite_sequence` after its last AUTOINCREMENT table is dropped. This file
+    // then has no such table, and the section is skipped.
     section = exists && {
       ...header,
       insert: prepareInsert(

@@ -21,7 +21,10 @@ export interface ExportWriter {
   close(): void;
 }
 
-/** Gives the lines that have arrived together. @throws TRANSPORT_FAILED, or the node's error */
+/**
+ * Yields the complete lines of each chunk. A node that fails in mid-stream sends a NUL byte and
+ * then its error. @throws TRANSPORT_FAILED, or the node's error
+ */
 export async function* exportLines(
   body: AsyncIterable<Uint8Array>,
   url: string,

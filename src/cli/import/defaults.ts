@@ -18,19 +18,19 @@ export interface Defaults extends Disposable {
 export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>): Defaults {
   const columnShapes = table.columns.filter(({ name }) => fileColumns.has(name));
   const columns = columnShapes.map(({ name }) => name);
-  const isKnown = columnShapes.every(({ defaultSql }) => defaultSql !== undefined);
-  const makers: (() => SqlCell)[] = [];
+  const areDefaultsKnown = columnShapes.every(({ defaultSql }) => defaultSql !== undefined);
+  const generators: (() => SqlCell)[] = [];
   let database: DatabaseSync | undefined;
   const defaultAt = (at: number): SqlCell => {
     const sql = columnShapes[at]?.defaultSql ?? 'NULL';
     if (sql === 'NULL') return null;
     database ??= new (loadSqlite().DatabaseSync)(':memory:');
-    makers[at] ??= makerOf(database, `default${at}`, sql);
-    return makers[at]();
+    generators[at] ??= defaultGeneratorOf(database, `default${at}`, sql);
+    return generators[at]();
   };
   return {
     filled(row) {
-      if (row.columns.length === columns.length || !isKnown) return row;
+      if (row.columns.length === columns.length || !areDefaultsKnown) return row;
       let next = 0;
       const values = columns.map((name, at) =>
         row.columns[next] === name ? (row.values[next++] as SqlCell) : defaultAt(at),
@@ -42,7 +42,7 @@ export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>
 }
 
 /** The default is computed for each row, because it may draw random numbers. */
-function makerOf(database: DatabaseSync, table: string, sql: string): () => SqlCell {
+function defaultGeneratorOf(database: DatabaseSync, table: string, sql: string): () => SqlCell {
   const create = (clause: string): unknown =>
     database
       .prepare(`CREATE TABLE ${table} (id INTEGER PRIMARY KEY, value DEFAULT ${clause})`)
@@ -51,7 +51,8 @@ function makerOf(database: DatabaseSync, table: string, sql: string): () => SqlC
     create(`(${sql}\n)`);
   } catch (error) {
     if (sqliteCodeOf(error) === undefined) throw error;
-    // A bare word is a string only without parentheses.
+    // `DEFAULT word` means the string 'word', but `DEFAULT (word)` is an error. Retry without
+    // parentheses.
     create(sql);
   }
   const statement = database.prepare(`REPLACE INTO ${table} (id) VALUES (1) RETURNING value`);

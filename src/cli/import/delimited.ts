@@ -49,9 +49,9 @@ export function csvRecords(
   { format, nullText }: FileOptions,
 ): AsyncGenerator<FileRecord> {
   // In Excel, a first line such as `sep=;` sets the delimiter.
-  const named = /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
-  const delimiter = named ?? delimiterOf(head);
-  const lines = csvLines(chunks, { head, delimiter, firstLine: named === undefined ? 1 : 2 });
+  const declaredDelimiter = /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
+  const delimiter = declaredDelimiter ?? delimiterOf(head);
+  const lines = csvLines(chunks, { head, delimiter, firstLine: declaredDelimiter === undefined ? 1 : 2 });
   return recordsOf(nullText ? withNulls(lines, nullText) : lines, {
     mayHaveDecimalComma: delimiter !== ',',
     mayHaveNullMarkers: nullText === undefined,
@@ -83,7 +83,8 @@ async function* recordsOf(
   for await (const { line, fields, joinedLineCount } of lines) {
     if (fields.length === header?.names.length)
       yield { line, ...header, fields, dialect, joinedLineCount };
-    // In a file of one column, an empty line has come here only if it precedes the name.
+    // Skip blank lines. In a file of one column, an empty line after the header is a row, which the
+    // branch above has taken.
     else if (isBlank(fields) || (fields.length === 1 && fields[0]?.text === '')) continue;
     else if (header === undefined) {
       const names = fields.map(({ text }) => (dialect.mayBeGuarded ? unguardedText(text) : text));
@@ -96,7 +97,10 @@ async function* recordsOf(
   }
 }
 
-/** As in PostgreSQL, an empty field is an empty text where something else stands for NULL. */
+/**
+ * Turns unquoted fields that equal `nullText` into NULL. As in PostgreSQL, an empty field then
+ * means the empty string.
+ */
 async function* withNulls(lines: AsyncIterable<Line>, nullText: string): AsyncGenerator<Line> {
   const marked = (field: Field): Field => {
     if (field.kind !== 'bare') return field;
@@ -111,16 +115,17 @@ async function* csvLines(
   given: { readonly head: string; readonly delimiter: string; readonly firstLine: number },
 ): AsyncGenerator<Line> {
   const { head, delimiter, firstLine } = given;
-  // Between tabs, few programs quote a field for the sake of a quote within it.
-  const allowsQuotes = delimiter === '\t' || hasOneColumn(head, delimiter);
-  const joinedIn = joinedLineCounter(head);
+  // Few programs escape quotes in tab-separated files, so there a quote may be an ordinary
+  // character.
+  const allowsLiteralQuotes = delimiter === '\t' || hasOneColumn(head, delimiter);
+  const countJoinedLines = joinedLineCounter(head);
   // Lines are counted here, because the parser counts a CR LF within quotes as two line ends.
   let nextLine = firstLine;
   const numbered = (parsed: Field[] | { record: Field[]; raw: string }): Line => {
     const line = nextLine;
     const fields = 'raw' in parsed ? checkedQuotes(parsed, line) : parsed;
     nextLine += fields.reduce((sum, { text }) => sum + lineEndsIn(text), 1);
-    const joinedLineCount = 'raw' in parsed ? joinedIn(fields, parsed.raw) : undefined;
+    const joinedLineCount = 'raw' in parsed ? countJoinedLines(fields, parsed.raw) : undefined;
     return { line, fields, joinedLineCount };
   };
   const parser = parse({
@@ -128,11 +133,11 @@ async function* csvLines(
     record_delimiter: ['\r\n', '\n', '\r'],
     from_line: firstLine,
     max_record_size: recordLengthMax,
-    // A space after a delimiter belongs to the text, unless the names have one too.
+    // A space after a delimiter belongs to the text, unless the header line has one too.
     ltrim: firstLineOf(head).includes(`${delimiter} `),
     relax_column_count: true,
-    relax_quotes: allowsQuotes,
-    raw: allowsQuotes,
+    relax_quotes: allowsLiteralQuotes,
+    raw: allowsLiteralQuotes,
     cast: (text, { quoting }): Field => ({ kind: quoting ? 'quoted' : 'bare', text }),
     on_record: numbered as never,
   });
@@ -148,7 +153,8 @@ async function* csvLines(
 
 /**
  * The parser's lenient mode lets a field continue after its closing quote. That is right for
- * `"Yes" she said`, but a single quote at the start of a field would join all lines up to the next.
+ * `"Yes" she said`, but an unmatched quote at the start of a field would swallow all lines up to
+ * the next quote. This accepts the first case and refuses the second.
  */
 function checkedQuotes({ record, raw }: { record: Field[]; raw: string }, line: number): Field[] {
   return record.map((field) => {
@@ -162,7 +168,8 @@ function checkedQuotes({ record, raw }: { record: Field[]; raw: string }, line: 
 
 /**
  * Where quotes may be ordinary characters, `"Big drill` and a later `disk 5"` look like one field.
- * Returns a function that counts the lines of a record, if two or more of them could be rows.
+ * Returns a function that detects this: it gives the number of lines in a record if two or more of
+ * them could be rows themselves, and otherwise undefined.
  */
 function joinedLineCounter(
   head: string,

@@ -22,7 +22,7 @@ export interface Field {
 
 /** What the fields of a file may mean besides the obvious. */
 export interface Dialect {
-  /** The delimiter leaves the comma free to be a decimal mark. */
+  /** The delimiter is not a comma, so a comma in a number may be a decimal separator. */
   readonly mayHaveDecimalComma?: boolean;
   /** `--null` was not given, so it is unknown how the file writes NULL. */
   readonly mayHaveNullMarkers?: boolean;
@@ -40,12 +40,15 @@ export interface Dialect {
 export interface FileRecord {
   /** The line on which it begins, from 1. */
   readonly line: number;
-  /** The line that has its names. */
+  /** The line that names its columns: the header, or in JSON the record's own line. */
   readonly namesLine: number;
   readonly names: readonly string[];
   readonly fields: readonly Field[];
   readonly dialect: Dialect;
-  /** How many lines its quotes join, if these could also be rows with quotes in their texts. */
+  /**
+   * Set if a quoted field spans lines that could also be separate rows with literal quotes: the
+   * number of those lines.
+   */
   readonly joinedLineCount?: number | undefined;
 }
 

@@ -17,7 +17,10 @@ import { invalidLine } from './fields.ts';
 type References = NonNullable<TableShape['selfReferences']>;
 type SizedRow = Omit<Row, 'texts'> & { readonly bytes: number };
 
-/** A group must fit into an entry with the batch before it, and its values into a statement. */
+/**
+ * A group is appended to a batch that may be full already, and both must fit into one log entry.
+ * The group's values must fit into one SQL statement.
+ */
 export const groupLimits = {
   rowsMax: 9_000,
   bytesMax: 614_400,
@@ -26,8 +29,9 @@ export const groupLimits = {
 } as const;
 
 /**
- * The most rows of a group, after which a batch ends too. Without an index on the columns that
- * refer, SQLite reads the whole table for each of them, while other commands wait.
+ * The most rows in one group; a batch also ends once it has this many grouped rows. If the
+ * referencing columns have no index, SQLite scans the whole table for each such row while other
+ * commands wait, so the limit shrinks as the table grows.
  */
 export function groupCountMax(
   { columns, selfReferences = [] }: TableShape,
@@ -41,12 +45,16 @@ export function groupCountMax(
 
 interface Ordering {
   readonly table: TableShape;
-  /** Whether the table may have some of the rows, so that it might take any cycle row by row. */
+  /**
+   * `--skip-existing`: the table may have some of the rows already. A cycle that is too large for a
+   * group is then tried row by row, instead of being refused.
+   */
   readonly skipsExisting: boolean;
 }
 
 /**
- * Gives every row of a group but the last with `isJoined`.
+ * Yields the rows, each after those that it refers to. In a group, all rows but the last have
+ * `isJoined`.
  * @throws INVALID_LINE too many rows refer to each other; DISK_FULL
  */
 export async function* parentsFirst<InputRow extends SizedRow>(
@@ -71,8 +79,9 @@ export async function* parentsFirst<InputRow extends SizedRow>(
 }
 
 /**
- * Fills `rows`, and `waits` with each pair of a row and another one that it refers to. Later, one
- * row stands for its group: it is the `head` of the others, and has their `count` and `bytes`.
+ * Fills two temporary tables: `rows`, and `waits` with the edges of the graph, where `child` refers
+ * to `parent`. When a cycle is later merged into a group, one row represents the group: the others
+ * name it as their `head`, and its `count` and `bytes` are the group's totals.
  */
 async function store(
   database: DatabaseSync,
@@ -87,8 +96,8 @@ async function store(
     (['from', 'to'] as const).map((side) => {
       const keys = parts.map(({ traits }, part) => `key${part} ${traits}`);
       database.exec(`CREATE TABLE ${side}${at} (id INTEGER PRIMARY KEY, ${keys.join()})`);
-      const marks = ', ?'.repeat(parts.length);
-      const insert = database.prepare(`INSERT INTO ${side}${at} VALUES (?${marks})`);
+      const placeholders = ', ?'.repeat(parts.length);
+      const insert = database.prepare(`INSERT INTO ${side}${at} VALUES (?${placeholders})`);
       return { insert, names: parts.map((part) => part[side]) };
     }),
   );
@@ -104,7 +113,8 @@ async function store(
   }
   for (const [at, parts] of references.entries()) {
     const keys = parts.map((_, part) => `key${part}`);
-    // Of several rows with one key, the table takes only the first.
+    // If several rows have the referenced key, the first is the parent: the table accepts only that
+    // one.
     database.exec(`CREATE INDEX keys${at} ON to${at} (${keys.join()});
       INSERT OR IGNORE INTO waits SELECT * FROM (
         SELECT (SELECT min(id) FROM to${at} parent
@@ -114,7 +124,10 @@ async function store(
   database.exec('CREATE INDEX children ON waits (child)');
 }
 
-/** Kahn's algorithm, which always takes the first row or group that waits for no other. */
+/**
+ * Kahn's algorithm: always yields the first row or group that waits for no other. When none is
+ * ready, the remaining rows contain a cycle, which is merged into a group.
+ */
 function* sorted<InputRow>(
   database: DatabaseSync,
   ordering: Ordering,
@@ -163,7 +176,8 @@ type Query = (
 
 /**
  * Makes one group of the rows and groups of a cycle.
- * @param last the group that was made before. Its next cycle is near, so the search begins there.
+ * @param last the head of the previous group. The next cycle is likely near it, so the search
+ * begins there.
  * @returns the head of the group; undefined if no row is left
  */
 function joinCycle(

@@ -17,8 +17,12 @@ export interface Covering {
   readonly lastNumber: number;
 }
 
-/** What is to be done with a file. */
+/** The result of the first pass: what the file contains, and how much of it is imported already. */
 export interface Survey {
+  /**
+   * What this import's marks carry: its `id`, `target` (a hash of the table's name and the
+   * idempotency key), and the digest of the file's first row.
+   */
   readonly identity: Pick<ImportMark, 'id' | 'target' | 'firstDigest'>;
   readonly rowCount: number;
   /** The columns that at least one row has. */
@@ -49,7 +53,7 @@ interface Tally {
 /** An earlier import into the same table. */
 interface EarlierImport {
   readonly tallies: readonly Tally[];
-  /** The file's rows that its marks stand for. */
+  /** The number of rows in this file that its marks cover. */
   doneCount: number;
 }
 
@@ -107,6 +111,7 @@ export function isWithin(
   return fromHash <= row.hash && row.hash < endHash;
 }
 
+/** Counts the row towards each mark of its range that has not reached its `rowCount` yet. */
 function count(earlier: EarlierImport, row: SourceRow): void {
   let isDone = false;
   for (const tally of earlier.tallies) {
@@ -132,9 +137,9 @@ function matchingImport(
   const [match] = all
     .filter((each) => matchesMarks(each) && (!isFinished(each) || each.doneCount === file.rowCount))
     .sort((one, other) => other.doneCount - one.doneCount);
-  const isAlike = (each: EarlierImport): boolean =>
+  const isInterruptedWithSameStart = (each: EarlierImport): boolean =>
     !isFinished(each) && each.tallies[0]?.mark.firstDigest === file.firstDigest;
-  if (match !== undefined || !all.some(isAlike)) return match;
+  if (match !== undefined || !all.some(isInterruptedWithSameStart)) return match;
   throw usageError(
     'an import of a file that begins like this one was interrupted, but its rows differ from those here. Go on with that file; or delete its rows, and begin again with another --idempotency-key',
     { option: 'import' },

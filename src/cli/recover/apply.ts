@@ -78,7 +78,10 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   );
 }
 
-/** As after a restore, the partitions of named machines count only if there are no others. */
+/**
+ * The value of `--partitions` for the new nodes. As after a restore, it counts the partitions of
+ * named state machines only if there are no others.
+ */
 function partitionsOption({ partitions }: Plan): number {
   const all = partitions.filter(({ partitionId }) => partitionId !== 0);
   return all.filter(({ machine }) => machine === undefined).length || all.length;
@@ -104,6 +107,9 @@ function startLines(nodes: readonly NewNode[], machines: readonly string[]): str
   ];
 }
 
+/**
+ * The commands that list the messages and workflow runs whose outcome the recovery left unknown.
+ */
 function settlingLines({ unsettledMessages = [] }: Plan, machines: readonly string[]): string[] {
   const receivers = unsettledMessages.flatMap(({ lost, machine }) =>
     lost === 'receipt' ? (machine ?? []) : [],

@@ -1,6 +1,7 @@
 // `kommander recover verify`. Before its first start, a directory must have exactly the planned
-// logs. Afterwards logs change, so running nodes must show that they have applied them: the id of
-// their cluster is derived from those logs.
+// logs. After the start the logs change, so running nodes are checked differently: they must have
+// the planned cluster id, which is derived from the planned logs, and must have applied those logs
+// to their end.
 
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';

@@ -83,7 +83,7 @@ function certificateOf(flags: CredentialFlags, name: 'ca' | 'certificate'): stri
   const pem = fileOf(flags, name);
   if (pem === undefined) return undefined;
   try {
-    // OpenSSL skips what it does not understand.
+    // Parsed only to validate it: OpenSSL would silently skip what it does not understand.
     new X509Certificate(pem);
     return pem;
   } catch (cause) {
@@ -141,10 +141,11 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
     ...(method === 'GET' ? {} : { 'content-length': Buffer.byteLength(body) }),
     ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
   };
-  // Taken from the text: `URL` would remove `..` from it.
+  // The path is cut from the string, because `URL` would normalise `..` segments away.
   const path = url.replace(/^\w+:\/\/[^/]*/, '');
   const options: RequestOptions = { method, path, headers, signal };
   return new Promise((resolve, reject) => {
+    // An answer with `nodePortHeader` comes from the port for peers, not from the HTTP API.
     const answered = (answer: IncomingMessage): void => {
       if (nodePortHeader in answer.headers) {
         answer.destroy();

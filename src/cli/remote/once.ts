@@ -9,7 +9,7 @@ import { callRoute } from './requests.ts';
 import type { Target } from './target.ts';
 
 const pauseMs = 250;
-/** Longer than a node tries a write. */
+/** The timeout of one attempt: longer than the node's own timeout for a write. */
 const attemptMsMax = 15_000;
 
 /** While no attempt can have taken effect, these are the errors that are worth another attempt. */
@@ -48,7 +48,7 @@ export async function postOnce<Json>(
   const { body, idempotencyKey = randomUUID(), timeoutMs, waitsForSwitch = false } = request;
   const startMs = systemClock.monotonicMs();
   const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);
-  let isUncertain = false;
+  let mayHaveTakenEffect = false;
   for (;;) {
     try {
       const signal = AbortSignal.timeout(
@@ -61,16 +61,16 @@ export async function postOnce<Json>(
     } catch (error) {
       if (!isKommanderError(error) || finalCodes.includes(error.code)) throw error;
       if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
-      isUncertain ||= error.mayHaveCommitted;
-      const isLost = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
-      // An error with a reason names what blocks the version switch, which only an operator can
-      // remove.
+      mayHaveTakenEffect ||= error.mayHaveCommitted;
+      const isUnanswered = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
+      // MACHINE_VERSION without a reason means that the service is still migrating, so waiting
+      // helps. A reason names an obstacle that only an operator can remove.
       const isSwitching = error.code === 'MACHINE_VERSION' && error.details.reason === undefined;
-      const shouldRetry = isUncertain
-        ? isLost && error.code !== 'SESSION_EXPIRED'
+      const shouldRetry = mayHaveTakenEffect
+        ? isUnanswered && error.code !== 'SESSION_EXPIRED'
         : transientCodes.includes(error.code) || (waitsForSwitch && isSwitching);
       if (!shouldRetry || spentMs() + pauseMs >= timeoutMs) {
-        if (!isUncertain) throw error;
+        if (!mayHaveTakenEffect) throw error;
         throw new UntypedKommanderError(
           `it is not known whether the call with the idempotency key ${idempotencyKey} took effect`,
           { code: 'OUTCOME_UNKNOWN', cause: error },

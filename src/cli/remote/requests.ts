@@ -23,7 +23,10 @@ import type { Target } from './target.ts';
 const probeMsMax = 3_000;
 /** Milliseconds until a request is abandoned: longer than any wait inside the server. */
 export const requestMsMax = 30_000;
-/** Milliseconds for a node's answer to arrive after the time that the node was given. */
+/**
+ * Milliseconds added to a timeout that is passed to a node, so that the node's answer can still
+ * arrive.
+ */
 export const graceMs = 10_000;
 /**
  * Bytes of one answer: enough for the largest entry, and for the status of the largest number of
@@ -57,7 +60,8 @@ export async function request(
   for (const url of queue) {
     try {
       if (unprobed.delete(url) && !(await probe(target, url, init.signal))) {
-        // If no other node answers, this one says what it is waiting for.
+        // Not a running member: ask it last. If no other node answers, its error says what it waits
+        // for.
         queue.push(url);
         continue;
       }
@@ -105,7 +109,7 @@ export async function probe(
   }
 }
 
-/** A read commits nothing, whatever became of it. */
+/** Clears `mayHaveCommitted` on the error of a GET, because a read never commits anything. */
 function outcomeOf(error: KommanderError, { method = 'GET' }: RequestInput): KommanderError {
   return method === 'GET' && error.mayHaveCommitted ? withoutEffect(error) : error;
 }
@@ -212,7 +216,7 @@ export async function jsonOf<Json>(
 }
 
 /**
- * Gets JSON from a route that earlier versions lack, or posts `body` to it.
+ * Gets JSON from a route that earlier releases lack, or posts `body` to it.
  * @throws as `request`
  */
 export async function callRoute<Json>(
@@ -228,7 +232,7 @@ export async function callRoute<Json>(
   }
 }
 
-/** What to throw for an error of a route that earlier versions lack. */
+/** Turns "no such route" into advice to upgrade the node. Other errors are returned unchanged. */
 export function newRouteError(target: Target, error: unknown): unknown {
   const isUnknown =
     isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');

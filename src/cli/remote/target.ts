@@ -80,12 +80,14 @@ function chosenProfile(
     const advice = names === '' ? 'see: kommander profiles --help' : `it has ${names}`;
     throw badProfile(`${origin}: there is no profile "${name}" in ${file}; ${advice}`);
   }
-  const foreign = urls?.find((url) => !profile.urls.includes(url));
-  if (foreign === undefined) return profile;
+  // A profile's credentials go only to its own addresses. For any other address, `--url` overrides
+  // a profile that the environment names; every other combination is an error.
+  const urlOutsideProfile = urls?.find((url) => !profile.urls.includes(url));
+  if (urlOutsideProfile === undefined) return profile;
   const hasUrlFlag = (flags.url ?? flags.http) !== undefined;
   if (hasUrlFlag && flags.profile === undefined) return undefined;
   throw badProfile(
-    `${foreign} is not an address of profile "${name}" (${profile.urls.join(', ')}), so its credentials are not sent there: ` +
+    `${urlOutsideProfile} is not an address of profile "${name}" (${profile.urls.join(', ')}), so its credentials are not sent there: ` +
       `add it to ${file}, or give only one of ${origin} and ${hasUrlFlag ? '--url' : clientVariables.url}`,
   );
 }

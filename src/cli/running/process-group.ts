@@ -31,12 +31,16 @@ export type SupervisorOrder =
   | { readonly kind: 'signal'; readonly signal: NodeJS.Signals }
   | { readonly kind: 'stop' };
 
+/** From the supervisor: the program's process group at its start, and later how it has ended. */
 export interface Report {
   readonly groupId?: number | undefined;
   readonly ending?: ProcessExit;
 }
 
-/** The host's monotonic clock, which both processes share. So a late message adds no time. */
+/**
+ * The host's monotonic clock, which both processes share. Deadlines are sent as times on it, so a
+ * delayed message cannot extend the lease.
+ */
 export function sharedTimeMs(): number {
   return Number(process.hrtime.bigint() / 1_000_000n);
 }

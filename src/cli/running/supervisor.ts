@@ -26,7 +26,8 @@ let wasStopped = false;
 let stopping: Promise<void> | undefined;
 
 systemClock.keepAlive?.();
-// A service manager signals every process of a service. The program must not outlive this one.
+// A service manager signals every process of a service. The supervisor ignores those signals,
+// because the program must not outlive it.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, () => {});
 process.on('disconnect', stop);
 process.on('message', (order: SupervisorOrder) => {

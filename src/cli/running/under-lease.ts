@@ -55,7 +55,8 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
   return new Promise<ProcessExit>((resolve, reject) => {
     supervisor.on('error', reject);
     supervisor.on('close', () => {
-      // Somebody has killed the supervisor.
+      // Without a reported exit, the supervisor was killed. The program must not continue
+      // unsupervised.
       if (report.ending === undefined) signalGroup(report.groupId, 'SIGKILL');
       resolve(report.ending ?? { exitCode: 128 + constants.signals.SIGKILL, wasStopped: false });
     });

@@ -44,7 +44,10 @@ export function reportFailure(command: Command, error: unknown): number {
   return exitCodes.failed;
 }
 
-/** Completes a message of Commander. Surplus arguments are mostly the rest of a value. */
+/**
+ * Adds a hint to Commander's "too many arguments", which is mostly caused by an unquoted value with
+ * spaces.
+ */
 export function withQuotingHint(message: string): string {
   return message.replace(
     /^(error: too many arguments.*)\./,

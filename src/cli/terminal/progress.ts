@@ -43,7 +43,7 @@ export async function withProgress<Result>(
   try {
     return await work((state) => {
       text = `${task}: ${state}`;
-      // Work that never waits for input keeps timers from firing.
+      // Work that never yields to the event loop keeps the timer from firing, so draw here too.
       if (systemClock.monotonicMs() >= dueMs) draw();
     });
   } finally {

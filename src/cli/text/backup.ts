@@ -69,7 +69,7 @@ export function recoveryPointText(
       const needed = oldest === newest ? `version ${oldest}` : `versions ${oldest} to ${newest}`;
       return `the first start needs ${needed} of ${machine}`;
     }),
-    // A single backup does not tell the versions of its states.
+    // Unlike a continuous backup, a one-off backup does not record the services' versions.
     ...buildLines(`the first start ${versions.length > 0 ? 'needs' : 'may need'}`, builds),
   ]);
 }

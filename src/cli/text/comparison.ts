@@ -68,7 +68,8 @@ function skippedLines(partitions: readonly ComparisonJson[]): string[] {
 
 function differenceLines({ partition, groups, agreedIndex, path }: ComparisonJson): string[] {
   const [[trusted, ...alike] = [], odd = []] = groups;
-  // A majority is no proof, but a replica that stands alone against one is the first suspect.
+  // A majority is no proof, but a single replica that differs from all the others is the first
+  // suspect.
   const hasSuspect = groups.length === 2 && alike.length > 0 && odd.length === 1;
   const nodes = hasSuspect ? `--node ${odd[0]} --from ${trusted}` : '--node NODE --from TRUSTED';
   const agreement = agreedIndex

@@ -60,7 +60,10 @@ function partitionLines(
   ];
 }
 
-/** Commands are not broken, so that they can be copied. */
+/**
+ * Wraps a text beside its label. A command in backticks stays on one line, so that it can be
+ * copied.
+ */
 function labelled(label: string, text: string, columns: number): string[] {
   const lines: string[] = [];
   for (const word of text.match(/(?:`[^`\n]*`|\S)+/g) ?? []) {

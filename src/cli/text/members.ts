@@ -6,8 +6,8 @@ import type { MembersJson, StepsJson } from '../../http/operators/json/members.t
 import { alignedLines } from '../terminal/table.ts';
 
 /**
- * Phases and version appear once the membership has changed. Until then, scripts get the same table
- * as from earlier releases.
+ * `version` is that of the membership, 0 until its first change. It and the column `phase` appear
+ * only after that change. Until then, scripts get the same table as from earlier releases.
  */
 export function membersTable({
   node,
@@ -34,7 +34,8 @@ export function membersTable({
     : [];
   if (state !== undefined) caveats.push(notRunningLine(node, state));
   if (version === 0) return [...alignedLines([columns, ...rows]), ...caveats, ''].join('\n');
-  // Earlier versions do not ask the leaders.
+  // A node of an earlier release sends no `unconfirmed`: it does not ask the leaders, and so is
+  // sure of the roles only where it has a replica.
   const isPartial =
     unconfirmed === undefined &&
     members.some(
@@ -60,7 +61,8 @@ function memberState(
   { reachable, refused }: MembersJson['members'][number],
   version: number,
 ): string {
-  // An emptied node that asks to join is refused without a connection.
+  // A node that has lost its data and asks to join is refused before it connects, so it can be both
+  // refused and unreachable.
   if (refused && (reachable || version > 0)) return 'refused';
   return reachable ? 'reachable' : 'unreachable';
 }

@@ -68,7 +68,7 @@ function stateOf({ state, heldBackBy }: FeatureJson): string {
 function downgradeLines({ wayBack, features }: UpgradeJson): string[] {
   const { generation, endedBy, isCertain, waitsFor } = wayBack;
   const ending = features.find(({ name }) => name === endedBy.at(-1));
-  const open = features.filter(
+  const featuresEndingDowngrade = features.filter(
     (each) => each.endsWayBack && each.state === 'available' && each.generation > generation,
   );
   return [
@@ -77,7 +77,7 @@ function downgradeLines({ wayBack, features }: UpgradeJson): string[] {
       'this is not certain: some partitions have no upgraded replica that has caught up',
     waitsFor.length > 0 &&
       `do not downgrade ${waitsFor.join(', ')} until the running split or merge has ended`,
-    open.length > 0 &&
+    featuresEndingDowngrade.length > 0 &&
       `the first use of an available feature can make that impossible; --hold-generation ${generation} prevents that`,
   ].filter((line) => line !== false);
 }

@@ -45,6 +45,7 @@ const listedMax = 100;
  * one is not shown as missing.
  */
 const missingMsMin = 15_000;
+/** The kinds of time ranges. `lacks` is the time since the newest recovery point. */
 const names = { restorable: 'can be restored', gap: 'gap', lacks: 'not in the backup' } as const;
 
 export function backupPage(query: Query): Page<BackupPageData> {
@@ -92,10 +93,10 @@ function timesView(
   query: Query,
 ): unknown {
   const all = timeRangesOf(times, status ?? backup, nowMs);
-  const stretches = all.filter(
+  const timeRanges = all.filter(
     (it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= missingMsMin,
   );
-  const [first, last] = [stretches[0], stretches.at(-1)];
+  const [first, last] = [timeRanges[0], timeRanges.at(-1)];
   if (first === undefined || last === undefined)
     return emptyState(
       'No time can be restored',
@@ -103,15 +104,15 @@ function timesView(
     );
   const { untilMs } = last;
   const fromMs = Math.max(first.fromMs, untilMs - (ranges.get(query.range ?? '') ?? Infinity));
-  const newestMs = stretches.findLast(({ kind }) => kind === 'restorable')?.untilMs ?? untilMs;
+  const newestMs = timeRanges.findLast(({ kind }) => kind === 'restorable')?.untilMs ?? untilMs;
   const atMs = Date.parse(query.at ?? '') || newestMs;
-  const gapCount = stretches.filter(({ kind }) => kind === 'gap').length;
+  const gapCount = timeRanges.filter(({ kind }) => kind === 'gap').length;
   const choices = ['', 'day', 'hour'].map((range) => ({
     text: range ? `Last ${range}` : 'All',
     href: hrefWith({ range }),
     isCurrent: range === (query.range ?? ''),
   }));
-  const shown = stretches.filter((each) => each.untilMs >= fromMs);
+  const shown = timeRanges.filter((each) => each.untilMs >= fromMs);
   return html`${times.isDamaged ? notice('critical', 'The newest records are damaged, and their recovery points are lost. Run `kommander backup check`.') : nothing}
     <section>
       <header class="wrapping">
@@ -132,12 +133,12 @@ function choose(timeMs: number): void {
 }
 
 function barView(
-  stretches: readonly TimeRange[],
+  timeRanges: readonly TimeRange[],
   { fromMs, untilMs, atMs }: Readonly<Record<'fromMs' | 'untilMs' | 'atMs', number>>,
 ): TemplateResult {
   const lengthMs = Math.max(1, untilMs - fromMs);
   const percent = (ms: number): number => (100 * Math.max(0, ms - fromMs)) / lengthMs;
-  const pieces = stretches.map((each) => {
+  const pieces = timeRanges.map((each) => {
     const [from, until] = [percent(each.fromMs), percent(each.untilMs)];
     return html`<i class=${each.kind} .style=${`--from: ${from}%; --width: ${until - from}%`}
       title="${names[each.kind]}: ${dateAndTime(each.fromMs)} to ${dateAndTime(each.untilMs)}"></i>`;
@@ -172,18 +173,18 @@ function choiceView(atMs: number, advice: unknown): TemplateResult {
     <div aria-live="polite">${advice}</div>`;
 }
 
-function adviceView(stretch: TimeRange | undefined, atMs: number, to: string): TemplateResult {
-  if (stretch?.kind === 'restorable')
+function adviceView(timeRange: TimeRange | undefined, atMs: number, to: string): TemplateResult {
+  if (timeRange?.kind === 'restorable')
     return html`<small>This makes a read-only copy of that time, beside the running cluster:</small>
       <code class="command">${restoreCommand(to, atMs)}</code>`;
-  if (stretch === undefined) return notice('warning', 'The backup does not reach this time.');
+  if (timeRange === undefined) return notice('warning', 'The backup does not reach this time.');
   const link = (ms: number): TemplateResult =>
     html`<a href=${hrefWith({ at: new Date(ms).toISOString() })}>${dateAndTime(ms)}</a>`;
-  return html`${notice('warning', stretch.kind === 'gap' ? 'This time lies in a gap.' : 'The backup may lack this time.')}
-    <p>The last time before it is ${link(stretch.fromMs)}${stretch.kind === 'gap' ? html`, and the first after it ${link(stretch.untilMs)}` : nothing}.</p>`;
+  return html`${notice('warning', timeRange.kind === 'gap' ? 'This time lies in a gap.' : 'The backup may lack this time.')}
+    <p>The last time before it is ${link(timeRange.fromMs)}${timeRange.kind === 'gap' ? html`, and the first after it ${link(timeRange.untilMs)}` : nothing}.</p>`;
 }
 
-function listView(stretches: readonly TimeRange[]): TemplateResult {
+function listView(timeRanges: readonly TimeRange[]): TemplateResult {
   const columns: Column<TimeRange>[] = [
     {
       title: 'Period',
@@ -194,10 +195,10 @@ function listView(stretches: readonly TimeRange[]): TemplateResult {
     { title: 'Until', cell: ({ untilMs }) => dateAndTime(untilMs) },
     { title: 'Length', look: 'number', cell: ({ fromMs, untilMs }) => formatAge(untilMs - fromMs) },
   ];
-  const items = stretches.slice(-listedMax).reverse();
+  const items = timeRanges.slice(-listedMax).reverse();
   const keyOf = ({ kind, fromMs }: TimeRange): string => `${kind} ${fromMs}`;
   return html`<section>
-    <header><h2>Periods and gaps <small>${stretches.length > listedMax ? `the last ${listedMax}` : ''}</small></h2></header>
+    <header><h2>Periods and gaps <small>${timeRanges.length > listedMax ? `the last ${listedMax}` : ''}</small></h2></header>
     <div class="card scrolling">${listTable({ label: 'Periods and gaps', columns, items, keyOf })}</div>
   </section>`;
 }

@@ -39,7 +39,8 @@ async function failedJobsOf(
   try {
     const { first, count } = (await fetchJson<Overview>('recipes', { signal })).queues;
     const jobCount = first.reduce((sum, { failed }) => sum + failed, 0);
-    // The queues in trouble come first, so only a list that is full of them may lack some.
+    // The node lists only the first queues, those in trouble first. So failed jobs can be missing
+    // from the sum only if every listed queue is in trouble.
     const isPartial = count > first.length && first.every((it) => it.failed > 0 || it.isStalled);
     return jobCount > 0
       ? `${isPartial ? 'at least ' : ''}${pluralize(jobCount, 'job')}`
