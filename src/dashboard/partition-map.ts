@@ -1,5 +1,5 @@
-// All partitions at a glance: how many are in each state, and a map with a cell for each. The cells
-// of one kind are one path, so 10,000 cost the document no more than ten.
+// All partitions at a glance: how many are in each state, and a map with a cell for each. All cells
+// that look alike form one SVG path, so 10,000 partitions need no more DOM elements than ten.
 
 import { html, svg, type TemplateResult } from 'lit-html';
 import type { Row } from './partition-rows.ts';
@@ -57,7 +57,7 @@ function countsView({ all, filter, failedJobs, onFilter }: MapOptions): Template
 }
 
 function cellsView({ all, shown, onOpen }: MapOptions): TemplateResult {
-  // The drawing is scaled to its place, so an estimate is enough.
+  // The SVG is scaled to its container, so an estimate of the width is enough.
   const widthPx = Math.max(200, Math.min(1_360, innerWidth * 0.95) - 34);
   const fittingPx = Math.sqrt((widthPx * heightPx) / all.length);
   const columns = Math.floor(widthPx / Math.max(cellPx.min, Math.min(cellPx.max, fittingPx)));
@@ -78,7 +78,7 @@ function cellsView({ all, shown, onOpen }: MapOptions): TemplateResult {
     const cellOf = (px: number): number => Math.floor((px * columns) / width);
     return all[cellOf(clientY - top) * columns + cellOf(clientX - left)];
   }
-  function name(event: MouseEvent): void {
+  function showTooltip(event: MouseEvent): void {
     const row = rowAt(event);
     (event.currentTarget as HTMLElement).title = row
       ? `Partition ${row.partitionId}: ${row.condition}`
@@ -88,7 +88,7 @@ function cellsView({ all, shown, onOpen }: MapOptions): TemplateResult {
     const row = rowAt(event);
     if (row) onOpen(row);
   }
-  return html`<div class="cells" @pointermove=${name} @click=${open}>
+  return html`<div class="cells" @pointermove=${showTooltip} @click=${open}>
     <svg viewBox="0 0 ${10 * columns} ${10 * Math.ceil(all.length / columns)}" role="img"
       aria-label="Map of all partitions, in the order of their ids">${paths}</svg>
   </div>`;

@@ -14,14 +14,15 @@ export interface Row extends PartitionOverview {
   readonly condition: string;
   /** The nodes of the cluster that are out of contact, or do not work as a whole. */
   readonly absent: ReadonlySet<string>;
-  /** If the replicas differ: the nodes whose state is not that of most. */
+  /** If the replicas differ: the nodes outside the largest group of equal states. */
   readonly differing: readonly string[] | undefined;
 }
 
 interface Column {
   readonly cell: (row: Row) => unknown;
-  /** The lowest comes first. */
+  /** The sort key; the lowest comes first. */
   readonly rank: (row: Row) => number | string;
+  /** Only labels the column as descending; `rank` has the direction built in. */
   readonly isDescending?: true;
   /**
    * Classes: `number` aligns right, `wide` is left out on a phone, and `widest` also on a tablet.

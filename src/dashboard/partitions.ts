@@ -1,5 +1,6 @@
 // The list of partitions. Only the rows in sight exist in the document, so their number does not
-// slow scrolling. The list keeps the focus, and names its active row.
+// slow scrolling. The focus stays on the list element, which names its active row with
+// `aria-activedescendant`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
@@ -30,7 +31,9 @@ const moves: Readonly<Record<string, number>> = {
 
 let all: readonly Row[] = [];
 let rows: readonly Row[] = [];
-/** What `rows` were made from. */
+/**
+ * The inputs from which `all` and `rows` were computed; they are recomputed only when these change.
+ */
 let sources: readonly unknown[] = [];
 
 export function partitionsView(
@@ -131,7 +134,10 @@ function open({ partitionId }: Row): void {
   navigateTo(hrefWith({ partition: String(partitionId) }));
 }
 
-/** Each machine has keys of its own. The option `stateMachine` has the empty name. */
+/**
+ * The names of the state machines, each of which has its own key space. That of the option
+ * `stateMachine` has the empty name.
+ */
 function machinesOf({ partitions }: ClusterOverview): string[] {
   const names = partitions.flatMap(({ partitionId, machine = '' }) =>
     partitionId > 0 ? machine : [],

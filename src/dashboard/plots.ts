@@ -74,7 +74,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
     <small>${values.length > 0 ? text(top) : 'nothing measured yet'}</small>
     <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" @pointermove=${point}>
       <path class="rule" d="M0 0H100M0 50H100M0 100H100${ticks.map(({ x }) => `M${x} 0V106`).join('')}" />
-      ${drawn.map((metric) => svg`<g class=${colour(metric)}>${curves(metric, top)}</g>`)}
+      ${drawn.map((metric) => svg`<g class=${colour(metric)}>${curvesOf(metric, top)}</g>`)}
       ${shown && state.pointedMs !== undefined ? svg`<path class="pointer" d="M${xOf(shown)} 0V100" />` : nothing}
     </svg>
     <div class="axis" aria-hidden="true">
@@ -84,7 +84,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
 }
 
 /** One curve for each stretch without a gap. */
-function curves(metric: MetricName, top: number): TemplateResult[] {
+function curvesOf(metric: MetricName, top: number): TemplateResult[] {
   const stretches: [number, number][][] = [[]];
   for (const each of state.points) {
     const value = each[metric];
@@ -92,11 +92,11 @@ function curves(metric: MetricName, top: number): TemplateResult[] {
     else stretches.at(-1)?.push([xOf(each), 100 - (100 * value) / top]);
   }
   return stretches
-    .filter((places) => places.length > 0)
-    .map((places) => {
-      const line = `M${places.join('L')}h0`;
-      if (places.length === 1) return svg`<path class="dot" d=${line} />`;
-      return svg`<path class="area" d="${line}V100H${places[0]?.[0]}z" /><path d=${line} />`;
+    .filter((coordinates) => coordinates.length > 0)
+    .map((coordinates) => {
+      const line = `M${coordinates.join('L')}h0`;
+      if (coordinates.length === 1) return svg`<path class="dot" d=${line} />`;
+      return svg`<path class="area" d="${line}V100H${coordinates[0]?.[0]}z" /><path d=${line} />`;
     });
 }
 

@@ -27,7 +27,7 @@ let clusterPoll = new AbortController();
 /** Wall time of the next poll of the cluster; undefined during one. */
 let dueMs: number | undefined;
 let pagePoll = new AbortController();
-/** Wall times of the page's next reading, and of the start of the one that is under way. */
+/** Wall times at which the page's next fetch is due, or at which the current one has started. */
 let pageTimes: { readonly dueMs?: number; readonly startMs?: number } = {};
 
 export function startPolling(): void {
@@ -48,7 +48,7 @@ function tick(): void {
     nowMs,
     staleReason: state.staleReason ?? (isLate ? 'its answer is overdue' : undefined),
   });
-  // The clock may have been set back.
+  // A poll that is due too far in the future means that the clock was set back, so poll now.
   if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pauseMsMax)) void refresh();
   if (!document.hidden) tickPage(nowMs);
 }
@@ -61,7 +61,7 @@ function tickPage(nowMs: number): void {
     notePageFailure('it is overdue');
 }
 
-/** Reads the visible page now, instead of the reading that is under way. Never rejects. */
+/** Fetches the visible page's data now, and aborts a fetch that is under way. Never rejects. */
 export async function refreshPage(): Promise<void> {
   pagePoll.abort();
   pagePoll = new AbortController();
@@ -88,7 +88,10 @@ function notePageFailure(error: string): void {
   update({ reading: { ...(!state.reading.isOutdated && state.reading), error } });
 }
 
-/** Every node works for an answer, in proportion to its partitions. */
+/**
+ * The pause between two polls of the cluster. It grows with the number of partitions, as does the
+ * work that a poll causes on every node.
+ */
 function pauseMs(): number {
   return Math.min(pauseMsMax, 1_000 + (state.cluster?.partitions.length ?? 0) / 2);
 }
@@ -105,6 +108,7 @@ export async function refresh(): Promise<void> {
     const cluster = withKnownZones(await fetchJson<ClusterOverview>('cluster', { signal }));
     const nowMs = Date.now();
     const answers = { atMs: nowMs, before: reports, cluster };
+    // After an outage, an empty point interrupts the lines of the plots.
     const gap = state.staleReason ? [{ atMs: nowMs - 1 }] : [];
     const points = withPoint([...state.points, ...gap], answers);
     reports = lastReports(answers);

@@ -13,7 +13,8 @@ import { pluralize } from './words.ts';
 const downgradeWarning = 'After the first such change, you cannot downgrade to release 0.3.0.';
 
 /**
- * Sends a call in the body, as `kommander/client` does, because not every name fits into a path.
+ * Calls a recipe (a built-in queue, lock or schedule). The call is sent in the body, as
+ * `kommander/client` does, because not every name fits into a path.
  */
 export async function callRecipe<Result>(call: object, signal: AbortSignal): Promise<Result> {
   return (await fetchJson<{ result: Result }>('recipes', { body: { op: 'recipe', call }, signal }))

@@ -20,8 +20,9 @@ export function timeRangesOf(
 ): TimeRange[] {
   const newest = periods.at(-1);
   if (newest === undefined) return [];
-  // An idle cluster creates no recovery points (cuts), so its newest one stands for all the time
-  // since. That holds only if the store has that cut: a cut that the list lacks may follow a gap.
+  // An idle cluster creates no recovery points (cuts), so the newest period is extended to when the
+  // backup was last known to be current. This is valid only if `periods` includes the newest cut:
+  // otherwise a gap may precede that cut.
   const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
   const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
   const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);
@@ -39,7 +40,8 @@ export function timeRangesOf(
 }
 
 /**
- * The ends of a gap can be restored. Undefined before the first recovery point, and in the future.
+ * The range that contains a time. At the ends of a gap, the restorable neighbour wins. Undefined
+ * before the first recovery point, and in the future.
  */
 export function timeRangeAt(
   stretches: readonly TimeRange[],

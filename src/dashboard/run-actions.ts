@@ -8,7 +8,7 @@ import { actionOn, type Kind, type Verb } from './item-actions.ts';
 import { fetchJsonWithNulls, Refusal } from './requests.ts';
 import type { Tone } from './verdict.ts';
 
-/** In the order in which they deserve a look. */
+/** The statuses that need attention most come first. */
 export const runTones: Readonly<Record<RunStatus, Tone>> = {
   failed: 'warning',
   stuck: 'warning',

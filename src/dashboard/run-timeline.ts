@@ -7,7 +7,10 @@ import { Refusal } from './requests.ts';
 import { callWorkflows } from './run-actions.ts';
 
 export interface ShownRun extends Timeline {
-  /** The run then lacks the attempts of its steps, its parent, and its remaining effects. */
+  /**
+   * A node of release 0.4.0 has answered, so the run lacks the attempts of its steps, its parent,
+   * and its remaining effects.
+   */
   readonly isFromEarlierRelease?: true;
 }
 

@@ -14,6 +14,7 @@ export interface State extends Contact {
   address: Address;
   /** The page for `address`. */
   page?: Page;
+  /** What the visible page has fetched. */
   reading: PageData;
   /** The page has yet to be drawn with its first answer. */
   isArriving?: boolean;
@@ -21,6 +22,7 @@ export interface State extends Contact {
   chosen: ReadonlySet<string>;
   /** Set while the page asks for a token. */
   signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
+  /** The history that the plots show. */
   points: readonly Point[];
   /** The nodes' reports of the last minute, if there are services. */
   reports: readonly NodeReport[];
@@ -29,6 +31,7 @@ export interface State extends Contact {
   pointedMs?: number | undefined;
   /** The title of the column that orders the partitions. */
   order: string;
+  /** The scroll position of the list of partitions. */
   scrollPx: number;
   /** The partition that the keyboard is on. */
   cursorId?: number | undefined;

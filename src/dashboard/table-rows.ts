@@ -39,7 +39,10 @@ function quoted(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
 
-/** The look tells NULL from the text `NULL`, and a number from its digits as a string. */
+/**
+ * `look` is a CSS class. It distinguishes NULL from the string `NULL`, and a number from a string
+ * of digits.
+ */
 export function shownCell(cell: SqlCell): { readonly look: string; readonly text: string } {
   const cut = (parts: readonly string[]): string =>
     parts.slice(0, rowLimits.cellLengthMax).join('') +

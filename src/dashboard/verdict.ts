@@ -49,8 +49,8 @@ export function verdictOf({ cluster, staleReason, answeredMs, nowMs }: Contact):
 }
 
 /**
- * Whether partitions may have leaders that the asked node cannot see. That must not look like a
- * reason to recover.
+ * Whether partitions may have leaders that the asked node cannot see. The page must not show that
+ * as a lost quorum, or an operator might run `kommander recover` needlessly.
  */
 export function isViewPartial({ nodes, partitions, findings }: ClusterOverview): boolean {
   const causes = findings.map(({ cause }) => cause);
@@ -116,10 +116,11 @@ function marginText(cluster: ClusterOverview, problems: readonly Finding[]): str
     finding.severity === 'critical' ? !isOutage(finding) : finding.cause === 'writes-waiting';
   if (!problems.some(isOutage) || problems.some(mayStopWrites)) return undefined;
   const margins = marginsOf(cluster);
-  const isLed = margins.every(({ partition, voters }) => voters.includes(partition.leader ?? ''));
+  const haveWorkingLeaders = margins.every(({ partition, voters }) => voters.includes(partition.leader ?? ''));
   const spareCount = margins.reduce((least, each) => Math.min(least, each.spareCount), Infinity);
-  if (margins.length === 0 || !isLed || spareCount < 0) return undefined;
+  if (margins.length === 0 || !haveWorkingLeaders || spareCount < 0) return undefined;
   const weakest = margins.filter((each) => each.spareCount === spareCount);
+  // If all partitions have the same working voters, it does not matter which of them fail.
   const isUniform =
     weakest.length === margins.length &&
     weakest.every(({ partition }) => partition.votersOutgoing === undefined) &&
@@ -144,8 +145,8 @@ function problemsText(worst: Finding, problems: readonly Finding[]): string {
 }
 
 /**
- * These findings come in numbers and are still one problem: nodes fail together, and all replicas
- * run the same code on the same data.
+ * One summary for several findings with the same cause, where they are really one problem: nodes
+ * fail together, and all replicas run the same code on the same data.
  */
 function jointSummary({ cause }: Finding, alike: readonly Finding[]): string | undefined {
   if (cause === 'node-down') return `${alike.length} nodes are down`;

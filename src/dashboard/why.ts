@@ -34,7 +34,7 @@ export function findingsView(unsortedFindings: readonly Finding[]): TemplateResu
   return html`<div class="card findings">${views}</div>`;
 }
 
-/** A link to the page in sight, or to one that the token may not see, is left out. */
+/** A link to the current page, or to one that the token may not see, is left out. */
 function linkView(finding: Finding): TemplateResult | undefined {
   const link = state.cluster && linkOf(finding, state.cluster);
   if (link === undefined || (link.needsFullAccess && state.access !== 'full')) return undefined;

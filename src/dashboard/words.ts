@@ -42,7 +42,7 @@ export function formatDuration(ms: number): string {
 
 type Nodes = readonly { readonly nodeId: string }[];
 
-/** The id of a node stays as it is. */
+/** Capitalises the first letter, unless the text begins with the id of a node. */
 export function capitalized(text: string, nodes: Nodes = []): string {
   if (nodes.some(({ nodeId }) => text.startsWith(`${nodeId} `))) return text;
   return text.charAt(0).toUpperCase() + text.slice(1);

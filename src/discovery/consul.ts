@@ -1,7 +1,7 @@
 // Consul as a registry, over the HTTP API of the local agent. Every node is a service instance with
-// a check that it passes periodically. A blocking query waits for changes.
+// a TTL health check, which the node renews periodically. A blocking query waits for changes.
 //
-// A session would do too, but a service also appears in Consul's DNS.
+// A Consul session would work too, but a service has the advantage that it appears in Consul's DNS.
 
 import { parseEndpoint } from '../base/endpoint.ts';
 import { settingsOf } from '../base/option-table.ts';
@@ -45,7 +45,9 @@ export function consulDiscovery(options: ConsulDiscoveryOptions): Discovery {
 /** Combines changes that follow each other quickly, and limits the load on Consul. */
 const pauseMs = 1_000;
 
-/** Without this permission Consul returns fewer entries or none, instead of an error. */
+/**
+ * Without the permission `node:read`, Consul returns fewer entries or none, instead of an error.
+ */
 const nodeReadAdvice =
   'the ACL token lacks node:read for the hosts of the nodes: node_prefix "" { policy = "read" }';
 
@@ -99,7 +101,7 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
     });
   }
 
-  /** @returns false when the agent does not know the instance */
+  /** Sends a PUT to the agent. @returns false when the agent does not know the instance */
   function change(path: string, signal: AbortSignal, body?: unknown): Promise<boolean> {
     return http.call({
       method: 'PUT',

@@ -46,16 +46,16 @@ function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
     name: `dns name ${name}`,
     pauseMs: pollMs,
     async list(signal) {
-      // The machine's name servers may have changed.
-      const present = resolverOf(servers, timeoutMs);
-      if (`${present.getServers()}` !== `${resolver.getServers()}`) resolver = present;
-      const used = resolver;
-      const cancel = (): void => used.cancel();
+      // Replace the resolver only if the host's name servers have changed.
+      const freshResolver = resolverOf(servers, timeoutMs);
+      if (`${freshResolver.getServers()}` !== `${resolver.getServers()}`) resolver = freshResolver;
+      const currentResolver = resolver;
+      const cancel = (): void => currentResolver.cancel();
       signal.addEventListener('abort', cancel);
       try {
         const rules = servers === undefined ? await machineSearchRules() : noSearchRules;
-        return await firstFound(searchedNames(name, rules), describeServers(used, rules), (each) =>
-          port === undefined ? servicesOf(used, each) : addressesOf(used, each, port),
+        return await firstFound(searchedNames(name, rules), describeServers(currentResolver, rules), (each) =>
+          port === undefined ? servicesOf(currentResolver, each) : addressesOf(currentResolver, each, port),
         );
       } finally {
         signal.removeEventListener('abort', cancel);
@@ -72,7 +72,7 @@ function describeServers(resolver: Resolver, { zonedServer }: SearchRules): stri
   return `${asked}, not ${zonedServer}: Node.js asks none with a zone`;
 }
 
-/** Leaves time to ask every name server, and the first ones twice. */
+/** Divides `timeoutMs` so that there is time to ask every name server, and the first ones twice. */
 function resolverOf(servers: readonly string[] | undefined, timeoutMs: number): Resolver {
   const count = (servers ?? new Resolver().getServers()).length;
   const resolver = new Resolver({ timeout: Math.ceil(timeoutMs / (count + 1)), tries: 2 });
@@ -87,12 +87,12 @@ function resolverOf(servers: readonly string[] | undefined, timeoutMs: number): 
 async function firstFound<Result>(
   names: readonly string[],
   asked: string,
-  look: (name: string) => Promise<Result>,
+  lookUp: (name: string) => Promise<Result>,
 ): Promise<Result> {
   const problems: string[] = [];
   for (const name of names) {
     try {
-      return await look(name);
+      return await lookUp(name);
     } catch (error) {
       problems.push(messageOf(error));
       if (!hasCode(error, ['ENOTFOUND', 'ENODATA', 'ESERVFAIL'])) break;
@@ -103,8 +103,8 @@ async function firstFound<Result>(
 
 /**
  * For targets directly below the service's domain, the first label is the node id, as with the pods
- * of a Kubernetes StatefulSet. Of two records with one id the one of lower priority, then of more
- * weight, counts.
+ * of a Kubernetes StatefulSet. If two records have the same id, the one with the lower priority
+ * value wins, and then the one with more weight.
  */
 async function servicesOf(resolver: Resolver, name: string): Promise<DiscoveredNode[]> {
   const records = (await resolver.resolveSrv(name)).map((record) => ({

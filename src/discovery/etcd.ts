@@ -95,8 +95,8 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
     const [entry] = listOf(
       fieldOf(await ask({ path: '/v3/kv/range', body: { key }, signal }), 'kvs'),
     );
-    const holder = textFrom(fieldOf(entry, 'value'));
-    if (entry !== undefined && holder !== endpoint) return holder;
+    const registeredEndpoint = textFrom(fieldOf(entry, 'value'));
+    if (entry !== undefined && registeredEndpoint !== endpoint) return registeredEndpoint;
     if (fieldOf(entry, 'lease') === ownLeaseId) return endpoint;
     // Write only if the key is unchanged since it was read. A missing key has revision 0.
     const written = await ask({
@@ -191,7 +191,7 @@ function authenticated(
     });
   }
 
-  async function call(request: EtcdCall, isSecondTime = false): Promise<unknown> {
+  async function call(request: EtcdCall, isRetry = false): Promise<unknown> {
     if (user !== undefined && token === undefined) {
       const granted = await post({
         path: '/v3/auth/authenticate',
@@ -206,7 +206,7 @@ function authenticated(
     } catch (error) {
       if (user === undefined || !staleToken.test(String(error))) throw error;
       token = undefined;
-      if (isSecondTime) throw error;
+      if (isRetry) throw error;
       return call(request, true);
     }
   }

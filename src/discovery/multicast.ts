@@ -68,8 +68,11 @@ interface Session {
   timer: Timer | undefined;
   /** The timestamp of our last announcement; it increases with each one. */
   stamp: number;
+  /** A call of `report` is scheduled already. */
   isReportDue: boolean;
-  /** It was reported that there are more interfaces than are used. */
+  /**
+   * Some interfaces are unused because there are too many, and the warning about it has been given.
+   */
   hasLeftOut: boolean;
   isClosed: boolean;
 }
@@ -230,8 +233,8 @@ function refuseMissing(name: string, present: string): never {
 function announce(session: Session, kind: Announcement['kind']): void {
   const { nodeId, startId, endpoint } = session.context.self;
   const at = now(session);
-  // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later
-  // stamps, so start again.
+  // Our clock was far ahead and has been corrected. Other nodes reject signed stamps that far in
+  // the future, so fall back to the wall clock although the stamp then decreases.
   const isStampTooFarAhead = session.table.isSigned && session.stamp - at.wallMs > replayWindowMs;
   session.stamp = isStampTooFarAhead ? at.wallMs : Math.max(at.wallMs, session.stamp + 1);
   const announcement = { kind, nodeId, startId, endpoint, stamp: session.stamp };

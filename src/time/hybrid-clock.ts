@@ -14,8 +14,8 @@ export interface HybridClockOptions {
   readonly driftMsMax: number;
   /**
    * The highest timestamp that this node may have used before (default 0); new ones are greater. A
-   * node that stores such a bound in advance must keep it well within the `driftMsMax` of its
-   * peers.
+   * node may persist this bound ahead of its wall clock, but by far less than its peers'
+   * `driftMsMax`, or they would reject its timestamps after a restart.
    */
   readonly floor?: Timestamp;
 }

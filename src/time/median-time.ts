@@ -12,7 +12,7 @@ export interface ClockReading {
 /**
  * The time to which `timeMs` must move to agree with the median of the readings, or `timeMs` itself
  * if it already agrees. With an even number of readings, every time between the middle two is a
- * median, so one of two clocks moves nothing by itself.
+ * median, so with two clocks, neither can move the other.
  */
 export function nearestMedianMs(readings: readonly ClockReading[], timeMs: number): number {
   const sorted = readings.toSorted((a, b) => a.wallMs - b.wallMs);

@@ -1,12 +1,13 @@
 // A wall clock that does not jump. This clock follows the host's wall clock while that keeps
 // pace with the monotonic clock, and continues from its own time when the host's clock jumps.
-// The owner decides whether a jump was a correction.
+// Its user decides whether a jump was a correction, and then adopts it with `set`.
 
 import type { Clock } from '../ports/clock.ts';
 import { timestampEpochMs } from './timestamp.ts';
 
 /**
- * Clocks that differ by no more than this many milliseconds agree, and a smaller jump is followed.
+ * Clocks that differ by no more than this many milliseconds count as agreeing. A jump of the host's
+ * clock up to this size is followed.
  */
 export const clockToleranceMs = 1_000;
 
@@ -37,7 +38,7 @@ interface SteadyClockOptions {
    * right.
    */
   readonly floorMs: number;
-  /** Must not read this clock. */
+  /** Called when the host's wall clock has jumped. It must not read this clock. */
   readonly onJump: (byMs: number) => void;
 }
 
@@ -45,6 +46,10 @@ export function steadyClock({ clock, floorMs, onJump }: SteadyClockOptions): Ste
   let hostMs = clock.wallMs();
   let originMs = hostMs - clock.monotonicMs();
 
+  /**
+   * Updates `hostMs`. Returns what the wall clock has gained on the monotonic clock since the last
+   * `wallMs`.
+   */
   function readHostClock(): number {
     hostMs = clock.wallMs();
     return hostMs - clock.monotonicMs() - originMs;
@@ -55,7 +60,8 @@ export function steadyClock({ clock, floorMs, onJump }: SteadyClockOptions): Ste
     leadMs: 0,
     wallMs(): number {
       let gainMs = readHostClock();
-      // The process may have stood still between the two readings.
+      // A pause of the process between reading the two clocks looks like a jump, so read them
+      // again.
       if (Math.abs(gainMs) > clockToleranceMs) gainMs = readHostClock();
       originMs += gainMs;
       if (Math.abs(gainMs) > clockToleranceMs) {

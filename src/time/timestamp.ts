@@ -29,7 +29,10 @@ export function timestampAt(wallMs: number): Timestamp {
   return timestamp;
 }
 
-/** The timestamp `durationMs` (whole milliseconds) later: for deadlines and reserves. */
+/**
+ * The timestamp `durationMs` (whole milliseconds) later: for deadlines, and for bounds that are
+ * stored in advance.
+ */
 export function timestampAfter(timestamp: Timestamp, durationMs: number): Timestamp {
   const later = timestamp + durationMs * timestampsPerMs;
   assert(isTimestamp(later), 'a timestamp is between 2020 and 2089');

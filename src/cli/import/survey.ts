@@ -85,7 +85,7 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
     for (const name of row.columns) columns.add(name);
     rowCount = row.number;
     digest = addDigest(digest, row);
-    for (const each of earlier) count(each, row);
+    for (const each of earlier) countRow(each, row);
     onRow(rowCount);
   }
   // With --skip-existing, finished imports are ignored: importing again then does no harm, and puts
@@ -112,7 +112,7 @@ export function isWithin(
 }
 
 /** Counts the row towards each mark of its range that has not reached its `rowCount` yet. */
-function count(earlier: EarlierImport, row: SourceRow): void {
+function countRow(earlier: EarlierImport, row: SourceRow): void {
   let isDone = false;
   for (const tally of earlier.tallies) {
     if (tally.count === tally.mark.rowCount || !isWithin(tally.mark, row)) continue;

@@ -45,7 +45,7 @@ const listedMax = 100;
  * one is not shown as missing.
  */
 const missingMsMin = 15_000;
-/** The kinds of time ranges. `lacks` is the time since the newest recovery point. */
+/** The kinds of time ranges. `lacks` is the time since the backup last had every write. */
 const names = { restorable: 'can be restored', gap: 'gap', lacks: 'not in the backup' } as const;
 
 export function backupPage(query: Query): Page<BackupPageData> {

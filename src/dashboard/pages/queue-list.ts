@@ -16,7 +16,7 @@ import { capitalized, formatAge, formatInteger } from '../words.ts';
 
 type Entry<Name extends 'queues' | 'schedules' | 'locks'> = Overview[Name]['first'][number];
 
-/** In the order in which they deserve a look. */
+/** The states that need attention most come first. */
 export const jobStates: readonly JobState[] = ['failed', 'ready', 'taken', 'delayed'];
 
 export function queuesPage({ prefix = '' }: Query): Page<Overview | 'absent'> {

@@ -69,8 +69,8 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
 }
 
 /**
- * The overview lists only a few queues with a prefix, and may leave this one out. Then the list of
- * queues is asked.
+ * The status of one queue. The overview lists only a few of the queues with a prefix. If it has
+ * left this one out, the route `queues` is asked instead.
  */
 async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus | undefined> {
   const prefix = new URLSearchParams({ prefix: name });

@@ -37,7 +37,7 @@ export function runPage(
   query: Query,
 ): Page<{ readonly run: ShownRun | undefined }> {
   const { workflow, id: title } = name;
-  const question = {
+  const timelineRequest = {
     ...name,
     from: countIn(query.from),
     isNarrowed: query.steps === 'notable',
@@ -50,7 +50,7 @@ export function runPage(
   return {
     title,
     needsFullAccess: true,
-    read: async (signal) => ({ run: await askTimeline(question, signal) }),
+    read: async (signal) => ({ run: await askTimeline(timelineRequest, signal) }),
     view(answer) {
       const { run } = answer ?? {};
       if (run !== undefined)
@@ -61,6 +61,7 @@ export function runPage(
   };
 }
 
+/** `obstacle` says why a retry is unsafe. If it is set, only a forced retry is offered. */
 function buttonsOf(run: Timeline): unknown {
   if (run.obstacle === undefined) return itemButtons(runKind, run);
   const verbs = runKind.verbs.filter(({ name }) => name !== 'Retry');

@@ -45,7 +45,7 @@ export function servicePage(title: string): Page {
 
 function serviceView(cluster: ClusterOverview, service: ServiceOverview): TemplateResult {
   const { machine, versions, partitionCount, unreportedCount, stateBytes, consumers } = service;
-  const gap = `Size, timers and consumers lack ${pluralize(unreportedCount, 'partition')} without a report.`;
+  const unreportedNotice = `Size, timers and consumers lack ${pluralize(unreportedCount, 'partition')} without a report.`;
   const link = (page: string, text: string): TemplateResult =>
     html`<a class="button" href=${hrefOf(['services', machine, page])}>${text}</a>`;
   const data = machine === 'workflows' ? nothing : link('data', 'Data');
@@ -53,7 +53,7 @@ function serviceView(cluster: ClusterOverview, service: ServiceOverview): Templa
   const calls = callRows(state.reports, cluster).filter((row) => row.machine === machine);
   return html`${heading({ title: machine, above, badge: serviceCondition(cluster, service), tools })}
     ${service.progress?.running.map((each) => migrationView(each, service))}
-    ${unreportedCount > 0 ? notice('warning', gap) : nothing}
+    ${unreportedCount > 0 ? notice('warning', unreportedNotice) : nothing}
     ${factList({
       Version: versions.join(' → ') || '–',
       Size: formatBytes(stateBytes),

@@ -15,7 +15,9 @@ import { fetchJsonWithNulls, Refusal, send } from '../requests.ts';
 import { type PageRequest, rowLimits, selectOf, shownCell } from '../table-rows.ts';
 import { formatInteger } from '../words.ts';
 
-/** A node runs only two statements at a time, which the page must leave to operators. */
+/**
+ * The page polls slowly: a node runs only two SQL statements at a time, and operators need them.
+ */
 const pauseMs = 10_000;
 const timeoutMs = 4_000;
 
@@ -104,7 +106,7 @@ async function rowsOf(statement: object, signal: AbortSignal): Promise<Rows['row
   }, reasonIn);
 }
 
-/** The message of a refusal that another attempt would get too. @throws any other error */
+/** The message of a permanent error, which a retry would not fix. @throws any other error */
 function reasonIn(error: unknown): string {
   const isPermanent = (code: unknown) => code === 'INVALID_ARGUMENT' || code === 'REQUEST_REFUSED';
   if (error instanceof Refusal && isPermanent(error.code)) return error.message;

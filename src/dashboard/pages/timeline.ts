@@ -1,5 +1,6 @@
-// Draws the steps of a workflow run as bars on one time axis. A row opens to show the attempts of
-// its step, and its values.
+// Draws the steps of a workflow run as bars on one time axis. Each bar is a phase of a step: an
+// attempt, or the pause between two. A row expands to show the attempts of its step, and its
+// values.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
@@ -100,27 +101,27 @@ function positionStyle(
 
 function stepView(step: TimelineStep, drawing: Drawing): TemplateResult {
   const { name, kind, phases } = step;
-  const isOpen = state.address.query.step === name;
+  const isExpanded = state.address.query.step === name;
   const isUndo = name.startsWith(undoPrefix);
   const isWait = kind === 'sleep' || kind === 'signal' || kind === 'place';
   const bars = phases.map(
     (phase) => html`<i class="phase ${phase.outcome} ${phase.isStartUnknown ? 'fading' : ''}"
       .style=${positionStyle(drawing, phase)} title="${outcomes[phase.outcome]}, ${lengthOf([phase], drawing)}"></i>`,
   );
-  const toggle = (): void => replaceAddress(hrefWith({ step: isOpen ? '' : name }));
+  const toggle = (): void => replaceAddress(hrefWith({ step: isExpanded ? '' : name }));
   return html`<li class="${isUndo ? 'undo' : ''} ${isWait ? 'wait' : ''}">
     <div class="step">
       <div class="label">
         ${icon(toneOf(step, drawing))}
         <div>
-          <button aria-expanded=${isOpen} @click=${toggle}>${isUndo ? html`<em>undo</em> ${name.slice(undoPrefix.length)}` : name}</button>
+          <button aria-expanded=${isExpanded} @click=${toggle}>${isUndo ? html`<em>undo</em> ${name.slice(undoPrefix.length)}` : name}</button>
           <small>${notesOf(step, drawing)}</small>
         </div>
       </div>
       <div class="track" @click=${toggle}>${bars}</div>
       <span class="number">${lengthOf(phases, drawing)}</span>
     </div>
-    ${isOpen ? detailsView(step, drawing) : nothing}
+    ${isExpanded ? detailsView(step, drawing) : nothing}
   </li>`;
 }
 
@@ -137,7 +138,7 @@ function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
 
 function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
   const { kind, status, target, dueMs, failureCount, lostCount } = step;
-  const isOpen = status !== 'done' && status !== 'failed';
+  const isUnfinished = status !== 'done' && status !== 'failed';
   const [workflow = '', ...id] = target?.split('/') ?? [];
   const notes = [
     kind === 'child' && target
@@ -146,8 +147,8 @@ function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
     kind === 'step' && failureCount > 0 && pluralize(failureCount, 'failed attempt'),
     lostCount && pluralize(lostCount, 'lost attempt'),
     step.isLate && 'succeeded late',
-    isOpen && (isOver ? 'not finished' : status),
-    isOpen && !isOver && dueMs && html`due ${relativeTime(dueMs)}`,
+    isUnfinished && (isOver ? 'not finished' : status),
+    isUnfinished && !isOver && dueMs && html`due ${relativeTime(dueMs)}`,
   ];
   return notes.filter(Boolean).map((note, at) => html`${at > 0 ? ' · ' : ''}${note}`);
 }

@@ -9,7 +9,7 @@ export interface SearchRules {
   readonly domains: readonly string[];
   /** Names with fewer dots are tried with the domains first. */
   readonly dotsMin: number;
-  /** A name server that Node.js ignores, because its address has a zone. */
+  /** A name server that Node.js ignores, because its IPv6 address has a zone (`%eth0`). */
   readonly zonedServer?: string;
 }
 

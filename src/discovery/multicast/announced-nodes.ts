@@ -107,7 +107,8 @@ export function hear(table: AnnouncedNodes, announcement: Announcement, now: Now
  * @returns whether the present nodes have changed
  */
 export function expire(table: AnnouncedNodes, now: NowMs): boolean {
-  // A stamp may be one window ahead of our time, and is accepted until it is one window behind.
+  // A row must outlive every announcement that could be replayed. A signed stamp may be one
+  // `replayWindowMs` ahead of our time, and is accepted until it is one window behind.
   const forgetMs = table.expiryMs + (table.isSigned ? 2 * replayWindowMs : 0);
   let isChanged = false;
   for (const [nodeId, node] of table.nodes) {

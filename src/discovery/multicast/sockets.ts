@@ -51,10 +51,11 @@ const virtualInterface =
   /^(?:veth|cali|cni|cilium|lxc|flannel|weave|docker|podman|br-|virbr|vnet|tap|vmnet|vboxnet)/;
 /**
  * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to
- * the port receives everything that any socket of the host has joined. On other systems a
- * socket receives only what it has joined itself.
+ * the port receives everything that any socket of the host has joined. So on Linux each sending
+ * socket joins for its own interface. On other systems a socket receives only what it has joined
+ * itself, so the listener joins.
  */
-const isHeardByAll = process.platform === 'linux';
+const areMembershipsShared = process.platform === 'linux';
 /** The highest number of datagrams per interface that wait to be sent; further ones are dropped. */
 const unsentMax = 16;
 
@@ -146,7 +147,7 @@ export async function openMulticastSockets(
   listener.on('message', (bytes, { address }) => options.received(bytes, address));
   return {
     send(bytes) {
-      for (const speaker of state.speakers.values()) speak(speaker, bytes, options);
+      for (const sender of state.speakers.values()) sendFrom(sender, bytes, options);
     },
     refresh(interfaces) {
       if (refreshing !== undefined || isClosed) return;
@@ -162,18 +163,18 @@ interface SocketsState {
   readonly options: MulticastSocketOptions;
   readonly listener: Socket;
   /** By the interface's name and address. */
-  readonly speakers: Map<string, Speaker>;
+  readonly speakers: Map<string, Sender>;
   /** The interfaces on which the last attempt to join failed. */
   unjoined: ReadonlySet<string>;
 }
 
 /** The sending socket of one interface. */
-interface Speaker {
+interface Sender {
   readonly name: string;
   /** The address used to join. */
   readonly address: string;
   readonly socket: Socket;
-  /** The group; with the interface where the address alone does not say it (IPv6). */
+  /** The group's address. For IPv6 it includes the interface: `group%name`. */
   readonly destination: string;
   unsentCount: number;
   /** The last datagram could not be sent: the next `refresh` joins again. */
@@ -190,21 +191,22 @@ async function refresh(
   const before = state.unjoined;
   const present = new Set(interfaces.map(keyOf));
   const failing = new Set<string>();
-  for (const [key, speaker] of state.speakers) {
+  for (const [key, sender] of state.speakers) {
     // An interface that has come back under the same name and address needs a new socket.
-    if (speaker.isFailing) failing.add(key);
+    if (sender.isFailing) failing.add(key);
     else if (present.has(key)) continue;
     state.speakers.delete(key);
-    leave(state, speaker);
-    await closed(speaker.socket);
+    leave(state, sender);
+    await closed(sender.socket);
   }
   for (const [key, problem] of await joinAll(state, interfaces)) {
     if (!before.has(key) && !failing.has(key)) state.options.failed(key, problem);
   }
-  // Do not report these failures again.
+  // The failure of a replaced socket was reported already, so its successor does not report it
+  // again.
   for (const key of failing) {
-    const speaker = state.speakers.get(key);
-    if (speaker !== undefined) speaker.isReported = true;
+    const sender = state.speakers.get(key);
+    if (sender !== undefined) sender.isReported = true;
   }
 }
 
@@ -234,12 +236,12 @@ function keyOf({ name, address }: MulticastInterface): string {
 async function join(
   { options, listener }: SocketsState,
   { name, address }: MulticastInterface,
-): Promise<Speaker> {
+): Promise<Sender> {
   const { group, family, failed } = options;
   const socket = await boundSocket(family, { port: 0, isShared: false });
   socket.on('error', (error) => failed(name, error));
   try {
-    (isHeardByAll ? socket : listener).addMembership(group, address);
+    (areMembershipsShared ? socket : listener).addMembership(group, address);
     socket.setMulticastInterface(address);
     // Other processes of this host receive the datagrams too, and routers do not forward them.
     socket.setMulticastLoopback(true);
@@ -265,8 +267,8 @@ async function join(
  * Ends a membership of the receiving socket. A sending socket's membership ends with the socket. If
  * the interface no longer exists, neither does the membership.
  */
-function leave({ options, listener }: SocketsState, { address }: Speaker): void {
-  if (isHeardByAll) return;
+function leave({ options, listener }: SocketsState, { address }: Sender): void {
+  if (areMembershipsShared) return;
   try {
     listener.dropMembership(options.group, address);
   } catch (error) {
@@ -274,26 +276,26 @@ function leave({ options, listener }: SocketsState, { address }: Speaker): void 
   }
 }
 
-function speak(
-  speaker: Speaker,
+function sendFrom(
+  sender: Sender,
   bytes: Uint8Array,
   { port, failed }: MulticastSocketOptions,
 ): void {
-  if (speaker.unsentCount >= unsentMax) return;
-  speaker.unsentCount += 1;
-  speaker.socket.send(bytes, port, speaker.destination, (error) => {
-    speaker.unsentCount -= 1;
-    if (error !== null && !speaker.isReported) failed(speaker.name, error);
-    speaker.isFailing = error !== null;
-    speaker.isReported = speaker.isFailing;
-    if (speaker.unsentCount === 0) speaker.onDrained?.();
+  if (sender.unsentCount >= unsentMax) return;
+  sender.unsentCount += 1;
+  sender.socket.send(bytes, port, sender.destination, (error) => {
+    sender.unsentCount -= 1;
+    if (error !== null && !sender.isReported) failed(sender.name, error);
+    sender.isFailing = error !== null;
+    sender.isReported = sender.isFailing;
+    if (sender.unsentCount === 0) sender.onDrained?.();
   });
 }
 
-function drained(speaker: Speaker): Promise<void> {
-  if (speaker.unsentCount === 0) return Promise.resolve();
+function drained(sender: Sender): Promise<void> {
+  if (sender.unsentCount === 0) return Promise.resolve();
   return new Promise((resolve) => {
-    speaker.onDrained = resolve;
+    sender.onDrained = resolve;
   });
 }
 

@@ -56,16 +56,16 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
   const { urls } = servers;
   const secrets = passwordsOf(urls);
   const advice = adviceOf(servers.rights);
-  let at = 0;
+  let urlIndex = 0;
   let connection: Connection | undefined;
 
   /** Sends the next request to another server, unless another request has switched already. */
-  function leave(used: Connection, movedTo?: URL): void {
+  function switchServer(used: Connection, movedTo?: URL): void {
     if (connection === used) {
-      if (movedTo === undefined) at = (at + 1) % urls.length;
+      if (movedTo === undefined) urlIndex = (urlIndex + 1) % urls.length;
       connection = movedTo && connect(binding, movedTo, servers.timeoutMs);
     }
-    leaveConnection(used);
+    abandonConnection(used);
   }
 
   function problemOf(error: unknown, { url }: Connection): Error {
@@ -83,28 +83,29 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
     hosts: urls.map(({ host }) => host).join(', '),
     async ask(command, signal) {
       for (let count = 1; ; count += 1) {
-        if (connection?.isBroken === true) leaveConnection(connection);
+        if (connection?.isBroken === true) abandonConnection(connection);
         if (connection?.isBroken !== false) {
-          connection = connect(binding, urls[at] as URL, servers.timeoutMs);
+          connection = connect(binding, urls[urlIndex] as URL, servers.timeoutMs);
         }
         const used = connection;
-        const giveUp = (): void => leave(used);
+        const giveUp = (): void => switchServer(used);
         signal.addEventListener('abort', giveUp);
         try {
           return await Promise.race([answerOf(used, command), used.broken]);
         } catch (error) {
-          const wasLeft = used.isLeft && !signal.aborted;
+          // Retry after a redirect, or if another request has abandoned this shared connection.
+          const wasAbandoned = used.isLeft && !signal.aborted;
           const movedTo = redirectTargetOf(error, used.url);
-          leave(used, movedTo);
+          switchServer(used, movedTo);
           const isLastAttempt = count === connectionsPerRequestMax;
-          if (isLastAttempt || (movedTo === undefined && !wasLeft)) throw problemOf(error, used);
+          if (isLastAttempt || (movedTo === undefined && !wasAbandoned)) throw problemOf(error, used);
         } finally {
           signal.removeEventListener('abort', giveUp);
         }
       }
     },
     close() {
-      if (connection !== undefined) leaveConnection(connection);
+      if (connection !== undefined) abandonConnection(connection);
       connection = undefined;
     },
   };
@@ -150,7 +151,7 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
   connection.ready.catch(() => {});
   client.on('connect', () => {
     connection.isConnected = true;
-    if (connection.isLeft) leaveConnection(connection);
+    if (connection.isLeft) abandonConnection(connection);
   });
   return connection;
 }
@@ -159,14 +160,14 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
  * Closes a connection. If it is not established yet, waits until it is: otherwise the client would
  * leak its socket.
  */
-function leaveConnection(connection: Connection): void {
+function abandonConnection(connection: Connection): void {
   connection.isLeft = true;
   if (connection.isConnected && connection.client.isOpen) connection.client.destroy();
 }
 
 /**
- * The server of a Redis cluster that has the keys: `MOVED slot host:port`, without a host when it
- * is its own.
+ * The server of a Redis cluster that has the keys: `MOVED slot host:port`, where the host is empty
+ * if it is that of the answering server.
  */
 function redirectTargetOf(error: unknown, from: URL): URL | undefined {
   const [, host = '', port = ''] = /^MOVED \d+ ([^ ]*):(\d+)$/.exec(messageOf(error)) ?? [];

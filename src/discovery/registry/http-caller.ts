@@ -18,7 +18,7 @@ export interface HttpCall<Result> {
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal: AbortSignal;
-  /** Whether the status may be other than 200. */
+  /** Whether an answer with a status other than 200 is valid, and goes to `read`. */
   isAnswer?(answer: HttpAnswer): boolean;
   /**
    * The answer comes only when something happens, so a timeout does not mean that the address has
@@ -87,9 +87,10 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
       try {
         return meaningOf(call, await request(url, agent, call));
       } catch (error) {
-        // Another call may have switched to the next address already.
-        const isGivenUp = call.isWatch === true && call.signal.aborted;
-        if (at === tried && !isGivenUp) at = (at + 1) % urls.length;
+        // Move on to the next address, unless another call has done so already, or this is a watch
+        // that its caller has aborted.
+        const isAbortedWatch = call.isWatch === true && call.signal.aborted;
+        if (at === tried && !isAbortedWatch) at = (at + 1) % urls.length;
         throw new Error(`${url.host}: ${connectionProblem(error)}`);
       }
     },

@@ -11,7 +11,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 /** The highest number of known nodes, and of entries in one answer: longer answers are rejected. */
 export const entriesMax = 4_096;
 
-/** By node id, or by endpoint where no id is known. */
+/** Keyed by node id, or by `@endpoint` where no id is known. */
 export type KnownNodes = Map<string, KnownNode>;
 
 interface KnownNode {
@@ -30,7 +30,10 @@ export interface AnswerOutcome {
   readonly hasSelf: boolean;
   /** Why entries were ignored, one sentence each. */
   readonly refused: readonly string[];
-  /** Ids with several endpoints. For other nodes than this one, the first endpoint is used. */
+  /**
+   * Ids with several endpoints. For other nodes than this one, the first in the list is the one in
+   * use.
+   */
   readonly doubles: ReadonlyMap<NodeId, readonly Endpoint[]>;
   /** When the next delayed change takes effect; undefined if there is none. */
   readonly dueMs: number | undefined;
@@ -58,8 +61,8 @@ export function takeAnswer(
   const changes: Changes = { isChanged: false, dues: [], refused };
   for (const [key, found] of endpoints) {
     const before = known.get(key);
-    const kept = before !== undefined && found.includes(before.node.endpoint);
-    const endpoint = kept ? before.node.endpoint : must(found[0], 'an entry has an endpoint');
+    const isEndpointStillListed = before !== undefined && found.includes(before.node.endpoint);
+    const endpoint = isEndpointStillListed ? before.node.endpoint : must(found[0], 'an entry has an endpoint');
     if (found.length > 1) {
       doubles.set(key, [endpoint, ...found.filter((each) => each !== endpoint)]);
     }

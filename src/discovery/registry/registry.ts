@@ -82,7 +82,10 @@ const renewalsPerTtl = 3;
 const backoffMsMin = 100;
 /** The highest number of different failures that are reported before a call succeeds again. */
 const failureReasonsMax = 8;
-/** The longest wait for a change, also at most two times to live: a watch may fail silently. */
+/**
+ * The longest wait for a change, further limited to twice `ttlMs`, because a watch may fail
+ * silently.
+ */
 const changeWaitMs = 30_000;
 /** The shortest interval at which a removed entry is written again. */
 const announceAgainMs = 1_000;
@@ -270,7 +273,7 @@ async function tryAwaitChange(open: OpenRegistry, waitMs: number): Promise<boole
   return true;
 }
 
-/** @returns the longest time to wait for the next answer, in milliseconds */
+/** Updates the known nodes from an answer. @returns the most milliseconds until the next read */
 function noteAnswer(
   open: OpenRegistry,
   answer: readonly DiscoveredNode[],
@@ -319,9 +322,11 @@ function reportInvalidEntries(open: OpenRegistry, { refused, doubles }: AnswerOu
 }
 
 /**
- * This node's entry was removed, or the registry lost its data: writes the entry again.
+ * An answer lacks this node's entry. If the entry was written just before the request, the answer
+ * may simply be older. Otherwise it was removed, or the registry lost its data, so it is written
+ * again.
  *
- * @returns when to read again, if the answer may be older than the entry
+ * @returns when to read again in the first case; otherwise infinity
  */
 function handleMissingOwnEntry(open: OpenRegistry, askedAtMs: number): number {
   if (open.announcedAtMs === undefined) return Number.POSITIVE_INFINITY;
@@ -334,6 +339,7 @@ function handleMissingOwnEntry(open: OpenRegistry, askedAtMs: number): number {
   return Number.POSITIVE_INFINITY;
 }
 
+/** `holder` is the endpoint registered under this node's id. Warns if it is another one. */
 function noteHolder(open: OpenRegistry, holder: Endpoint): void {
   const { self, clock } = open.context;
   const isOwn = holder === self.endpoint;
