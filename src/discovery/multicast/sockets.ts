@@ -147,7 +147,7 @@ export async function openMulticastSockets(
   listener.on('message', (bytes, { address }) => options.received(bytes, address));
   return {
     send(bytes) {
-      for (const sender of state.speakers.values()) sendFrom(sender, bytes, options);
+      for (const speaker of state.speakers.values()) sendFrom(speaker, bytes, options);
     },
     refresh(interfaces) {
       if (refreshing !== undefined || isClosed) return;
@@ -162,14 +162,14 @@ export async function openMulticastSockets(
 interface SocketsState {
   readonly options: MulticastSocketOptions;
   readonly listener: Socket;
-  /** By the interface's name and address. */
-  readonly speakers: Map<string, Sender>;
+  /** The sending sockets, keyed by the name and address of their interface. */
+  readonly speakers: Map<string, Speaker>;
   /** The interfaces on which the last attempt to join failed. */
   unjoined: ReadonlySet<string>;
 }
 
 /** The sending socket of one interface. */
-interface Sender {
+interface Speaker {
   readonly name: string;
   /** The address used to join. */
   readonly address: string;
@@ -191,13 +191,13 @@ async function refresh(
   const before = state.unjoined;
   const present = new Set(interfaces.map(keyOf));
   const failing = new Set<string>();
-  for (const [key, sender] of state.speakers) {
+  for (const [key, speaker] of state.speakers) {
     // An interface that has come back under the same name and address needs a new socket.
-    if (sender.isFailing) failing.add(key);
+    if (speaker.isFailing) failing.add(key);
     else if (present.has(key)) continue;
     state.speakers.delete(key);
-    leave(state, sender);
-    await closed(sender.socket);
+    leave(state, speaker);
+    await closed(speaker.socket);
   }
   for (const [key, problem] of await joinAll(state, interfaces)) {
     if (!before.has(key) && !failing.has(key)) state.options.failed(key, problem);
@@ -205,8 +205,8 @@ async function refresh(
   // The failure of a replaced socket was reported already, so its successor does not report it
   // again.
   for (const key of failing) {
-    const sender = state.speakers.get(key);
-    if (sender !== undefined) sender.isReported = true;
+    const speaker = state.speakers.get(key);
+    if (speaker !== undefined) speaker.isReported = true;
   }
 }
 
@@ -236,7 +236,7 @@ function keyOf({ name, address }: MulticastInterface): string {
 async function join(
   { options, listener }: SocketsState,
   { name, address }: MulticastInterface,
-): Promise<Sender> {
+): Promise<Speaker> {
   const { group, family, failed } = options;
   const socket = await boundSocket(family, { port: 0, isShared: false });
   socket.on('error', (error) => failed(name, error));
@@ -267,7 +267,7 @@ async function join(
  * Ends a membership of the receiving socket. A sending socket's membership ends with the socket. If
  * the interface no longer exists, neither does the membership.
  */
-function leave({ options, listener }: SocketsState, { address }: Sender): void {
+function leave({ options, listener }: SocketsState, { address }: Speaker): void {
   if (areMembershipsShared) return;
   try {
     listener.dropMembership(options.group, address);
@@ -277,25 +277,25 @@ function leave({ options, listener }: SocketsState, { address }: Sender): void {
 }
 
 function sendFrom(
-  sender: Sender,
+  speaker: Speaker,
   bytes: Uint8Array,
   { port, failed }: MulticastSocketOptions,
 ): void {
-  if (sender.unsentCount >= unsentMax) return;
-  sender.unsentCount += 1;
-  sender.socket.send(bytes, port, sender.destination, (error) => {
-    sender.unsentCount -= 1;
-    if (error !== null && !sender.isReported) failed(sender.name, error);
-    sender.isFailing = error !== null;
-    sender.isReported = sender.isFailing;
-    if (sender.unsentCount === 0) sender.onDrained?.();
+  if (speaker.unsentCount >= unsentMax) return;
+  speaker.unsentCount += 1;
+  speaker.socket.send(bytes, port, speaker.destination, (error) => {
+    speaker.unsentCount -= 1;
+    if (error !== null && !speaker.isReported) failed(speaker.name, error);
+    speaker.isFailing = error !== null;
+    speaker.isReported = speaker.isFailing;
+    if (speaker.unsentCount === 0) speaker.onDrained?.();
   });
 }
 
-function drained(sender: Sender): Promise<void> {
-  if (sender.unsentCount === 0) return Promise.resolve();
+function drained(speaker: Speaker): Promise<void> {
+  if (speaker.unsentCount === 0) return Promise.resolve();
   return new Promise((resolve) => {
-    sender.onDrained = resolve;
+    speaker.onDrained = resolve;
   });
 }
 
