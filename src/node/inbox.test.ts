@@ -6,7 +6,7 @@ import { elect, ledCluster, stateOf } from '../../test/support/core-cluster.ts';
 import { connect, layersOf } from '../../test/support/layers.ts';
 import type { Frame } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
-import { takePart } from './control/gossip/admissions.ts';
+import { startParticipating } from './control/gossip/admissions.ts';
 import { noteReachable, receiveFrame } from './inbox.ts';
 import { stopPartition } from './replica/failure.ts';
 import { partitionOf } from './replica/replicas.ts';
@@ -76,6 +76,6 @@ test('a lost connection is reported to the cores of all partitions at once, and 
 test('a node that closes before its cluster has formed goes on closing when the last acceptance arrives', async () => {
   const { host } = await layersOf();
   enterState(host.node, 'closing');
-  takePart(host.control);
+  startParticipating(host.control);
   assert.equal(host.node.state, 'closing');
 });

@@ -30,7 +30,7 @@ import {
   requireVersion,
   routeAt,
   routeOf,
-  sendGathered,
+  flushPendingWrites,
   serviceHandle,
   ticketMethods,
   timeMethods,
@@ -41,7 +41,7 @@ import {
   writeOnce,
 } from './api/index.ts';
 import {
-  awaitPlaced,
+  awaitMachinePartitions,
   balanceMethods,
   hasLeft,
   partitionMethods,
@@ -152,7 +152,7 @@ export function nodeOf(layers: Layers): KommanderNode {
         if (partitionId === 0) warnOfSystemWrite(layers);
         checkRoom(layers.replicas, partition, write);
         if (write.once === undefined) {
-          sendGathered(layers.api, partitionId);
+          flushPendingWrites(layers.api, partitionId);
           return writeHere(
             layers.replicas,
             partition,
@@ -172,7 +172,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     checkpoint: (partitionId, options) =>
       waitOnReplica<CommitResult>(layers, partitionId, options, (partition, wait, checked) => {
         warnOfCheckpointOptions(layers, checked);
-        sendGathered(layers.api, partitionId);
+        flushPendingWrites(layers.api, partitionId);
         submitProposal(
           layers.replicas,
           partition,
@@ -305,7 +305,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       map: () => layers.cluster.map,
       machineOf,
       routeAt: (hash) => routeAt(layers.api, hash),
-      awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
+      awaitPlaced: (name, options) => awaitMachinePartitions(layers.control, name, options),
     }),
   };
   return node;

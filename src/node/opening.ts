@@ -5,13 +5,13 @@
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
-import { beginContinuous, followProviders, loadBackup } from './api/index.ts';
+import { beginContinuous, syncTelemetryProviders, loadBackup } from './api/index.ts';
 import { buildLayers, randomOf } from './build-layers.ts';
 import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { checkOwnStores, closeStores, noteLogIds } from './own-stores.ts';
+import { checkMachineStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
@@ -87,7 +87,7 @@ export async function openLayers(
     for (const damage of damages) stopReplica(layers.replicas, ...damage);
     await checkBuilds(layers.replicas);
     await startUnlessFull(layers.replicas, () => restoreMachines(layers));
-    checkOwnStores(layers);
+    checkMachineStores(layers);
     measureMemory(layers.replicas, true);
     opened.add(options.transport);
     const calls = nodeCalls(layers, publicNodeOf(layers));
@@ -96,7 +96,7 @@ export async function openLayers(
     if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')
       enterState(layers.node, 'running');
     startTimer(layers);
-    followProviders(layers.api);
+    syncTelemetryProviders(layers.api);
     if (presence.newcomer === undefined) checkJoinOption(layers.control);
     else reportJoined(layers);
     return layers;

@@ -11,7 +11,7 @@ import { partitionOf } from './replica/index.ts';
 import { recoveredFrom, replacedNonces, storedIndex } from './shared/index.ts';
 
 /** @throws APPLY_FAILED */
-export function checkOwnStores(layers: Layers): void {
+export function checkMachineStores(layers: Layers): void {
   if (layers.cluster.genesis.origin === undefined) return;
   // A node that has lost its log since the restore may keep its stores, because the cluster has
   // their entries.
@@ -59,7 +59,7 @@ export function noteLogIds(layers: Layers): void {
  * Whether the stores of services end with the node, so that checkpoints must take snapshots.
  * @throws INVALID_OPTION
  */
-export function isTemporary({ directory, isLogDurable, isRealTime }: StoreHome): boolean {
+export function areStoresTemporary({ directory, isLogDurable, isRealTime }: StoreHome): boolean {
   if (directory !== undefined) return false;
   if (!isLogDurable || !isRealTime) return true;
   throw invalidOption(

@@ -4,7 +4,7 @@ import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { machineField, partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { backupStatus } from './api/index.ts';
-import { partsOf, shownMember } from './control/index.ts';
+import { partitionRolesOf, shownMember } from './control/index.ts';
 import type { Layers } from './layers.ts';
 import { isConnected, otherDirectoryOf } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
@@ -56,7 +56,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
         member.nodeId === nodeId
           ? layers.node.state === 'refused'
           : otherDirectoryOf(layers.peers, member.nodeId) !== undefined,
-      ...partsOf(layers.control, member.nodeId, partitionsWithMembers),
+      ...partitionRolesOf(layers.control, member.nodeId, partitionsWithMembers),
     })),
     partitions: partitions.map((partition) => partitionStatus(layers, partition)),
     partitionCount,

@@ -7,7 +7,7 @@ import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { idempotentWriteOptions } from '../../src/http/idempotency.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
-import { drawnForRepetition } from '../../src/node/api/routing/drawn-keys.ts';
+import { drawKeyForRetries } from '../../src/node/api/routing/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/routing/machine-keys.ts';
 import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
 import type { Schema } from '../../src/services/commands/schema.ts';
@@ -255,7 +255,7 @@ test('the draws for a receipt in a very narrow range end at their bound', async 
   ];
   const keys = { hashOf: Number, ranges: () => ranges } as unknown as MachineKeys;
   let drawCount = 0;
-  const drawing = drawnForRepetition(
+  const drawing = drawKeyForRetries(
     keys,
     { idempotencyKey: '0', first: { input: null, key: '1' } },
     async () => ({ input: null, key: String(1 + ++drawCount) }),

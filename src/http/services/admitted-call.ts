@@ -5,8 +5,8 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
 import { unpackInput } from '../../client/protocol/values.ts';
 import { writeParsed } from '../../node/api/routing/commands.ts';
-import { read } from '../../node/api/routing/queries.ts';
-import { valid } from '../../node/api/routing/service-access.ts';
+import { askQuery } from '../../node/api/routing/queries.ts';
+import { orInvalidInput } from '../../node/api/routing/service-access.ts';
 import type { WorkOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import { Failure } from '../../services/commands/outcome.ts';
@@ -16,7 +16,7 @@ import { type AuthorizedCall, checkAuthorized } from './access.ts';
 
 /** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT */
 export function decodeInput(text: string): unknown {
-  return valid(unpackInput, text);
+  return orInvalidInput(unpackInput, text);
 }
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
@@ -53,7 +53,7 @@ export function countOutcome(
 /**
  * @param isRepeated whether the client retries the call after this error; only the retry is then
  * counted
- * @throws REQUEST_REFUSED, and as `read`
+ * @throws REQUEST_REFUSED, and as `askQuery`
  */
 export async function runQuery(
   { method, given, input }: AuthorizedCall,
@@ -63,7 +63,7 @@ export async function runQuery(
   const { counter, operation } = method;
   const startMs = counter.begin();
   try {
-    const answer = await read(method, given, options, { value: input });
+    const answer = await askQuery(method, given, options, { value: input });
     counter.end(startMs);
     return answer;
   } catch (error) {

@@ -24,7 +24,7 @@ export { awaitEntry, feedOf } from './feed/feed.ts';
 export { awaitMessages } from './messages/delivery-wait.ts';
 export { relayMessages, tickRelays } from './messages/relay.ts';
 export { metricsOf } from './metrics/current-values.ts';
-export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
+export { syncTelemetryProviders, detachTelemetryProviders } from './metrics/open-telemetry.ts';
 export { tickReadiness } from './readiness/catch-up-triggers.ts';
 export { isServing, unreadyReasons } from './readiness/verdict.ts';
 export { directOf } from './routing/direct.ts';
@@ -35,9 +35,9 @@ export { query, routeAt, routeOf } from './routing/route.ts';
 export { serviceHandle } from './routing/service-handles.ts';
 export type { Owner } from './routing/typed-handles.ts';
 export {
-  expireGrouped,
-  sendAllGathered,
-  sendGathered,
+  expireGroupedWrites,
+  flushAllPendingWrites,
+  flushPendingWrites,
   writeOnce,
 } from './sessions/pending-writes.ts';
 export { ticketMethods } from './sessions/tickets.ts';

@@ -86,7 +86,7 @@ export async function pause(
   const { control, limits } = operation;
   const { tickMs, electionMs } = control.settings;
   await pauseFor(control, limits, Math.max(tickMs, electionMs / 10));
-  if (isOver(operation)) throw timedOut(operation, partition, reason);
+  if (isPastDeadline(operation)) throw timedOut(operation, partition, reason);
   checkRunning(control);
 }
 
@@ -103,7 +103,7 @@ export function checkRunning(control: Control): void {
   );
 }
 
-export function isOver({ control, limits }: Operation): boolean {
+export function isPastDeadline({ control, limits }: Operation): boolean {
   return nowMs(control) >= limits.deadlineMs;
 }
 

@@ -3,7 +3,7 @@
 import { decode, encode } from '../../base/codec.ts';
 import { type ErrorCode, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
-import { unavailable, unknownCallReason } from './calls.ts';
+import { peerUnavailableError, unknownCallReason } from './calls.ts';
 import type { Peers } from './context.ts';
 
 /** Errors that are not passed on, because the caller would think that its own node has stopped. */
@@ -28,7 +28,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   const key = `${from} ${item.requestId}`;
   const topic = peers.answers.get(item.topic);
   try {
-    if (topic === undefined) throw unavailable(nodeId, unknownCallReason, false);
+    if (topic === undefined) throw peerUnavailableError(nodeId, unknownCallReason, false);
     const request = decode(topic.request, item.bytes);
     const stop = topic.isLong && new AbortController();
     if (stop) peers.longAnswers.set(key, stop);
@@ -69,9 +69,9 @@ function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
 }
 
 function forCaller(nodeId: NodeId, error: unknown): KommanderError {
-  if (!isKommanderError(error)) return unavailable(nodeId, 'it met an error, see its log', true);
+  if (!isKommanderError(error)) return peerUnavailableError(nodeId, 'it met an error, see its log', true);
   if (error.code === 'ABORTED')
-    return unavailable(nodeId, 'its work was ended', error.mayHaveCommitted);
+    return peerUnavailableError(nodeId, 'its work was ended', error.mayHaveCommitted);
   if (!localStopErrors.has(error.code)) return error;
-  return unavailable(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
+  return peerUnavailableError(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
 }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type ErrorCode, UntypedKommanderError } from '../../base/errors.ts';
 import type { Peers } from './context.ts';
-import { poll, type RetryPolicy, retry, whenMisrouted } from './retry.ts';
+import { poll, type RetryPolicy, retry, retryWhenMisrouted } from './retry.ts';
 
 const limits = { deadlineMs: 100, signal: undefined };
 const always: RetryPolicy = { isIdempotent: true, mayRetry: () => true };
@@ -31,7 +31,7 @@ function fail(code: ErrorCode, mayHaveCommitted: boolean): Promise<never> {
 
 test('an attempt that may have taken effect is the last one, whatever its code', async () => {
   let count = 0;
-  const done = retry(runningPeers(), limits, whenMisrouted, () =>
+  const done = retry(runningPeers(), limits, retryWhenMisrouted, () =>
     fail('PEER_UNAVAILABLE', ++count === 3),
   );
   await assert.rejects(done, { code: 'PEER_UNAVAILABLE', mayHaveCommitted: true });
@@ -58,7 +58,7 @@ test('an abort in a pause says whether an attempt may have taken effect', async 
 test('a caller that finds no room to pause gets its error at once', async () => {
   const peers = runningPeers(0);
   await assert.rejects(
-    retry(peers, limits, whenMisrouted, () => fail('NO_LEADER', false)),
+    retry(peers, limits, retryWhenMisrouted, () => fail('NO_LEADER', false)),
     { code: 'NO_LEADER', mayHaveCommitted: false },
   );
   assert.equal(peers.settings.clock.monotonicMs(), 0);

@@ -37,7 +37,7 @@ export function retryOn(...codes: readonly ErrorCode[]): RetryPolicy {
 }
 
 /** For a request that another attempt may bring to the right node or the right partition. */
-export const whenMisrouted: RetryPolicy = retryOn(
+export const retryWhenMisrouted: RetryPolicy = retryOn(
   'PARTITION_MOVED',
   'NO_REPLICA',
   'NO_LEADER',
@@ -48,7 +48,7 @@ export const whenMisrouted: RetryPolicy = retryOn(
 );
 
 /** For a request that must stay on its node, but may follow its keys to another partition. */
-export const whenMoved: RetryPolicy = retryOn('PARTITION_MOVED');
+export const retryWhenMoved: RetryPolicy = retryOn('PARTITION_MOVED');
 
 /**
  * Repeats `attempt` until it succeeds, the policy refuses, or the deadline has passed. At most

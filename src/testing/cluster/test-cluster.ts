@@ -4,7 +4,7 @@
 import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
 import { settingsOf } from '../../base/option-table.ts';
 import { isRelaying } from '../../node/api/messages/relay.ts';
-import { dueNames } from '../../node/control/index.ts';
+import { machinesAwaitingPartitions } from '../../node/control/index.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
@@ -290,5 +290,5 @@ function awaitsPartitions({ running, isIsolated }: NodeSlot): boolean {
   const { control } = running.host;
   const { obstacle } = control.partitionWork.naming;
   if (obstacle?.retryable === false || obstacle?.code === 'UPGRADE_NEEDED') return false;
-  return dueNames(control).length > 0;
+  return machinesAwaitingPartitions(control).length > 0;
 }

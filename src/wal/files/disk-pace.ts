@@ -75,7 +75,7 @@ export function noteShortSync(pace: DiskPace, tookMs: number): void {
 }
 
 /** Whether this turn of the event loop may be blocked by another read. */
-export function hasTime({ turnMs = 0 }: DiskPace): boolean {
+export function mayStillBlock({ turnMs = 0 }: DiskPace): boolean {
   return turnMs < turnMsMax;
 }
 

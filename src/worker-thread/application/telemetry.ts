@@ -1,7 +1,7 @@
 // OpenTelemetry stays in the application's thread, where its providers and the caller's context
 // are. So do the handles of services, whose meters the node's thread gets at every tick.
 
-import { followProvidersWith, leaveProviders } from '../../node/api/metrics/open-telemetry.ts';
+import { syncTelemetryProvidersWith, detachTelemetryProviders } from '../../node/api/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';
@@ -36,7 +36,7 @@ export function openTelemetry(settings: NodeSettings, thread: Thread, view: View
     const { instruments } = telemetry;
     observed.node.tickCount += 1;
     sendMeters();
-    followProvidersWith(observed, () => view.get('metrics'));
+    syncTelemetryProvidersWith(observed, () => view.get('metrics'));
     if (telemetry.instruments !== instruments)
       thread.channel.tell('wantDurations', telemetry.instruments !== undefined);
     timer = settings.clock.setTimer(settings.tickMs, tick);
@@ -48,7 +48,7 @@ export function openTelemetry(settings: NodeSettings, thread: Thread, view: View
     sendMeters,
     close() {
       timer.cancel();
-      leaveProviders(observed);
+      detachTelemetryProviders(observed);
     },
   };
 }

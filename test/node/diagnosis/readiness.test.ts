@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { foundMsMax } from '../../../src/node/api/readiness/catch-up-triggers.ts';
+import { peerContactWaitMsMax } from '../../../src/node/api/readiness/catch-up-triggers.ts';
 import {
   isServing,
   readinessReasonsMax,
@@ -266,10 +266,10 @@ test('a restarted node waits for a member that does not reach it, but only for a
   await cluster.crash('c');
   cluster.network.setLink('b', 'c', 'drop');
   await cluster.open('c');
-  await cluster.run(foundMsMax / 2);
+  await cluster.run(peerContactWaitMsMax / 2);
   assert.deepEqual(await cluster.reasons('c'), ['a member has not found this node yet']);
   assert.equal(cluster.isServing('c'), false);
-  await cluster.run(foundMsMax / 2 + 5_000);
+  await cluster.run(peerContactWaitMsMax / 2 + 5_000);
   await cluster.assertReady('c');
 });
 

@@ -2,7 +2,7 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { ask } from '../../../node/api/routing/encoded-queries.ts';
+import { sendEncodedQuery } from '../../../node/api/routing/encoded-queries.ts';
 import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
 import { accessOf } from '../../../node/api/routing/service-handles.ts';
 import type { ReadOptions } from '../../../node/shared/api/calls.ts';
@@ -33,7 +33,7 @@ export async function runOperatorQuery<Value>(
   options: ReadOptions,
 ): Promise<{ readonly version: number; readonly value: Value }> {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
-  const { partitionId, answer } = await ask(access, route, call, options).catch(
+  const { partitionId, answer } = await sendEncodedQuery(access, route, call, options).catch(
     rethrowWithReasonOnly,
   );
   if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };

@@ -15,12 +15,12 @@ import { virtualClock } from '../../../testing/virtual-clock.ts';
 import { takeCut } from './cut.ts';
 import type { BackupWork } from './local-copies.ts';
 import { silenceTopic } from './paused.ts';
-import { type Lead, positionsTopic } from './positions.ts';
+import { type LeaderPosition, positionsTopic } from './positions.ts';
 
 const voters = [1, 2, 3];
 
 /** What replica 1 says as the leader, and the terms that the replicas from 1 on name. */
-interface Leading extends Partial<Lead> {
+interface Leading extends Partial<LeaderPosition> {
   readonly terms?: readonly number[];
 }
 

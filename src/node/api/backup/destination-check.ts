@@ -29,7 +29,7 @@ const trustMs = 2 * pausesMs.agreed;
  * @param reportedSequence the number of the newest record, from a shipper whose release makes no
  *   marks
  */
-export function reviewWatch(api: Api, continuous: Continuous, reportedSequence?: number): void {
+export function checkDestinationIfDue(api: Api, continuous: Continuous, reportedSequence?: number): void {
   const { watch, remembered } = continuous;
   const [mark] = remembered.summary.marks;
   const expected = reportedSequence ?? mark;
@@ -57,7 +57,7 @@ async function checkDestination(
     if (typeof expected !== 'number') await code.checkMark(objects, expected, watch.seen);
     const mark =
       typeof expected === 'number' ? await adoptLegacyRecord(api, continuous, objects, expected) : expected;
-    noteAgreed(watch, mark, startMs);
+    noteDestinationVerified(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
     if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
@@ -96,7 +96,7 @@ async function adoptLegacyRecord(
 }
 
 /** Notes that the destination had the record of this mark at a time of the monotonic clock. */
-export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number): void {
+export function noteDestinationVerified(watch: Watch, mark: Mark | undefined, timeMs: number): void {
   watch.seen = mark;
   watch.agreedMs = Math.max(watch.agreedMs ?? -Infinity, timeMs);
   watch.failure = undefined;
@@ -108,7 +108,7 @@ export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number)
  * The time up to which this node believes the shipper, on the monotonic clock; undefined if it has
  * no reason to think that its destination has any cut.
  */
-export function believedUntilMs(api: Api, watch: Watch): number | undefined {
+export function shipperTrustedUntilMs(api: Api, watch: Watch): number | undefined {
   const { agreedMs, failure } = watch;
   if (agreedMs === undefined) return undefined;
   return failure === undefined && nowMs(api) - agreedMs < trustMs ? Infinity : agreedMs;

@@ -6,7 +6,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { nowMs, retryingMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
-import { type BackupWork, isOutdated, notCopied, stepLimits } from './local-copies.ts';
+import { type BackupWork, isPartitionGoneError, notCopiedError, backupCallLimits } from './local-copies.ts';
 
 /** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
 export async function* entriesIn(
@@ -21,7 +21,7 @@ export async function* entriesIn(
   const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
     const page = await appliedPage(work, cursor).catch((error: unknown) => {
-      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isOutdated(error)) throw error;
+      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error)) throw error;
     });
     if (page === undefined) return;
     const wanted = page.slice(0, throughIndex + 1 - cursor.nextIndex);
@@ -31,7 +31,7 @@ export async function* entriesIn(
 }
 
 async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly Entry[]> {
-  const { deadlineMs } = stepLimits(work);
+  const { deadlineMs } = backupCallLimits(work);
   do {
     const page = await nextPage(work.api, cursor).catch((error: unknown) => {
       if (isKommanderError(error, 'NO_LEADER')) return [];
@@ -39,5 +39,5 @@ async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly E
     });
     if (page.length > 0) return page;
   } while (nowMs(work.api) < deadlineMs);
-  throw notCopied(cursor.partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
+  throw notCopiedError(cursor.partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
 }

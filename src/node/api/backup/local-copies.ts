@@ -68,7 +68,7 @@ export interface WantedCopy extends VersionedRange {
 export type CopyPosition = Pick<WantedCopy, 'partitionId' | 'index'>;
 
 /** The limits of one read or call. */
-export function stepLimits({ api, signal }: BackupWork): WaitLimits {
+export function backupCallLimits({ api, signal }: BackupWork): WaitLimits {
   return { ...limitsOf(api, {}), signal };
 }
 
@@ -76,7 +76,7 @@ export function stepLimits({ api, signal }: BackupWork): WaitLimits {
  * Waits until this node's replica has applied everything acknowledged so far.
  * @throws PARTITION_BUSY the replica may have diverged (`isInDoubt`); and as a read
  */
-export async function catchUpHere(
+export async function catchUpLocally(
   work: BackupWork,
   { partitionId, rangeVersion }: VersionedRange,
 ): Promise<ReadResult> {
@@ -86,7 +86,7 @@ export async function catchUpHere(
   // A sleeping partition is read locally, because a linearizable read could wake it.
   const isAsleep = work.isForCut === true && partition.quiet.sleep !== undefined;
   const consistency = isAsleep ? 'local' : 'linearizable';
-  const read = { ...stepLimits(work), consistency, mayForward: true } as const;
+  const read = { ...backupCallLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(api.replicas, partition, read, rangeVersion);
   if (partition.outcomes !== undefined)
     await checkNotDiverged(api.replicas, partition, [api.settings.nodeId]);
@@ -100,7 +100,7 @@ export function isCopiedAsLog({ machine }: Partition): boolean {
 /**
  * @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica no longer has the requested range or index
  */
-export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
+export async function holdLocalCopy(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
   const partition = partitionOf(work.api.replicas, wanted.partitionId);
   if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
   if (wanted.holdsLog !== true) return holdState(work, partition, wanted);
@@ -186,7 +186,7 @@ function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): L
  * The version of a service's state at an applied index; 0 if it has none.
  * @throws PARTITION_MOVED the replica may have had another version there than it has now
  */
-export async function versionHere(api: Api, { partitionId, index }: CopyPosition): Promise<number> {
+export async function localServiceVersion(api: Api, { partitionId, index }: CopyPosition): Promise<number> {
   const partition = partitionOf(api.replicas, partitionId);
   // The machine itself is asked, because `versioning` lags behind a machine in another thread. Such
   // a machine rejects the call if it is not a service.
@@ -230,7 +230,7 @@ async function holdEntries(
   const { id: partitionId, raft, applying } = partition;
   // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
   // machine.
-  while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
+  while (applying.lastApplied < raft.log.compactedIndex) await catchUpLocally(work, wanted);
   checkCanCopy(api, partition, wanted);
   const { lastApplied: index } = applying;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
@@ -241,7 +241,7 @@ async function holdEntries(
     async *pieces(start) {
       for (let end = start; baseIndex + end < index; ) {
         if (!api.replicas.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
-          throw notCopied(partitionId, 'its log was removed or replaced meanwhile');
+          throw notCopiedError(partitionId, 'its log was removed or replaced meanwhile');
         const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };
         const entries = await api.replicas.wal.read({ ...range, bytesMax: pieceBytesMax });
         end += entries.length;
@@ -257,11 +257,11 @@ async function holdEntries(
   };
 }
 
-export function isOutdated(error: unknown): boolean {
+export function isPartitionGoneError(error: unknown): boolean {
   return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
 }
 
-export function notCopied(partitionId: PartitionId, reason: string): KommanderError {
+export function notCopiedError(partitionId: PartitionId, reason: string): KommanderError {
   return new KommanderError(
     `the backup could not copy partition ${partitionId}: ${reason}; make the backup again`,
     {

@@ -23,7 +23,7 @@ import { holdLogAfter } from './local-copies.ts';
 const samplesMax = 64;
 
 /** Holds the whole log of every partition that has no hold yet. */
-export function holdAll(api: Api, continuous: Continuous): void {
+export function retainAllLogs(api: Api, continuous: Continuous): void {
   for (const partition of api.replicas.partitions.values()) {
     const { id, raft, ranging } = partition;
     if (id === 0 || continuous.holds.has(partition) || ranging.applied.isEmptied) continue;
@@ -37,13 +37,13 @@ export function holdAll(api: Api, continuous: Continuous): void {
   }
 }
 
-export function reviewHolds(api: Api, continuous: Continuous): void {
+export function reviewLogRetention(api: Api, continuous: Continuous): void {
   const { holds, logs, settings } = continuous;
   const shippedIndexes = new Map(
     logs?.needless.map(({ partitionId, index }) => [partitionId, index]),
   );
   const heldSizes: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
-  holdAll(api, continuous);
+  retainAllLogs(api, continuous);
   for (const [partition, hold] of holds) {
     const { id } = partition;
     const index = shippedIndexes.get(id);

@@ -9,7 +9,7 @@ import type { KeptCut } from '../../../backup/memory.ts';
 import { timestampAt, timestampWallMs } from '../../../time/timestamp.ts';
 import { type Continuous, noSummary } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
-import { keepCut, memoryLimits, mergeMemory, noteSummary } from './memory.ts';
+import { rememberCut, memoryLimits, mergeMemory, noteSummary } from './memory.ts';
 import { cutsPerPage, decodeRemembered } from './memory-format.ts';
 
 const startMs = Date.UTC(2026, 0, 1);
@@ -27,7 +27,7 @@ function newNode() {
       const map = { ...sampleLayout.map, version };
       const indexes = new Map([...map.entries.keys()].map((id) => [id, second]));
       const timestamp = timestampAt(startMs + 1_000 * ++second);
-      const cut = keepCut(api, continuous, { map, indexes, timestamp }, term);
+      const cut = rememberCut(api, continuous, { map, indexes, timestamp }, term);
       return count === 1 ? cut : this.take(count - 1, { term, version });
     },
     store: ({ stamp }: KeptCut, term = 1) =>

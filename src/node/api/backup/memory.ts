@@ -36,7 +36,7 @@ function nextStamp({ summary, cuts }: Remembered, term: Term): Stamp {
 }
 
 /** Remembers a cut that this node has just taken. */
-export function keepCut(api: Api, continuous: Continuous, cut: Cut, term: Term): KeptCut {
+export function rememberCut(api: Api, continuous: Continuous, cut: Cut, term: Term): KeptCut {
   const { remembered } = continuous;
   const { indexes, timestamp } = cut;
   const map = remembered.maps.find(({ version }) => version === cut.map.version) ?? cut.map;

@@ -16,10 +16,10 @@ import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { isAtVersion, isFenced, pauseAppending, resumeAppending } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
-import { type BackupWork, stepLimits } from './local-copies.ts';
+import { type BackupWork, backupCallLimits } from './local-copies.ts';
 
 /** What a leader that has committed an entry of its term says of its log. */
-export interface Lead extends VoterSets {
+export interface LeaderPosition extends VoterSets {
   readonly term: Term;
   readonly commitIndex: LogIndex;
   readonly lastIndex: LogIndex;
@@ -30,14 +30,14 @@ export interface Lead extends VoterSets {
   readonly version: number | undefined;
 }
 
-export type Leads = ReadonlyMap<PartitionId, Lead>;
+export type LeaderPositions = ReadonlyMap<PartitionId, LeaderPosition>;
 
 /** The report of a replica that knows a leader. Only the leader's own report has `lead`. */
 interface Position {
   readonly partitionId: PartitionId;
   readonly replicaId: ReplicaId;
   readonly term: Term;
-  readonly lead: Lead | undefined;
+  readonly lead: LeaderPosition | undefined;
 }
 
 /**
@@ -50,13 +50,13 @@ export function findLeads(
   work: BackupWork,
   ids: readonly PartitionId[],
   pauseMs: number,
-): Promise<Leads> {
+): Promise<LeaderPositions> {
   const { control, peers, settings } = work.api;
   // Not with the caller's signal: the call that ends a pause must be sent in any case.
-  const limits = roundTripLimits({ control, limits: stepLimits({ ...work, signal: undefined }) });
+  const limits = roundTripLimits({ control, limits: backupCallLimits({ ...work, signal: undefined }) });
   const positionsByPartition = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
-  const leads = new Map<PartitionId, Lead>();
-  const { promise, resolve, reject } = Promise.withResolvers<Leads>();
+  const leads = new Map<PartitionId, LeaderPosition>();
+  const { promise, resolve, reject } = Promise.withResolvers<LeaderPositions>();
   const addPositions = (positions: readonly Position[]): void => {
     for (const position of positions) {
       const known = positionsByPartition.get(position.partitionId);
@@ -80,7 +80,7 @@ export function findLeads(
   return promise;
 }
 
-function isConfirmed(lead: Lead, positions: readonly Position[]): boolean {
+function isConfirmed(lead: LeaderPosition, positions: readonly Position[]): boolean {
   const votes = new Map(positions.map(({ replicaId, term }) => [replicaId, term === lead.term]));
   return voteResult(lead, votes) === 'won';
 }
@@ -99,7 +99,7 @@ export const positionsTopic: Topic<number, readonly Position[], Api> = {
       replicaId: whole,
       term: whole,
       lead: optional(
-        record<Lead>({
+        record<LeaderPosition>({
           term: whole,
           commitIndex: whole,
           lastIndex: whole,
@@ -127,7 +127,7 @@ export const positionsTopic: Topic<number, readonly Position[], Api> = {
   },
 };
 
-function leadOf(api: Api, partition: Partition): Lead | undefined {
+function leadOf(api: Api, partition: Partition): LeaderPosition | undefined {
   const { raft } = partition;
   if (raft.role !== Role.leader || !hasCommittedInTerm(raft)) return undefined;
   const { commitIndex, lastIndex } = raft.log;

@@ -27,12 +27,12 @@ import type { Api } from '../state/context.ts';
 import {
   type BackupWork,
   type CopyPosition,
-  catchUpHere,
-  holdHere,
-  notCopied,
-  stepLimits,
+  catchUpLocally,
+  holdLocalCopy,
+  notCopiedError,
+  backupCallLimits,
   type VersionedRange,
-  versionHere,
+  localServiceVersion,
   type WantedCopy,
 } from './local-copies.ts';
 
@@ -54,16 +54,18 @@ interface HoldName {
 }
 
 /** Finds the leader. @throws NO_LEADER, PEER_UNAVAILABLE, and as a read */
-export function catchUpThere(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
+export function catchUpOnLeader(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
   const { api } = work;
-  const limits = roundTripLimits({ control: api.control, limits: stepLimits(work) });
+  const limits = roundTripLimits({ control: api.control, limits: backupCallLimits(work) });
   const call = { topic: work.isForCut ? locateTopic : catchUpTopic, request, limits };
   const partition = partitionOf(api.replicas, request.partitionId);
   return callLeader(api.replicas, partition, call).catch(throwWithoutEffect);
 }
 
-/** Waits for the copy as long as `peer` answers. @throws PEER_UNAVAILABLE, and as `holdHere` */
-export async function holdThere(
+/**
+ * Waits for the copy as long as `peer` answers. @throws PEER_UNAVAILABLE, and as `holdLocalCopy`
+ */
+export async function holdRemoteCopy(
   work: BackupWork,
   peer: NodeId,
   wanted: WantedCopy,
@@ -92,7 +94,7 @@ export async function holdThere(
   }
 }
 
-/** @throws PEER_UNAVAILABLE, and as `versionHere` */
+/** @throws PEER_UNAVAILABLE, and as `localServiceVersion` */
 export function versionOn(
   work: BackupWork,
   nodeId: NodeId,
@@ -132,7 +134,7 @@ function ask<Request, Response>(
   call: Omit<PeerCall<Request, Response>, 'limits'>,
 ): Promise<Response> {
   const { api } = work;
-  const limits = stepLimits(work);
+  const limits = backupCallLimits(work);
   const attempt = (): Promise<Response> =>
     callPeer(api.peers, peer, {
       ...call,
@@ -169,7 +171,7 @@ const locateTopic: typeof catchUpTopic = {
 async function catchUpAsLeader(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { replicas, settings } = work.api;
   ledPartition(replicas, range.partitionId);
-  return { ...(await catchUpHere(work, range)), nodeId: settings.nodeId };
+  return { ...(await catchUpLocally(work, range)), nodeId: settings.nodeId };
 }
 
 /** The response is undefined until the copy is held. */
@@ -207,7 +209,7 @@ const versionTopic: Topic<CopyPosition, number, Api> = {
   isReadOnly: true,
   request: record<CopyPosition>({ partitionId: whole, index: whole }),
   response: whole,
-  answer: versionHere,
+  answer: localServiceVersion,
 };
 
 /** The response is undefined after the last piece. */
@@ -261,7 +263,7 @@ async function beginHold(api: Api, peer: NodeId, request: HoldName & WantedCopy)
   };
   const { signal } = hold.ended;
   api.backups.peerHolds.set(`${partitionId} ${peer}`, hold);
-  [hold.outcome] = await Promise.allSettled([holdHere({ api, signal }, request)]);
+  [hold.outcome] = await Promise.allSettled([holdLocalCopy({ api, signal }, request)]);
   if (signal.aborted && hold.outcome.status === 'fulfilled') hold.outcome.value.free();
 }
 
@@ -286,7 +288,7 @@ function endHold({ backups: { peerHolds } }: Api, peer: NodeId, name: HoldName):
 }
 
 function notHeld({ settings }: Api, { partitionId }: HoldName): Error {
-  return notCopied(
+  return notCopiedError(
     partitionId,
     `"${settings.nodeId}" has dropped its copy, after a restart or a long silence`,
   );

@@ -119,7 +119,7 @@ function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): 
 }
 
 /** The advice on how to make a long log shorter. */
-export function logStep({ partitionId, log: { keptBy, keeper } }: ReplicaReport): string {
+export function longLogAdvice({ partitionId, log: { keptBy, keeper } }: ReplicaReport): string {
   switch (keptBy) {
     case 'hold':
       return 'Let that backup or reader finish, or end it. `kommander status --output json` lists all holds.';

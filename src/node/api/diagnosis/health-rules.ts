@@ -5,7 +5,7 @@ import { few } from '../../../base/wording.ts';
 import { type Health, healthLimits, type MachineFinding } from '../../../services/health.ts';
 import { type Finding, findingCauses } from '../../shared/index.ts';
 import type { ServiceReport } from './facts.ts';
-import { about } from './partition-rules.ts';
+import { partitionFields } from './partition-rules.ts';
 
 const { listMax } = healthLimits;
 
@@ -42,7 +42,7 @@ export function healthFindings(reports: readonly ServiceReport[]): Finding[] {
       ...finding,
       cause: findingCauses.find((each) => each === finding.cause) ?? 'service-unhealthy',
       ...(ids.length > 1 && { evidence: few(lines) }),
-      ...about(ids),
+      ...partitionFields(ids),
     }));
   });
 }

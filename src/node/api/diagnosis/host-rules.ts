@@ -3,7 +3,7 @@
 import { hostProblem } from '../../../cluster/hosts.ts';
 import type { Finding } from '../../shared/index.ts';
 import { bestReplica, type Facts } from './facts.ts';
-import { about } from './partition-rules.ts';
+import { partitionFields } from './partition-rules.ts';
 
 export function hostFindings({ machines, partitions }: Facts): Finding[] {
   const sites = machines?.map.sites ?? [];
@@ -18,7 +18,7 @@ export function hostFindings({ machines, partitions }: Facts): Finding[] {
       : {
           cause: 'host-shared',
           severity: 'warning',
-          ...about(partitionIds),
+          ...partitionFields(partitionIds),
           summary: 'voters of one partition share a host, so they would fail together',
           evidence: [problem],
           nextStep:

@@ -6,7 +6,7 @@ import { durationText, listed } from '../../../base/wording.ts';
 import type { Unmovable } from '../../../services/incidents.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Facts, IncidentReport } from './facts.ts';
-import { about } from './partition-rules.ts';
+import { partitionFields } from './partition-rules.ts';
 
 type Verdict = Pick<Finding, 'cause' | 'severity' | 'summary' | 'nextStep'>;
 
@@ -46,7 +46,7 @@ export function incidentFindings({ incidents = [] }: Facts): Finding[] {
     const { statement, plan, error } = worst;
     return {
       ...verdictOn(worst),
-      ...about([...new Set(reports.map(({ partitionId }) => partitionId))]),
+      ...partitionFields([...new Set(reports.map(({ partitionId }) => partitionId))]),
       evidence: [
         ...(error === undefined ? [] : [error]),
         countText(reports),

@@ -3,7 +3,7 @@
 
 import { listed } from '../../../base/wording.ts';
 import { machineField, type PartitionMap } from '../../../cluster/partition-map.ts';
-import { dueNames } from '../../control/index.ts';
+import { machinesAwaitingPartitions } from '../../control/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText, spaceOfName } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -14,7 +14,7 @@ export function machineFacts({
   cluster: { map },
   control,
 }: Api): Pick<Facts, 'machines'> {
-  const unplaced = dueNames(control).filter(
+  const unplaced = machinesAwaitingPartitions(control).filter(
     (name) => spaceOfName(settings, map, name) === undefined,
   );
   return { machines: { map, unplaced, obstacle: control.partitionWork.naming.obstacle?.message } };

@@ -22,7 +22,7 @@ import type { Api } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { collectFacts, ownFacts } from './member-facts.ts';
-import { findingsAbout, findingsOf, shortened, wholeFindingsOf } from './rules.ts';
+import { findingsAbout, findingsOf, withPartitionIdsCapped, uncappedFindingsOf } from './rules.ts';
 import { serviceRows } from './service-rows.ts';
 import { versionsById } from './version-rules.ts';
 
@@ -61,13 +61,13 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
       const versions = versionsById(facts);
       // A refused node has only the map with which the cluster was formed.
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
-      const findings = wholeFindingsOf(facts);
+      const findings = uncappedFindingsOf(facts);
       const findingIndexesOf = findingIndexesById(findings);
       const rows = serviceRows(facts);
       return {
         nodeId,
         clusterId: clusterIdOf(api.cluster.genesis),
-        findings: findings.map(shortened),
+        findings: findings.map(withPartitionIdsCapped),
         nodes: nodeRows(api, facts),
         partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),

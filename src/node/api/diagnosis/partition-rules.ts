@@ -5,7 +5,7 @@ import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, FindingCause, ReplicaReport } from '../../shared/index.ts';
-import { logAnswer, logStep, missingVoters } from './answers.ts';
+import { logAnswer, longLogAdvice, missingVoters } from './answers.ts';
 import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
 
 const examplesMax = 3;
@@ -84,7 +84,7 @@ function findingOf(symptoms: readonly Symptom[]): Finding | [] {
     evidence: [...examples].map(([line, alike]) =>
       ids.length === 1 ? line : `${lead} ${listed(alike.map((each) => each.partitionId))}: ${line}`,
     ),
-    ...about(ids),
+    ...partitionFields(ids),
   };
 }
 
@@ -296,12 +296,12 @@ function longLogSymptoms(replicas: readonly ReplicaReport[]): Symptom[] {
       partitionId,
       summary: `the log is not being compacted (${log.keptBy}) in`,
       evidence: () => logAnswer(replica),
-      nextStep: logStep(replica),
+      nextStep: longLogAdvice(replica),
     },
   ];
 }
 
-export function about(
+export function partitionFields(
   ids: readonly PartitionId[],
 ): Pick<Finding, 'partitionIds' | 'partitionCount'> {
   return { partitionIds: ids, partitionCount: ids.length };

@@ -25,17 +25,17 @@ import { versionFindings } from './version-rules.ts';
 export const partitionIdsMax = 100;
 
 export function findingsOf(facts: Facts): Finding[] {
-  return wholeFindingsOf(facts).map(shortened);
+  return uncappedFindingsOf(facts).map(withPartitionIdsCapped);
 }
 
 /** A finding as callers get it, with at most `partitionIdsMax` partitions. */
-export function shortened(finding: Finding): Finding {
+export function withPartitionIdsCapped(finding: Finding): Finding {
   const partitionIds = finding.partitionIds?.slice(0, partitionIdsMax);
   return partitionIds === undefined ? finding : { ...finding, partitionIds };
 }
 
 /** The findings with all their partitions. */
-export function wholeFindingsOf(facts: Facts): Finding[] {
+export function uncappedFindingsOf(facts: Facts): Finding[] {
   const { own, reports } = facts;
   const failure = failureFinding(own);
   // A node that is refused or has failed hears nothing of the cluster, so everything else that it

@@ -2,7 +2,7 @@
 
 import type { MachineVersions, ServiceOverview } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
-import { consumersIn, delayMsOf, latestReports, stageOf } from './service-rules.ts';
+import { consumersIn, delayMsOf, latestReports, consumerTroubleOf } from './service-rules.ts';
 
 const worstFirst = ['overtaken', 'blocking', 'stuck'] as const;
 
@@ -43,7 +43,7 @@ export function serviceRows({
           fullness: largest(parts, ({ fullness }) => fullness),
           failedCount: sum(parts, ({ failedCount }) => failedCount),
           trouble: worstFirst.find((stage) =>
-            parts.some((part) => stageOf(part, wallMs) === stage),
+            parts.some((part) => consumerTroubleOf(part, wallMs) === stage),
           ),
         })),
       };

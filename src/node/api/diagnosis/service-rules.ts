@@ -9,7 +9,7 @@ import type { Backlog } from '../../../services/service/backlogs.ts';
 import { type Finding, messageText } from '../../shared/index.ts';
 import type { Facts, ServiceReport } from './facts.ts';
 import { healthFindings } from './health-rules.ts';
-import { about, partitionsText } from './partition-rules.ts';
+import { partitionFields, partitionsText } from './partition-rules.ts';
 
 /** A consumer lags, makes the partition refuse commands, or has lost unread events. */
 type Stage = 'stuck' | 'blocking' | 'overtaken';
@@ -21,7 +21,7 @@ export interface ConsumerFacts {
   readonly parts: readonly (Backlog & { readonly partitionId: PartitionId })[];
 }
 
-export function stageOf(backlog: Backlog, wallMs: number): Stage | undefined {
+export function consumerTroubleOf(backlog: Backlog, wallMs: number): Stage | undefined {
   if (backlog.isOvertaken) return 'overtaken';
   if (backlog.isBlocking) return 'blocking';
   const isOld = delayMsOf(backlog, wallMs) >= thresholds.consumerDelayMs;
@@ -88,7 +88,7 @@ const stages: Readonly<
 };
 
 function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): Finding[] {
-  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(
+  return [...Map.groupBy(parts, (part) => consumerTroubleOf(part, wallMs))].flatMap(
     ([stage, affectedParts]) => {
       if (stage === undefined) return [];
       const { problem, ...finding } = stages[stage];
@@ -99,7 +99,7 @@ function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): F
       );
       return {
         ...finding,
-        ...about(affectedParts.map(({ partitionId }) => partitionId)),
+        ...partitionFields(affectedParts.map(({ partitionId }) => partitionId)),
         summary: `the consumer "${name}" of ${machine} ${problem}`,
         evidence: few(lines),
       };
@@ -114,7 +114,7 @@ function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
     {
       cause: 'events-failed',
       severity: 'warning',
-      ...about(affectedParts.map(({ partitionId }) => partitionId)),
+      ...partitionFields(affectedParts.map(({ partitionId }) => partitionId)),
       summary: `the consumer "${name}" of ${machine} has events that have failed permanently`,
       evidence: few(
         affectedParts.map((part) => `${part.failedCount} in partition ${part.partitionId}`),
@@ -141,7 +141,7 @@ function timerFindings(reports: readonly ServiceReport[], wallMs: number): Findi
     {
       cause: 'timer-failed',
       severity: 'warning',
-      ...about([...recent.keys()]),
+      ...partitionFields([...recent.keys()]),
       summary: `the command of a timer has thrown in ${partitionsText([...recent.keys()])}; that timer does not fire again`,
       evidence: few(lines),
       nextStep:

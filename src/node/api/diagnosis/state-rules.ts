@@ -11,7 +11,7 @@ import type {
   Verdict,
 } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
-import { about, partitionsText } from './partition-rules.ts';
+import { partitionFields, partitionsText } from './partition-rules.ts';
 
 /**
  * This many differences get a finding each, and all others share one: a single mistake in a state
@@ -86,7 +86,7 @@ function differenceFindings({ reports, partitions, stores }: Facts): Finding[] {
   return findings.concat({
     cause: 'replicas-differ',
     severity: 'critical',
-    ...about(others),
+    ...partitionFields(others),
     summary: `the replicas of ${partitionsText(others)} hold different states too`,
     evidence: ['their last comparisons found different digests'],
     nextStep: 'Run `kommander verify` for the details of each.',
@@ -112,7 +112,7 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
     cause: 'replicas-differ',
     severity: 'critical',
     ...(suspect !== undefined && { nodeId: suspect }),
-    ...about([partitionId]),
+    ...partitionFields([partitionId]),
     summary: `the replicas of partition ${partitionId} hold different states: ${sides}`,
     evidence: [
       `at index ${index} they had ${groups.length} different states; ${agreedIndex === undefined ? 'no comparison since their nodes started found them equal' : `they last agreed at index ${agreedIndex}`}`,
@@ -151,7 +151,7 @@ function bugFindings({ reports }: Facts): Finding[] {
     {
       cause: 'apply-bug',
       severity: 'warning',
-      ...about(ids),
+      ...partitionFields(ids),
       summary: `a command threw an error in ${partitionsText(ids)}; what it changed in memory until then stays`,
       evidence: few(lines),
       nextStep:
@@ -168,7 +168,7 @@ function digestFindings({ reports }: Facts): Finding[] {
     {
       cause: 'digest-failed',
       severity: 'warning',
-      ...about(ids),
+      ...partitionFields(ids),
       summary: `the state of ${partitionsText(ids)} cannot be compared, and perhaps not stored`,
       evidence: few(failures.map((each) => `in partition ${each.partitionId}: ${each.message}`)),
       nextStep:

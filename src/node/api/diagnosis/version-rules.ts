@@ -3,7 +3,7 @@
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, MachineVersions, VersionObstacle } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
-import { about } from './partition-rules.ts';
+import { partitionFields } from './partition-rules.ts';
 
 /** These obstacles end by themselves in a deployment, or are the operator's choice. */
 const expectedObstacles: ReadonlySet<VersionObstacle['reason']> = new Set([
@@ -28,7 +28,7 @@ function refusedFindings({ machine, nodes, versions }: MachineVersions): Finding
       cause: 'build-refused',
       severity: 'critical',
       nodeId,
-      ...about(versions.flatMap(({ partitionIds }) => partitionIds)),
+      ...partitionFields(versions.flatMap(({ partitionIds }) => partitionIds)),
       summary: `node ${nodeId} is not ready, because it cannot serve "${machine}" with its build ${build}`,
       evidence: [`it ${problem}`],
       nextStep: `Stop the deployment. Correct what the evidence names, or start ${nodeId} with the build that the cluster runs, which \`kommander upgrade status\` shows.`,
@@ -44,7 +44,7 @@ function heldBackFinding(status: MachineVersions): Finding {
   return {
     cause: 'version-held-back',
     severity: heldBackBy.every(({ reason }) => expectedObstacles.has(reason)) ? 'info' : 'warning',
-    ...about(behind.flatMap(({ partitionIds }) => partitionIds)),
+    ...partitionFields(behind.flatMap(({ partitionIds }) => partitionIds)),
     summary: `the machine "${machine}" cannot switch to ${target} yet, so the calls that need it are refused`,
     evidence: heldBackBy.map(({ message }) => message),
     nextStep: build === undefined ? adviceForManualVersions(heldBackBy) : adviceForBuilds(status),

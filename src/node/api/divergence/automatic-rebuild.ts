@@ -24,8 +24,8 @@ import {
 import { nowMs } from '../../shared/index.ts';
 import type { Api, Healing } from '../state/context.ts';
 import { verifyOne } from './comparison-on-demand.ts';
-import { keepAside } from './diverged-state-file.ts';
-import { busy, rebuildFrom, rebuildMsMax } from './rebuild.ts';
+import { writeDivergedStateFile } from './diverged-state-file.ts';
+import { notRebuiltError, rebuildFrom, rebuildMsMax } from './rebuild.ts';
 
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
@@ -47,7 +47,7 @@ export const healingLimits = {
 export function tickHealing(api: Api): void {
   const { replicas, healings, rebuilding } = api;
   if (api.node.state !== 'running') return;
-  for (const partition of [...troubledHere(api), ...doubtedHere(api)]) {
+  for (const partition of [...replicasWithStoreTrouble(api), ...replicasInDoubt(api)]) {
     attendUnusable(replicas, partition);
     if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
       continue;
@@ -68,7 +68,7 @@ export function tickHealing(api: Api): void {
 }
 
 /** The running replicas whose stores have a trouble. */
-export function troubledHere({ replicas }: Api): Partition[] {
+export function replicasWithStoreTrouble({ replicas }: Api): Partition[] {
   return [...replicas.stores.troubled].filter(
     (each) =>
       replicas.partitions.get(each.id) === each && hasReplica(each) && each.stopped === undefined,
@@ -76,7 +76,7 @@ export function troubledHere({ replicas }: Api): Partition[] {
 }
 
 /** The running replicas that are in doubt. */
-export function doubtedHere({ replicas }: Api): Partition[] {
+export function replicasInDoubt({ replicas }: Api): Partition[] {
   return [...replicas.outcomes.doubted].filter((each) => isInDoubt(each) && !each.stopped);
 }
 
@@ -146,15 +146,15 @@ async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise
  * Saves the state of a replica in doubt to a file. First checks again that `from` can be trusted,
  * because either replica may have found further differences while the copy was made.
  *
- * @throws PARTITION_BUSY, and as `keepAside`
+ * @throws PARTITION_BUSY, and as `writeDivergedStateFile`
  */
 async function saveDivergedState(api: Api, partition: Partition, from: NodeId): Promise<void> {
   const { replicas } = api;
   await checkNotDiverged(replicas, partition, [from]);
   await exchangeNow(replicas);
   if (!trustedSources(replicas, partition).includes(from))
-    throw busy(partition, `the state on "${from}" may lack what a caller was given`);
-  const path = await keepAside(api, partition);
+    throw notRebuiltError(partition, `the state on "${from}" may lack what a caller was given`);
+  const path = await writeDivergedStateFile(api, partition);
   const fields = { partitionId: partition.id, path };
   if (path !== undefined) api.observe({ level: 'warn', name: 'state-kept-aside', fields });
 }

@@ -24,22 +24,22 @@ import {
   batchOf,
   failureOf,
   type HandlerAttempt,
-  stretchOf,
+  positionRangeOf,
   type Task,
   waitingHashes,
 } from './attempts.ts';
 import {
   type Assignment,
-  free,
+  freeSlot,
   leaveQueue,
-  pause,
-  tryReserve,
-  unreserve,
+  waitUntilWoken,
+  tryReserveSlot,
+  releaseReservedSlot,
   wake,
 } from './handler-pool.ts';
-import { contentOf, placeOf } from './items.ts';
+import { contentOf, hashAndIdOf } from './items.ts';
 import { retryPauseMs } from './journals.ts';
-import { busyMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
+import { otherClaimsRemainingMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
 
 /**
  * What one iteration of an assignment (`tryRound`) reads: the records of the keys that may proceed.
@@ -60,13 +60,13 @@ const lostClaimText = 'its process has died, or lost the claim, whenever it was 
 export async function runAssignment(assignment: Assignment): Promise<void> {
   const { pool, running } = assignment;
   try {
-    while (!pool.stopping.aborted && (await tryRound(assignment))) unreserve(assignment);
+    while (!pool.stopping.aborted && (await tryRound(assignment))) releaseReservedSlot(assignment);
   } finally {
-    unreserve(assignment);
+    releaseReservedSlot(assignment);
     try {
       await finish(assignment);
     } finally {
-      while (running.size > 0) await pause(assignment, Number.POSITIVE_INFINITY);
+      while (running.size > 0) await waitUntilWoken(assignment, Number.POSITIVE_INFINITY);
     }
   }
 }
@@ -120,7 +120,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
     return undefined;
   }
   alarms.ringAfter(range, state.index);
-  const claimedMs = busyMs(access, state, assignment.runner);
+  const claimedMs = otherClaimsRemainingMs(access, state, assignment.runner);
   if (claimedMs > 0) {
     alarms.ringIn(range, Math.max(retryPauseMs, claimedMs));
     return undefined;
@@ -144,7 +144,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
     return undefined;
   }
   const tasks = page.records
-    .map((record) => ({ record, ...placeOf(access, page, record) }))
+    .map((record) => ({ record, ...hashAndIdOf(access, page, record) }))
     .filter(({ hash }) => spanAt(open, hash).value > 0);
   return { state, page, open, tasks };
 }
@@ -213,7 +213,7 @@ function advanceDone(
  */
 async function tryIdle(assignment: Assignment, { page }: Round): Promise<boolean> {
   if (page.isLast && assignment.running.size === 0) return false;
-  if (page.isLast) await pause(assignment, reportAtMs(assignment));
+  if (page.isLast) await waitUntilWoken(assignment, reportAtMs(assignment));
   await reportIfDue(assignment);
   return true;
 }
@@ -226,10 +226,10 @@ async function tryAwaitSlot(
   assignment: Assignment,
   { isSuspect }: HandlerAttempt,
 ): Promise<boolean> {
-  while (!tryReserve(assignment, isSuspect)) {
+  while (!tryReserveSlot(assignment, isSuspect)) {
     const holdsIdleClaim = assignment.hasClaimed && assignment.running.size === 0;
     if (assignment.pool.stopping.aborted || holdsIdleClaim) return false;
-    await pause(assignment, reportAtMs(assignment));
+    await waitUntilWoken(assignment, reportAtMs(assignment));
     await reportIfDue(assignment);
   }
   return true;
@@ -246,7 +246,7 @@ async function claimBatch(
   batch: readonly HandlerAttempt[],
 ): Promise<ReadPage | undefined> {
   const { fromHash, endHash } = assignment.range;
-  const positionRanges = batch.map(stretchOf);
+  const positionRanges = batch.map(positionRangeOf);
   const { after } = must(positionRanges[0], 'a batch has a record');
   const { through } = must(positionRanges.at(-1), 'a batch has a record');
   assignment.hasClaimed = true;
@@ -257,7 +257,7 @@ async function claimBatch(
   if (state === undefined || holdsClaim(state, assignment.runner)) return state;
   // If this node's clock is ahead, the other claim only seems to have run out. The pause keeps this
   // node from claiming again at once.
-  unreserve(assignment);
+  releaseReservedSlot(assignment);
   await assignment.pool.subscription.journals.pause(retryPauseMs);
   return undefined;
 }
@@ -280,7 +280,7 @@ async function dispatch(
   while (!pool.stopping.aborted && nowMs(assignment) < endMs) {
     const at = pending.findIndex(mayBegin);
     const next = pending[at];
-    if (next !== undefined && tryReserve(assignment, next.isSuspect)) {
+    if (next !== undefined && tryReserveSlot(assignment, next.isSuspect)) {
       pending.splice(at, 1);
       void handle(assignment, next);
       continue;
@@ -289,7 +289,7 @@ async function dispatch(
       leaveQueue(assignment);
       if (running.size === 0 || pending.every(({ hash }) => failures.has(hash))) return;
     }
-    await pause(assignment, endMs);
+    await waitUntilWoken(assignment, endMs);
   }
 }
 
@@ -301,7 +301,7 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   // A poison record (`isFatal`) that has used up its attempts is failed without running it again.
   const isRun = !task.isFatal || attempt <= pool.attempts;
   assignment.place = undefined;
-  running.set(hash, stretchOf(task));
+  running.set(hash, positionRangeOf(task));
   advance(done, hashRange(hash), record.position - 1);
   let item: object | undefined;
   try {
@@ -315,7 +315,7 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   }
   running.delete(hash);
   assignment.isAhead = true;
-  free(pool, slot);
+  freeSlot(pool, slot);
   wake(assignment);
 }
 
@@ -336,7 +336,7 @@ async function reportIfDue(assignment: Assignment): Promise<void> {
 /** Renews the claim until the handlers have ended, and then gives the claim up. */
 async function finish(assignment: Assignment): Promise<void> {
   while (assignment.running.size > 0) {
-    await pause(assignment, reportAtMs(assignment));
+    await waitUntilWoken(assignment, reportAtMs(assignment));
     if (assignment.running.size > 0) await reportIfDue(assignment);
   }
   while (assignment.failures.size > deliveryLimits.reportedCountMax)

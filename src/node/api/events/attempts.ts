@@ -78,7 +78,7 @@ function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): Handle
   };
 }
 
-export function stretchOf({ hash, record: { position } }: Task): PositionRange {
+export function positionRangeOf({ hash, record: { position } }: Task): PositionRange {
   return { ...hashRange(hash), after: position - 1, through: position };
 }
 

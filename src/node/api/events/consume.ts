@@ -12,7 +12,7 @@ import { runAssignment } from './assignment.ts';
 import { type Assignment, type HandlerPool, wake } from './handler-pool.ts';
 import { Journals } from './journals.ts';
 import type { ConsumeSettings } from './subscribe-options.ts';
-import { begin, subscriptionOf } from './subscription.ts';
+import { beginSubscription, subscriptionOf } from './subscription.ts';
 
 /** The pause before a new start, after an error that has lasted for longer than `timeoutMs`. */
 const restartMs = 1_000;
@@ -76,7 +76,7 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
     for (const assignment of pool.assignments.values()) wake(assignment);
   };
   try {
-    await begin(subscription, { needsUpgrade: true });
+    await beginSubscription(subscription, { needsUpgrade: true });
     for (;;) {
       const range = await alarms.next(stopping);
       const key = `${range.partitionId} ${range.rangeVersion}`;

@@ -64,7 +64,7 @@ export interface HandlerSlot {
  * Reserves a place, unless the assignment has one already. If none is free, the assignment joins
  * the queue, and is woken when it should try again.
  */
-export function tryReserve(assignment: Assignment, isSuspect: boolean): boolean {
+export function tryReserveSlot(assignment: Assignment, isSuspect: boolean): boolean {
   const { pool } = assignment;
   if (assignment.place !== undefined) return true;
   if (isSuspect && pool.hasSuspect) {
@@ -85,14 +85,14 @@ export function leaveQueue(assignment: Assignment): void {
 }
 
 /** Leaves the queue, and gives back a reserved place that no handler has taken. */
-export function unreserve(assignment: Assignment): void {
+export function releaseReservedSlot(assignment: Assignment): void {
   const { place } = assignment;
   assignment.place = undefined;
   leaveQueue(assignment);
-  if (place !== undefined) free(assignment.pool, place);
+  if (place !== undefined) freeSlot(assignment.pool, place);
 }
 
-export function free(pool: HandlerPool, { isSuspect }: HandlerSlot): void {
+export function freeSlot(pool: HandlerPool, { isSuspect }: HandlerSlot): void {
   pool.usedCount -= 1;
   wakeNext(pool);
   if (!isSuspect) return;
@@ -111,7 +111,7 @@ export function wake(assignment: Assignment): void {
 }
 
 /** Waits until the assignment is woken, unless that has happened since its last pause. */
-export async function pause(assignment: Assignment, untilMs: number): Promise<void> {
+export async function waitUntilWoken(assignment: Assignment, untilMs: number): Promise<void> {
   const { clock } = assignment.pool.subscription.access.owner.timing;
   if (!assignment.isWoken) {
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -7,7 +7,7 @@ import type { JournalRecord } from '../../../services/service/store.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 
 /** The hash under which a record of the page is read, and the id of that record. */
-export function placeOf(
+export function hashAndIdOf(
   { keys }: ServiceAccess,
   { range, origins }: { readonly range: SpanRange; readonly origins: Spans },
   { key, position, again }: JournalRecord,

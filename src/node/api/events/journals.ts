@@ -14,7 +14,7 @@ import { callType, encodeCall } from '../../../services/service/formats.ts';
 import { isQueryError } from '../../../services/service/query-errors.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { isCutOff, waited } from '../../shared/index.ts';
-import { ask, versionAt } from '../routing/encoded-queries.ts';
+import { sendEncodedQuery, versionAt } from '../routing/encoded-queries.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 
@@ -75,7 +75,7 @@ export class Journals {
     // Only `_state` runs a query of the application, which may be slow.
     const work = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
     const { answer, index } = await this.patiently((limits) =>
-      ask(access, route, call, { ...limits, ...work, consistency }),
+      sendEncodedQuery(access, route, call, { ...limits, ...work, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))

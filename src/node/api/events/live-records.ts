@@ -14,8 +14,8 @@ import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import { type Step, type Steps, type SubscriptionPosition, sharedItems } from './shared-reads.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 import {
-  adopt,
-  begin,
+  moveCursorToPageStart,
+  beginSubscription,
   pageRecords,
   type ReadPage,
   readPage,
@@ -49,7 +49,7 @@ export async function* itemsOf(
     return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
   };
   try {
-    await begin(subscription, { needsUpgrade: false });
+    await beginSubscription(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
     if ((settings.consumer ?? settings.hold) === undefined)
       return yield* sharedItems(access, settings, positionOf(subscription), steps);
@@ -93,7 +93,7 @@ function positionOf(subscription: Subscription): SubscriptionPosition {
  * position after them.
  */
 function consumePage(subscription: Subscription, page: ReadPage): Step {
-  adopt(subscription, page);
+  moveCursorToPageStart(subscription, page);
   update(subscription.unbound, page.range, () => 0);
   return { records: [...pageRecords(subscription, page)], place: positionOf(subscription) };
 }

@@ -19,12 +19,12 @@ import { needsCaller } from '../../../services/service/query-errors.ts';
 import type { LiveOptions, Wait, WaitOptions, WorkOptions } from '../../shared/index.ts';
 import { checkedOptions, waited } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
-import { read } from '../routing/queries.ts';
+import { askQuery } from '../routing/queries.ts';
 import {
   type Method,
   parsedInput,
   type ServiceAccess,
-  valid,
+  orInvalidInput,
   validKey,
 } from '../routing/service-access.ts';
 import { Journals } from './journals.ts';
@@ -139,7 +139,7 @@ async function questionsOf(
     ? await new CallTime(access.owner.timing, limits).untilParsed(parsing)
     : parsing;
   const key = validKey(operation, value);
-  const text = valid(encodeValue, value);
+  const text = orInvalidInput(encodeValue, value);
   // A copy, because the caller may change its input afterwards.
   const input = { value: decodeValue(text) };
   const variantOf = (who: string, asker: Method): CheckedQuery => ({
@@ -147,7 +147,7 @@ async function questionsOf(
     name,
     key: operation.options?.key && key,
     async read(options) {
-      const answer = await read(asker, given, options, input);
+      const answer = await askQuery(asker, given, options, input);
       checkAnswer?.(answer);
       return answer;
     },

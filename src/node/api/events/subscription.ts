@@ -32,7 +32,7 @@ import type { ServiceAccess } from '../routing/service-access.ts';
 import { Alarms } from './alarms.ts';
 import { configure } from './consumer-configuration.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
-import { contentOf, placeOf } from './items.ts';
+import { contentOf, hashAndIdOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
 import type { PlacedRecord } from './shared-reads.ts';
 import type { StateCall, SubscriptionSettings } from './subscribe-options.ts';
@@ -78,7 +78,7 @@ export function subscriptionOf(
  * Resolves the start positions of all partitions, so that a cursor is refused before the first
  * item.
  */
-export async function begin(
+export async function beginSubscription(
   subscription: Subscription,
   { needsUpgrade }: { readonly needsUpgrade: boolean },
 ): Promise<void> {
@@ -89,7 +89,7 @@ export async function begin(
   await journals.forEach(allHashes, async (range) => {
     const page = await readPage(subscription, range, 'probe');
     if (page === undefined || (state !== undefined && !hasBegun(cursor, range))) return;
-    adopt(subscription, page);
+    moveCursorToPageStart(subscription, page);
     if (page.claims === undefined) unopened.push(range);
   });
   await openHold(subscription);
@@ -186,7 +186,7 @@ export async function readPage(
 }
 
 /** Sets the cursor to the positions and origins at which the page begins. */
-export function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
+export function moveCursorToPageStart({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
   overlay(cursor.positions, page.range, page.positions);
   overlay(cursor.origins, page.range, page.origins);
 }
@@ -231,7 +231,7 @@ export async function* stateItems(
       continue;
     }
     const state = { answer: answers[0], isFirst: isUntouched(allHashes) };
-    adopt(subscription, { ...page, range });
+    moveCursorToPageStart(subscription, { ...page, range });
     yield { state, cursor: formatCursor(subscription.cursor) };
   }
 }
@@ -248,7 +248,7 @@ export async function* turnItems(
   if (page !== undefined && isClaimed) page = await claimPage(subscription, consumer, page);
   else if (page === undefined) alarms.ring(range);
   if (page === undefined) return;
-  adopt(subscription, page);
+  moveCursorToPageStart(subscription, page);
   update(subscription.unbound, range, () => 0);
   const name = must(consumer ?? hold, 'other subscriptions share their pages');
   // The turn begins after the claim, or slow writes would leave it time for only one item.
@@ -282,7 +282,7 @@ export function turnMsOf({ leaseMs }: Subscription): number {
 }
 
 /** For how long the claims of other runners last; 0 or less without any. */
-export function busyMs(
+export function otherClaimsRemainingMs(
   { owner }: ServiceAccess,
   { claims = [], timeMs }: Page,
   runner: string,
@@ -306,7 +306,7 @@ async function claimPage(
   const { access, journals, alarms, runner, leaseMs } = subscription;
   const { range } = first;
   let page: ReadPage | undefined = first;
-  if (busyMs(access, first, runner) <= 0) {
+  if (otherClaimsRemainingMs(access, first, runner) <= 0) {
     const noProgress = { name, range, positions: uniformSpans(0) };
     try {
       await journals.write(range, { kind: 'claim', name, runner, leaseMs });
@@ -323,7 +323,7 @@ async function claimPage(
   }
   if (page === undefined) alarms.ring(range);
   else {
-    alarms.ringIn(range, Math.max(retryPauseMs, busyMs(access, page, runner)));
+    alarms.ringIn(range, Math.max(retryPauseMs, otherClaimsRemainingMs(access, page, runner)));
     alarms.ringAfter(range, page.index);
   }
   return undefined;
@@ -357,7 +357,7 @@ export function* pageRecords(
   };
   for (const [at, record] of records.entries()) {
     const { position } = record;
-    const { hash, id } = placeOf(access, page, record);
+    const { hash, id } = hashAndIdOf(access, page, record);
     const isNew = position > spanAt(positions, hash).value;
     // After a merge, two records may have the same position, but then they have different hashes.
     const isShared = records[at + 1]?.position === position;

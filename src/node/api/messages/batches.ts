@@ -23,7 +23,7 @@ import {
   type Relayed,
 } from '../../../services/service/message-formats.ts';
 import { dataCodec } from '../../../services/table/data-codec.ts';
-import { obstaclesOf, retry, whenMisrouted } from '../../peers/index.ts';
+import { featureObstacles, retry, retryWhenMisrouted } from '../../peers/index.ts';
 import {
   awaitSwitch,
   checkedWrite,
@@ -60,19 +60,19 @@ const sentTermsMax = 4;
 const outcomes = outcomeCodec(dataCodec);
 
 /** Whether the relay is still valid: this node still leads in its term, and has the same map. */
-export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
+export function isRelayCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
   const { partition, term, map } = relay;
   if (relays.get(partition.id) !== relay || cluster.map !== map) return false;
   return partition.raft.currentTerm === term && mayAppendSteps(replicas, partition);
 }
 
 /** The target size limit of a log entry that carries or deletes messages. */
-export function stepBytesOf({ settings }: Api): number {
+export function messageEntryBytesMax({ settings }: Api): number {
   return Math.min(batchBytesMax, settings.entryBytesMax / 2);
 }
 
 /** Sends batches until the queue is empty or all its messages must wait. Never rejects. */
-export async function drain(
+export async function drainQueue(
   api: Api,
   relay: Relay,
   recipient: Recipient,
@@ -81,10 +81,10 @@ export async function drain(
   if (recipient.isBusy) return;
   recipient.isBusy = true;
   try {
-    while (isCurrent(api, relay)) {
-      if (isDue(api, recipient)) resume(recipient);
+    while (isRelayCurrent(api, relay)) {
+      if (isRetryDue(api, recipient)) resume(recipient);
       if (recipient.isPaused || recipient.queue.size === 0) return;
-      const [obstacle] = obstaclesOf(api.peers, 'messages');
+      const [obstacle] = featureObstacles(api.peers, 'messages');
       if (obstacle !== undefined)
         throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
       // `early` is a message that needs a later version than the receiver is known to run.
@@ -104,7 +104,7 @@ export async function drain(
 }
 
 /** Whether all messages for the recipient may be tried again. */
-export function isDue({ node }: Api, { retryTick = Infinity }: Recipient): boolean {
+export function isRetryDue({ node }: Api, { retryTick = Infinity }: Recipient): boolean {
   return node.tickCount >= retryTick;
 }
 
@@ -161,7 +161,7 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
   // A hash that waits for a schema needs no timed retry: the next batch is sent when the schema has
   // finished.
   const pending = new Map<number, number>();
-  let [through, remainingBytes] = [0, stepBytesOf(api)];
+  let [through, remainingBytes] = [0, messageEntryBytesMax(api)];
   for (const message of recipient.queue) {
     const { position, fromHash } = message;
     // Otherwise the positions of the batch would cover a message that it lacks.
@@ -217,8 +217,8 @@ async function write(
   // A silent leader must not hold the messages up for long, and a slow one must get enough time.
   const timeoutMs = doubled(settings.electionMs, Math.min(recipient.failureCount, 4));
   const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), { timeoutMs });
-  return await retry(peers, checked, whenMisrouted, async () => {
-    if (!isCurrent(api, relay)) return undefined;
+  return await retry(peers, checked, retryWhenMisrouted, async () => {
+    if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);
     checkRoom(replicas, partition, checked);
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;

@@ -22,7 +22,7 @@ import type { WaitOptions } from '../../shared/index.ts';
 import { limitsOf, nowMs, spaceOfName, waited } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { SendingCommand } from '../state/messages.ts';
-import { read, relayOf } from './relay.ts';
+import { readOutbox, relayOf } from './relay.ts';
 
 /** @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED; each says that the command has taken effect */
 export async function awaitMessages(
@@ -89,7 +89,7 @@ export const messagesTopic: Topic<DeliveryRequest, void, Api> = {
     await waited<true>(limits, (wait) => {
       relay.waits.add(wait, { key, index: partition.applying.lastApplied });
       // The relay reads the journal, and so finds out whether the messages have already run.
-      void read(api, relay);
+      void readOutbox(api, relay);
     });
   },
 };

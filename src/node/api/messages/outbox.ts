@@ -16,7 +16,7 @@ import type { Api } from '../state/context.ts';
 import type { Relay } from '../state/messages.ts';
 
 /** The messages that follow those which the relay has read. @throws PARTITION_MOVED */
-export function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
+export function readOutboxPage(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
   const places = watched.map(({ position, from }) => ({ position, key: from }));
   return ask(api, relay, { after: relay.position, watched: places });
 }
@@ -25,7 +25,7 @@ export function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Pro
  * The result of parsing a message with its asynchronous schemas; null if it has left the journal.
  * @throws PARTITION_MOVED
  */
-export function parsedLater(api: Api, relay: Relay, message: Relayed): Promise<Parsed | null> {
+export function parseAsync(api: Api, relay: Relay, message: Relayed): Promise<Parsed | null> {
   return ask(api, relay, { pending: { position: message.position, key: message.from } });
 }
 

@@ -37,8 +37,8 @@ import {
 import { factoryOf, nowMs, spaceOfName, Waits } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
-import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts';
-import { pageOf, parsedLater } from './outbox.ts';
+import { drainQueue, isRelayCurrent, isRetryDue, noteSettled, messageEntryBytesMax } from './batches.ts';
+import { readOutboxPage, parseAsync } from './outbox.ts';
 
 /**
  * Called when the leader of a service with a name has applied entries, or the first entry of its
@@ -51,7 +51,7 @@ export function relayMessages(api: Api, partition: Partition): void {
   // Any other machine would treat the outbox request as a query of the application.
   assert(partition.versioning?.facts.hasName === true, 'only a service with a name has messages');
   const relay = relayOf(api, partition);
-  if (relay !== undefined) void read(api, relay);
+  if (relay !== undefined) void readOutbox(api, relay);
 }
 
 /**
@@ -61,7 +61,7 @@ export function relayMessages(api: Api, partition: Partition): void {
 export function relayOf(api: Api, partition: Partition): Relay | undefined {
   const { relays, replicas, cluster } = api;
   const existing = relays.get(partition.id);
-  if (existing !== undefined && isCurrent(api, existing)) return existing;
+  if (existing !== undefined && isRelayCurrent(api, existing)) return existing;
   existing?.waits.fail(partitionMoved(partition.id));
   relays.delete(partition.id);
   // The map's ranges include the machine's hash space (its block of 2³² hashes). The relay keeps
@@ -100,14 +100,14 @@ export function tickRelays(api: Api): void {
   const { relays, node, settings } = api;
   if (relays.size === 0) return;
   for (const existing of [...relays.values()]) {
-    const relay = isCurrent(api, existing) ? existing : replaceRelay(api, existing);
+    const relay = isRelayCurrent(api, existing) ? existing : replaceRelay(api, existing);
     if (relay === undefined) continue;
     const { partition, waits, recipients, answered, unsettled, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
     const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
-    if (relay.reading === 'failed' || isSweep) void read(api, relay, isSweep);
+    if (relay.reading === 'failed' || isSweep) void readOutbox(api, relay, isSweep);
     for (const recipient of recipients.values())
-      if (isDue(api, recipient)) send(api, relay, recipient);
+      if (isRetryDue(api, recipient)) send(api, relay, recipient);
     parsePending(api, relay);
     if (delivered.length > 0) void forget(api, relay);
     else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
@@ -135,17 +135,17 @@ export function isRelaying({ relays }: Api): boolean {
  * Reads the new messages of the journal, and sends them. Never rejects: the next tick tries again.
  * @param isSweep also looks for the answered messages that no caller waits for
  */
-export async function read(api: Api, relay: Relay, isSweep = false): Promise<void> {
+export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promise<void> {
   // One read runs at a time. `again` makes the running loop read once more.
   const isBusy = relay.reading === 'busy' || relay.reading === 'again';
   relay.reading = 'again';
   if (isBusy) return;
   try {
-    while (relay.reading === 'again' && isCurrent(api, relay)) {
+    while (relay.reading === 'again' && isRelayCurrent(api, relay)) {
       relay.reading = 'busy';
       const index = relay.partition.applying.lastApplied;
       const watched = isSweep || relay.waits.length > 0 ? nextWatched(relay) : [];
-      const page = await pageOf(api, relay, watched);
+      const page = await readOutboxPage(api, relay, watched);
       for (const at of page.gone) noteSettled(relay, watched[at] as Relayed);
       for (const each of page.messages) enqueue(api, relay, each);
       parsePending(api, relay);
@@ -223,7 +223,7 @@ async function awaitSchemas(
   { recipient, message }: { readonly recipient: Recipient; readonly message: Relayed },
 ): Promise<void> {
   try {
-    const parsed = await parsedLater(api, relay, message);
+    const parsed = await parseAsync(api, relay, message);
     if (parsed === null) {
       // An earlier leader has delivered it.
       recipient.queue.delete(message);
@@ -236,7 +236,7 @@ async function awaitSchemas(
   } finally {
     relay.parsing.delete(message);
   }
-  if (!isCurrent(api, relay)) return;
+  if (!isRelayCurrent(api, relay)) return;
   parsePending(api, relay);
   // This message cannot leave while an earlier one of its hash is being parsed. `send` would then
   // search a long queue in vain.
@@ -288,12 +288,12 @@ function spaceOf({ settings, cluster: { map } }: Api, machine: string): number |
 }
 
 function send(api: Api, relay: Relay, recipient: Recipient): void {
-  void drain(api, relay, recipient, () => {
+  void drainQueue(api, relay, recipient, () => {
     settleWaits(relay);
     if (relay.delivered.length >= messageLimits.countMax) void forget(api, relay);
     // The answer to a refused message may have run before this relay has learned of the refusal.
     // Then no further entry would make the relay read again.
-    if (relay.answered.size > 0 && relay.waits.length > 0) void read(api, relay);
+    if (relay.answered.size > 0 && relay.waits.length > 0) void readOutbox(api, relay);
   });
 }
 
@@ -316,8 +316,8 @@ async function forget(api: Api, relay: Relay): Promise<void> {
   relay.isForgetting = true;
   try {
     do {
-      if (!isCurrent(api, relay)) return;
-      let remainingBytes = stepBytesOf(api);
+      if (!isRelayCurrent(api, relay)) return;
+      let remainingBytes = messageEntryBytesMax(api);
       const end = delivered.findIndex((each, at) => {
         remainingBytes -= Buffer.byteLength(JSON.stringify(each));
         return remainingBytes < 0 && at > 0;

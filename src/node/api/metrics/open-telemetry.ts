@@ -21,12 +21,12 @@ interface Registry {
 }
 
 /** Called at the start and at every tick. */
-export function followProviders(api: Api): void {
-  followProvidersWith(api, () => metricsOf(api));
+export function syncTelemetryProviders(api: Api): void {
+  syncTelemetryProvidersWith(api, () => metricsOf(api));
 }
 
-/** As `followProviders`, for a node whose host is in another thread. */
-export function followProvidersWith(api: Observed, collect: () => Metric[]): void {
+/** As `syncTelemetryProviders`, for a node whose host is in another thread. */
+export function syncTelemetryProvidersWith(api: Observed, collect: () => Metric[]): void {
   useProviders(api, registered() ?? noProviders, collect);
 }
 
@@ -35,7 +35,7 @@ function registered(): Registry | undefined {
 }
 
 /** Called at closing, because a meter provider would keep the closed node in memory. */
-export function leaveProviders(api: Observed): void {
+export function detachTelemetryProviders(api: Observed): void {
   useProviders(api, noProviders, () => []);
 }
 

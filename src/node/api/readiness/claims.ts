@@ -18,13 +18,13 @@ import type { Api } from '../state/context.ts';
 const silentElectionsMax = 3;
 
 /** Whether the node has started so recently that it still waits for silent members. */
-export function isYoung({ readiness, node, settings }: Api): boolean {
+export function hasJustStarted({ readiness, node, settings }: Api): boolean {
   const runTicks = node.tickCount - (readiness.sinceTick ?? node.tickCount);
   return runTicks < silentElectionsMax * settings.electionTicks;
 }
 
 /** Whether a leader is giving this node a replica, or a snapshot for it. */
-export function isFilling({ replicas }: Api, id: PartitionId): boolean {
+export function isReceivingReplica({ replicas }: Api, id: PartitionId): boolean {
   const partition = replicas.partitions.get(id);
   if (partition === undefined) return false;
   const isNew = !hasReplica(partition) && hearsLeader(replicas, partition);
@@ -61,7 +61,7 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
   const answers = await Promise.all(
     otherMembers(api.peers).map((peer) => tryInquire(api.peers, peer, call)),
   );
-  const waitsForSilent = answers.includes(undefined) && isYoung(api);
+  const waitsForSilent = answers.includes(undefined) && hasJustStarted(api);
   const reports = Map.groupBy(
     answers.flatMap((answer) => answer ?? []),
     ({ partitionId }) => partitionId,
@@ -73,7 +73,7 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     if (claim === undefined || (waitsForSilent && !isFromLeader)) continue;
     // A learner that has caught up meanwhile hears of its promotion a moment after its leader. Such
     // a learner must not become unready for that moment.
-    const mayBeOwed = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
+    const mayBeOwed = claim.isFromStart || claim.isOwed === true || isReceivingReplica(api, id);
     // A partition whose replicas are all unavailable must not take this node out of service.
     claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
     // Only a readmitted node has reason to keep asking until a leader has answered.

@@ -10,7 +10,7 @@ import { callIn } from '../../../services/service/calls.ts';
 import type { Builds } from '../../../services/service/versions.ts';
 import type { CallOptions, WaitOptions } from '../../shared/index.ts';
 import type { CallTime } from './call-time.ts';
-import { type Method, sameCall } from './service-access.ts';
+import { type Method, singleInputCall } from './service-access.ts';
 
 /**
  * The call for a partition in this version, or else the error with which that version rejects it.
@@ -27,10 +27,10 @@ export async function buildCallAt(
   const { access, kind, name } = method;
   const version = found.builds.at(found.version);
   if (version === undefined) return {};
-  if (version === access.versions.newest) return sameCall(method, key, input);
+  if (version === access.versions.newest) return singleInputCall(method, key, input);
   try {
     const call = await found.time.untilParsed(callIn(version, kind, { name, key, given }));
-    return call === undefined ? {} : { ...sameCall(method, key, input), ...call };
+    return call === undefined ? {} : { ...singleInputCall(method, key, input), ...call };
   } catch (cause) {
     if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED')) throw cause;
     return { cause };

@@ -103,7 +103,7 @@ const untimed: WorkOptions = Object.freeze({ _work: { timeoutMs: Infinity } });
  * The options for a query on a state in SQLite. The default timeout covers the wait for the
  * cluster, so only a `timeoutMs` of the caller limits the query itself.
  */
-export function withWorkTime(options: WorkOptions | undefined): WorkOptions {
+export function withQueryTimeLimit(options: WorkOptions | undefined): WorkOptions {
   const checked = checkedOptions(options);
   if (checked === noOptions) return untimed;
   return (checked.timeoutMs ?? checked._work) === undefined ? { ...checked, ...untimed } : checked;

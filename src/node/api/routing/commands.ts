@@ -19,7 +19,7 @@ import {
   encodedCall,
   type Method,
   parsedInput,
-  sameCall,
+  singleInputCall,
   validKey,
 } from './service-access.ts';
 import { writeWhenReady } from './waiting-commands.ts';
@@ -81,7 +81,7 @@ export function writeParsed(
     const writing = writeWhenReady(method, { given: rawInput, input, key, isDrawn }, options);
     return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
   }
-  const call = sameCall(method, key, input);
+  const call = singleInputCall(method, key, input);
   const data = encodedCall(access, to, call);
   const hasDefaultOptions = options === noOptions && call.caller === undefined;
   const writeOptions = hasDefaultOptions

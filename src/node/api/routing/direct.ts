@@ -4,7 +4,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { callType } from '../../../services/service/formats.ts';
-import { whenMisrouted } from '../../peers/index.ts';
+import { retryWhenMisrouted } from '../../peers/index.ts';
 import type { DirectQuery, QueryCaller, Read } from '../../replica/index.ts';
 import {
   checkedRead,
@@ -95,7 +95,7 @@ class DirectCaller implements QueryCaller {
   fail(error?: Error): void {
     const { api, read } = this;
     const { options, reply, send } = this.query;
-    const isMisrouted = isKommanderError(error) && whenMisrouted.mayRetry(error, false);
+    const isMisrouted = isKommanderError(error) && retryWhenMisrouted.mayRetry(error, false);
     const isInTime = nowMs(api) < read.deadlineMs;
     // Without an error, the query is to be sent the ordinary way. If it has no time limit of its
     // own, the time that it ran here does not count, so it gets its full timeout again.

@@ -43,7 +43,7 @@ export function isGivenKey(operation: Operation, rawInput: unknown, key: string)
  * @returns the draw to write, and the version of the range to which it must be pinned, if any
  * @throws INVALID_ARGUMENT no draw falls into the range; what `drawAgain` throws
  */
-export async function drawnForRepetition(
+export async function drawKeyForRetries(
   keys: MachineKeys,
   { idempotencyKey, first }: { readonly idempotencyKey: string; readonly first: Draw },
   drawAgain: (afterMs: number) => Promise<Draw>,

@@ -10,8 +10,8 @@ import { needsCaller, throwUnpacked } from '../../../services/service/query-erro
 import { lastNumberOf } from '../../../services/service/versions.ts';
 import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { CallTime } from './call-time.ts';
-import { type ServiceAccess, valid } from './service-access.ts';
-import { answerIn } from './typed-handles.ts';
+import { type ServiceAccess, orInvalidInput } from './service-access.ts';
+import { decodeAnswer } from './typed-handles.ts';
 
 interface Reply {
   readonly partitionId: PartitionId;
@@ -23,7 +23,7 @@ interface Reply {
  * Sends a query to the partition at the end of a route. The caller's identity is sent only with a
  * query that is known to read it, so that replicas of earlier releases can answer all others.
  */
-export async function ask(
+export async function sendEncodedQuery(
   access: ServiceAccess,
   route: Route,
   call: Call,
@@ -33,13 +33,13 @@ export async function ask(
   const time = new CallTime(owner.timing, options);
   if (call.hidesCaller === true || !personalQueries.has(call.name)) {
     try {
-      return await send(access, route, valid(encodeRequest, call, owner.timeMs()), options);
+      return await send(access, route, orInvalidInput(encodeRequest, call, owner.timeMs()), options);
     } catch (error) {
       if (!needsCaller(error) || call.hidesCaller === true) throw error;
       personalQueries.add(String(error.details.query));
     }
   }
-  const request = valid(encodeRequest, call, owner.timeMs(), true);
+  const request = orInvalidInput(encodeRequest, call, owner.timeMs(), true);
   // Where the query's work has a limit of its own, `timeoutMs` is only for the wait before it.
   const reply = await send(access, route, request, '_work' in options ? options : time.rest());
   // An answer is `[version, result]`. If the result is missing although the version fits the call,
@@ -64,7 +64,7 @@ async function send(
   return {
     partitionId,
     index,
-    answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as CallAnswer,
+    answer: (await decodeAnswer(answer, instanceOf(machine)?.checkHeap)) as CallAnswer,
   };
 }
 
@@ -77,7 +77,7 @@ export async function versionAt(
 ): Promise<{ readonly partitionId: PartitionId; readonly version: number }> {
   const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
   const options = { ...reading, timeoutMs, signal } as ReadOptions;
-  const { partitionId, answer } = await ask(access, route, call, options);
+  const { partitionId, answer } = await sendEncodedQuery(access, route, call, options);
   const version = answer[1] as number;
   if (version <= lastNumberOf(access.versions)) access.reached.set(partitionId, version);
   return { partitionId, version };

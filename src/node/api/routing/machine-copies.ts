@@ -23,7 +23,7 @@ interface Defined {
  * itself.
  * @throws INVALID_ARGUMENT the copy has a command or query that the node lacks
  */
-export function givenMachine<Machine>(owner: Owner, requested: Machine): Machine {
+export function registeredMachine<Machine>(owner: Owner, requested: Machine): Machine {
   const { settings } = owner.metering;
   if (requested === settings.stateMachine || nameOfMachine(settings, requested) !== undefined)
     return requested;

@@ -15,7 +15,7 @@ import type {
   SplitOptions,
 } from '../../shared/index.ts';
 import { badArgument, checkedHash, checkedOptions, nameOfMachine } from '../../shared/index.ts';
-import { givenMachine } from './machine-copies.ts';
+import { registeredMachine } from './machine-copies.ts';
 import type { MachineKeys, MachineRange } from './machine-keys.ts';
 import { type Owner, onlyPartition, typedPartition, typedRoute } from './typed-handles.ts';
 
@@ -32,7 +32,7 @@ export function machineMethods(
   settings: NodeSettings,
   plain: PlainMethods,
 ): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
-  const resolveMachine = <Machine>(machine: Machine): Machine => givenMachine(ownerOf(), machine);
+  const resolveMachine = <Machine>(machine: Machine): Machine => registeredMachine(ownerOf(), machine);
   const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(resolveMachine(machine));
   const route = (key: Key, requestedMachine?: MachineFactory): unknown => {
     if (typeof requestedMachine !== 'function') return plain.route(key);

@@ -14,7 +14,7 @@ import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/
 import { buildCallAt } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { versionAt } from './encoded-queries.ts';
-import { inTime, type Method, roundsMax, type ServiceAccess, sameCall } from './service-access.ts';
+import { parsedInTime, type Method, roundsMax, type ServiceAccess, singleInputCall } from './service-access.ts';
 
 export interface Pending<Options> {
   readonly route: Route;
@@ -32,7 +32,7 @@ export interface Pending<Options> {
  * @returns the call, and the options with what is left of the timeout
  * @throws MACHINE_VERSION
  */
-export async function mixedCall<Options extends CallOptions>(
+export async function prepareMixedVersionCall<Options extends CallOptions>(
   method: Method,
   pending: Pending<Options>,
 ): Promise<readonly [Call, Options]> {
@@ -79,7 +79,7 @@ async function callAt(
   const { access, kind, name } = method;
   const { all, oldest, newest } = access.versions;
   if (version < oldest.number || version > newest.number) return {};
-  if (version >= method.sameSince) return sameCall(method, key, input);
+  if (version >= method.sameSince) return singleInputCall(method, key, input);
   const inputs: unknown[] = [];
   for (const { number, [kind]: operations } of all.slice(version - oldest.number)) {
     const operation = operations.get(name);
@@ -87,7 +87,7 @@ async function callAt(
     try {
       const isSame = number >= method.sameSince;
       const schema = operation.options?.input;
-      const value = isSame ? input : (await inTime(time, parsed(schema, rawInput))).value;
+      const value = isSame ? input : (await parsedInTime(time, parsed(schema, rawInput))).value;
       // The call was routed by the key of the newest version, so every version must give the same
       // key.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};

@@ -17,10 +17,10 @@ import type {
   WaitOptions,
 } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
-import { CallTime, withWorkTime } from './call-time.ts';
+import { CallTime, withQueryTimeLimit } from './call-time.ts';
 import type { Reply } from './direct.ts';
-import { ask } from './encoded-queries.ts';
-import { mixedCall, type Pending } from './mixed-calls.ts';
+import { sendEncodedQuery } from './encoded-queries.ts';
+import { prepareMixedVersionCall, type Pending } from './mixed-calls.ts';
 import {
   asCaller,
   directDestination,
@@ -29,12 +29,12 @@ import {
   parsedInput,
   roundsMax,
   routeOf,
-  sameCall,
-  valid,
+  singleInputCall,
+  orInvalidInput,
   validKey,
 } from './service-access.ts';
 
-/** As `read`, with the options of a handle. The query's meter counts the call. */
+/** As `askQuery`, with the options of a handle. The query's meter counts the call. */
 export function countedQuery(
   method: Method,
   rawInput: unknown,
@@ -56,7 +56,7 @@ export function countedQuery(
 }
 
 /** @param checked the input, if the schema has been run already */
-export function read(
+export function askQuery(
   method: Method,
   rawInput: unknown,
   options: ReadOptions | undefined,
@@ -112,7 +112,7 @@ function startQuery(
   checked?: Parsed,
 ): void {
   const { access, operation } = method;
-  const options = access.hasStorage ? withWorkTime(readOptions) : checkedOptions(readOptions);
+  const options = access.hasStorage ? withQueryTimeLimit(readOptions) : checkedOptions(readOptions);
   const parsing = checked ?? parsedInput(operation, rawInput);
   if (isThenable(parsing)) return reply.follow(readOnceParsed(method, rawInput, parsing, options));
   const input = parsing.value;
@@ -122,7 +122,7 @@ function startQuery(
   const to = direct && isSinglePartition ? directDestination(method, key) : undefined;
   if (direct === undefined || to === undefined)
     return reply.follow(readRouted(method, { given: rawInput, input, key, options }));
-  const call = detachedCall(sameCall(method, key, input));
+  const call = detachedCall(singleInputCall(method, key, input));
   const send = (rest: ReadOptions): Promise<unknown> =>
     readRouted(method, { given: rawInput, input: call.inputs[0], key, options: rest });
   direct.read(to, { call, timeMs: access.owner.timeMs(), options, reply, send });
@@ -135,7 +135,7 @@ function startQuery(
 function detachedCall(call: Call): Call {
   const [input] = call.inputs;
   if (typeof input === 'string' || input === undefined) return call;
-  const { inputs } = valid(() => decodeCall(encodeBinaryCall(call) ?? encodeCall(call)));
+  const { inputs } = orInvalidInput(() => decodeCall(encodeBinaryCall(call) ?? encodeCall(call)));
   return { ...call, inputs };
 }
 
@@ -150,7 +150,7 @@ async function readOnceParsed(
   onRejection(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, options);
   const checked = await time.untilParsed(parsing);
-  return await read(method, rawInput, time.rest(), checked);
+  return await askQuery(method, rawInput, time.rest(), checked);
 }
 
 async function readRouted(
@@ -169,11 +169,11 @@ async function readRouted(
       ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
       : time.rest();
     const [call, rest] = isSettled(method, route)
-      ? [sameCall(method, key, input), options]
-      : await mixedCall(method, { route, key, given: rawInput, input, options });
+      ? [singleInputCall(method, key, input), options]
+      : await prepareMixedVersionCall(method, { route, key, given: rawInput, input, options });
     const { partitionId, answer } = await (access.firstCalls.isHeld(route)
-      ? access.firstCalls.afterWait(route, name, rest, (left) => ask(access, route, call, left))
-      : ask(access, route, call, rest));
+      ? access.firstCalls.afterWait(route, name, rest, (left) => sendEncodedQuery(access, route, call, left))
+      : sendEncodedQuery(access, route, call, rest));
     // An answer is `[version, result]`, or only `[version]` if that version cannot run the query.
     // Version 0 means that the partition has no version yet.
     if (answer.length > 1) return answer[1];

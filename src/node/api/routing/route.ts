@@ -5,7 +5,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { retry, whenMisrouted, whenMoved } from '../../peers/index.ts';
+import { retry, retryWhenMisrouted, retryWhenMoved } from '../../peers/index.ts';
 import type {
   Partition,
   Replicas,
@@ -32,7 +32,7 @@ import {
 } from '../../replica/index.ts';
 import type { Probe, ReadOptions, Route, RoutedAnswer, RoutedCommit } from '../../shared/index.ts';
 import { badArgument, probed, writeProbe } from '../../shared/index.ts';
-import { sendGathered, writeOnce } from '../sessions/pending-writes.ts';
+import { flushPendingWrites, writeOnce } from '../sessions/pending-writes.ts';
 import type { Api } from '../state/context.ts';
 
 /** The package's entry exports it from here, because the entry may not import `cluster`. */
@@ -85,7 +85,7 @@ async function readWith<Result>(
     const routed = routedRead(read, routedVersion(replicas, partition.id));
     return readAndUse(replicas, partition, routed, () => reader(partition.id));
   };
-  return await retry(api.peers, read, whenMoved, attempt);
+  return await retry(api.peers, read, retryWhenMoved, attempt);
 }
 
 function replicate(api: Api, hash: number, given: WriteArguments): Promise<RoutedCommit> {
@@ -97,7 +97,7 @@ function replicate(api: Api, hash: number, given: WriteArguments): Promise<Route
     checkRoom(replicas, partitionOf(replicas, partitionId), write);
     write.trace = probe.trace;
     if (write.once !== undefined) return writeOnce(api, write, { partitionId, hash }, probe);
-    sendGathered(api, partitionId);
+    flushPendingWrites(api, partitionId);
     return writePlain(api, write, hash, probe);
   } catch (error) {
     probe.fail(error);
@@ -125,7 +125,7 @@ async function writePlain(
     );
     return { partitionId: partition.id, index, term, timestamp, result };
   };
-  const policy = write.mayForward ? whenMisrouted : whenMoved;
+  const policy = write.mayForward ? retryWhenMisrouted : retryWhenMoved;
   return await probed(probe, retry(api.peers, write, policy, attempt));
 }
 
@@ -149,7 +149,7 @@ export async function query(
     const { index, term, answer } = await submit(replicas, partition, routed, request);
     return { partitionId: partition.id, index, term, answer };
   };
-  return await retry(api.peers, read, read.mayForward ? whenMisrouted : whenMoved, attempt);
+  return await retry(api.peers, read, read.mayForward ? retryWhenMisrouted : retryWhenMoved, attempt);
 }
 
 /**

@@ -21,7 +21,7 @@ import type { Destination } from '../state/sessions.ts';
 import type { CallTime } from './call-time.ts';
 import type { Draw } from './drawn-keys.ts';
 import { FirstCalls } from './first-calls.ts';
-import { givenMachine } from './machine-copies.ts';
+import { registeredMachine } from './machine-copies.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import type { Owner } from './typed-handles.ts';
 
@@ -64,7 +64,7 @@ type Partitioned = Pick<Route, 'partitionId'>;
 
 /** @throws INVALID_ARGUMENT */
 export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess {
-  const machine = givenMachine(owner, requestedMachine);
+  const machine = registeredMachine(owner, requestedMachine);
   const accesses = partOf(owner, newAccesses);
   const cached = accesses.get(machine as object);
   if (cached !== undefined) return cached;
@@ -141,7 +141,7 @@ export function isSettled(
 }
 
 /** A call with a single input, for all versions that share the newest version's input schema. */
-export function sameCall(method: Method, key: string, input: unknown): Call {
+export function singleInputCall(method: Method, key: string, input: unknown): Call {
   const { access, name, sameSince: sameSchemaSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
   const firstVersion = access.versions.builds === undefined ? sameSchemaSince : lastVersion;
@@ -180,7 +180,7 @@ export function encodedCall({ owner }: ServiceAccess, to: Partitioned, call: Cal
   }
 }
 
-export function inTime<Value>(
+export function parsedInTime<Value>(
   time: CallTime<WaitOptions>,
   parsing: Value | Promise<Value>,
 ): Value | Promise<Value> {
@@ -207,7 +207,7 @@ export function validKey(operation: Operation, input: unknown): string {
 }
 
 /** Calls `make`, and reports any error as invalid input. @throws INVALID_ARGUMENT */
-export function valid<Given extends readonly unknown[], Value>(
+export function orInvalidInput<Given extends readonly unknown[], Value>(
   make: (...given: Given) => Value,
   ...given: Given
 ): Value {

@@ -35,7 +35,7 @@ import type {
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
 import type { SendingCommand } from '../state/messages.ts';
-import { type Timing, withWorkTime } from './call-time.ts';
+import { type Timing, withQueryTimeLimit } from './call-time.ts';
 import type { Direct } from './direct.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
@@ -229,10 +229,10 @@ export function typedRoute<State, Command, Result, Queries>(
       const hasStorage = storageOf(machine.definition as unknown as AnyDefinition) !== undefined;
       const asking = target.query(
         requestOf(name, argument),
-        hasStorage ? withWorkTime(given) : given,
+        hasStorage ? withQueryTimeLimit(given) : given,
       );
       const { answer } = await asking.catch(throwUnpacked);
-      return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
+      return (await decodeAnswer(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },
   };
   return Object.assign(new PartitionIdView(target), calls);
@@ -279,7 +279,7 @@ const answerPieceBytes = 262_144;
 /** A longer answer is decoded over several turns of the event loop. */
 const answerBytesAtOnce = 16_384;
 
-export async function answerIn(
+export async function decodeAnswer(
   bytes: Uint8Array,
   checkHeap: Instance<unknown>['checkHeap'],
 ): Promise<unknown> {

@@ -12,17 +12,17 @@ import { badArgument } from '../../shared/index.ts';
 import { afterRefusal, isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
-import { type Draw, drawnForRepetition } from './drawn-keys.ts';
-import { mixedCall, type Pending } from './mixed-calls.ts';
+import { type Draw, drawKeyForRetries } from './drawn-keys.ts';
+import { prepareMixedVersionCall, type Pending } from './mixed-calls.ts';
 import {
   encodedCall,
-  inTime,
+  parsedInTime,
   isSettled,
   type Method,
   parsedInput,
   roundsMax,
   routeOf,
-  sameCall,
+  singleInputCall,
   validKey,
 } from './service-access.ts';
 
@@ -69,11 +69,11 @@ async function writeDrawn(
   const idempotencyKey = first.options.idempotencyKey as string;
   const drawAgain = async (afterMs: number): Promise<Draw> => {
     if (afterMs > 0) await time.untilParsed(sleep(access.owner.timing.clock, afterMs));
-    const { value: input } = await inTime(time, parsedInput(operation, rawInput));
+    const { value: input } = await parsedInTime(time, parsedInput(operation, rawInput));
     return { input, key: validKey(operation, input) };
   };
   for (let round = 1; ; round++) {
-    const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
+    const draw = await drawKeyForRetries(access.keys, { idempotencyKey, first }, drawAgain);
     if (draw.key !== first.key) await method.checkDraw?.(draw);
     const pending = {
       ...draw,
@@ -114,8 +114,8 @@ async function writeInVersion(
   const { access } = method;
   const { route, key, input } = pending;
   const [call, options] = isSettled(method, route, pending.options)
-    ? [sameCall(method, key, input), pending.options]
-    : await mixedCall(method, pending);
+    ? [singleInputCall(method, key, input), pending.options]
+    : await prepareMixedVersionCall(method, pending);
   const data = encodedCall(access, route, call);
   const writeOptions = writeOptionsOf(call, pending, options);
   const write = (rest: HandleOptions): Promise<RoutedCommit> =>

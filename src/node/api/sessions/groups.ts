@@ -13,7 +13,7 @@ import { aborted, unpackResults } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { OwnSession, SentGroup, SessionWrite } from '../state/sessions.ts';
 import { Submission } from './retries.ts';
-import { addCommands, firstStamp, giveBack, takeSession, writeAlone } from './sessions.ts';
+import { addCommands, firstStamp, releaseSession, takeSession, writeAlone } from './sessions.ts';
 
 /** Answers each of the calls, which are alike in partition, range and way of routing. */
 export function writeTogether(
@@ -97,7 +97,7 @@ class Group implements SentGroup {
     for (const signal of this.#signals) signal.removeEventListener('abort', this);
     sessions.groups.delete(this);
     sessions.groupedCount -= callCount;
-    giveBack(this.#api, this.#first, this.#session, failure);
+    releaseSession(this.#api, this.#first, this.#session, failure);
     for (const call of this.#calls) if (isWaiting(call)) void writeAlone(this.#api, call);
   }
 

@@ -4,7 +4,7 @@
 import { list, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/index.ts';
+import { retry, throwWithoutEffect, retryWhenMisrouted } from '../../peers/index.ts';
 import type { Addressed, Partition, Receipt, SessionOutcome } from '../../replica/index.ts';
 import {
   addressed,
@@ -30,7 +30,7 @@ import {
   retryingMs,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { sendAllGathered } from './pending-writes.ts';
+import { flushAllPendingWrites } from './pending-writes.ts';
 import { commitOf, Submission } from './retries.ts';
 
 export function ticketMethods(api: Api): TicketMethods {
@@ -44,7 +44,7 @@ export function ticketMethods(api: Api): TicketMethods {
     },
     async tickets(partitionId, options) {
       const limits = limitsOf(api, checkedOptions(options));
-      return retry(api.peers, limits, whenMisrouted, () => listTickets(api, partitionId, limits));
+      return retry(api.peers, limits, retryWhenMisrouted, () => listTickets(api, partitionId, limits));
     },
   };
 }
@@ -62,7 +62,7 @@ async function decide(
   checkOptionNames(api, checked, 'decision');
   const to = homeOfTicket(ticket);
   const limits = limitsOf(api, checked, retryingMs(api));
-  sendAllGathered(api);
+  flushAllPendingWrites(api);
   const rangeVersion = routedVersion(api.replicas, to.partitionId);
   const request = { kind: 'decide', ticket, decision, ...noCommands } as const;
   const submission = new Submission(api, request, {

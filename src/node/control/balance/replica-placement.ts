@@ -75,7 +75,7 @@ async function findNodes(operation: Operation): Promise<Nodes> {
  * Returns the nodes of the cluster, after checking that they can satisfy the placement.
  * @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER
  */
-export async function nodesFor(
+export async function nodesForPlacement(
   operation: Operation,
   partitionId: PartitionId,
   placement: Placement,
@@ -102,7 +102,9 @@ export async function nodesFor(
   return found;
 }
 
-/** The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesFor` */
+/**
+ * The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesForPlacement`
+ */
 export async function firstReplicas(
   operation: Operation,
   placement: Placement,
@@ -121,7 +123,7 @@ export async function spreadReplicas(
 ): Promise<FirstReplicas[]> {
   const { control } = operation;
   const firstId = control.cluster.map.nextPartitionId;
-  const found = await nodesFor(operation, firstId, placement);
+  const found = await nodesForPlacement(operation, firstId, placement);
   const demand = demandOf(policyOf(control), placement);
   const idsOf = (nodes: readonly PlacedNode[]): number[] =>
     nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
@@ -202,7 +204,7 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
    */
   let reportedVoters: readonly NodeId[] | undefined;
   // Another caller may take a node's vote meanwhile. If this node does not see that in time,
-  // `changePlaced` corrects the choice.
+  // `changeKeepingPlacement` corrects the choice.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     votersAtStart.includes(nodeId) &&
@@ -279,7 +281,7 @@ function checkVoterRemains(
  *
  * @throws as `changePartitions`
  */
-export async function changePlaced(
+export async function changeKeepingPlacement(
   operation: Operation,
   first: PlacedGoal,
 ): Promise<PartitionSteps> {

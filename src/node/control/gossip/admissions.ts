@@ -14,7 +14,7 @@ import {
 } from '../../replica/index.ts';
 import { clusterIdOf, enterState, membersMetadata } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
-import { tellPeers } from './sending.ts';
+import { broadcastGossip } from './sending.ts';
 
 /**
  * Records that a member was admitted with a directory and a replica id, by the genesis, by a
@@ -44,7 +44,7 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
   endTransfers(control.replicas, nodeId);
   storeMembers(control);
   control.observe({ level: 'info', name: 'member-readmitted', fields: { nodeId, replicaId } });
-  tellPeers(control);
+  broadcastGossip(control);
 }
 
 /**
@@ -75,7 +75,7 @@ export function storeMembers(control: Control): void {
  * Starts this node's Raft groups, once all initial members have accepted the bootstrap record or
  * this node was readmitted.
  */
-export function takePart(control: Control): void {
+export function startParticipating(control: Control): void {
   control.cluster.genesis.isComplete = true;
   const clusterId = clusterIdOf(control.cluster.genesis);
   const replicaId = ownReplicaId(control.peers);
@@ -98,7 +98,7 @@ export function takePart(control: Control): void {
 export function rejectDirectory(control: Control, peer: NodeId | undefined): void {
   const { nodeId } = control.settings;
   if (control.cluster.genesis.isComplete) control.failNode(nodeReplacedError(nodeId, peer));
-  else control.refuseNode(wiped(nodeId, peer));
+  else control.refuseNode(nodeWipedError(nodeId, peer));
 }
 
 /** What an operator runs to readmit a node. */
@@ -106,7 +106,7 @@ export function readmitCommand(nodeId: NodeId): string {
   return `kommander members readmit ${nodeId}`;
 }
 
-export function wiped(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
+export function nodeWipedError(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
   return new KommanderError(
     `the data directory of "${nodeId}" is empty, but the cluster knows this node with another directory. The node waits: if its volume is not mounted, mount it and restart the node. If the data is gone, run \`${readmitCommand(nodeId)}\` at another node to admit it as a new replica`,
     { code: 'NODE_WIPED', details: peer === undefined ? { nodeId } : { nodeId, peer } },

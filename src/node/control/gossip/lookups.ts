@@ -20,7 +20,7 @@ import { hearRoster } from './roster.ts';
 const lookupsMax = 3;
 /**
  * Election timeouts between the lookups of a node that reaches a leader and all members. It must be
- * even, because `lookAround` runs only at every second election timeout.
+ * even, because `probeEndpoints` runs only at every second election timeout.
  */
 const idleElections = 20;
 
@@ -28,7 +28,7 @@ const idleElections = 20;
  * Asks a few endpoints, if this node lacks a leader or cannot reach a member. Called every two
  * election timeouts.
  */
-export function lookAround(control: Control): void {
+export function probeEndpoints(control: Control): void {
   const endpoints = endpointsToAsk(control);
   for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
     const endpoint = endpoints[control.gossip.lookupCount++ % endpoints.length];

@@ -3,7 +3,7 @@
 import { isMetaStored } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 import { connectMissing } from './endpoints.ts';
-import { lookAround } from './lookups.ts';
+import { probeEndpoints } from './lookups.ts';
 import { disconnectRemoved, nodeRemoved } from './roster.ts';
 import { repeatGossip } from './sending.ts';
 
@@ -15,7 +15,7 @@ export function tickGossip(control: Control): void {
   repeatGossip(control);
   if (node.state === 'closing' || node.tickCount % settings.electionTicks !== 0) return;
   connectMissing(control);
-  if (node.tickCount % (2 * settings.electionTicks) === 0) lookAround(control);
+  if (node.tickCount % (2 * settings.electionTicks) === 0) probeEndpoints(control);
 }
 
 /**

@@ -25,7 +25,7 @@ const steadyElections = 2;
  * @param silentCount endpoints from the options and from discovery that did not answer
  * @returns what this node waits for
  */
-export async function tryFound(
+export async function tryFormCluster(
   newcomer: Newcomer,
   others: readonly Acceptor[],
   silentCount: number,

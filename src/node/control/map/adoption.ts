@@ -20,7 +20,7 @@ import {
   storeMeta,
 } from '../../replica/index.ts';
 import { metaKeys } from '../../shared/index.ts';
-import { tellPeers } from '../gossip/sending.ts';
+import { broadcastGossip } from '../gossip/sending.ts';
 import { leadsSystem } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
@@ -55,7 +55,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   }
   noteRetired(replicas);
   // Nodes without a replica of partition 0 should not route by the old map for long.
-  if (leadsSystem(control)) tellPeers(control);
+  if (leadsSystem(control)) broadcastGossip(control);
   endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   control.events.emit('partitionsChanged', { version });

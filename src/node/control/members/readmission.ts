@@ -91,7 +91,7 @@ export interface MemberParts {
   readonly readmittingIn: readonly PartitionId[];
 }
 
-export function partsOf(
+export function partitionRolesOf(
   control: Control,
   nodeId: NodeId,
   partitions: readonly Partition[],

@@ -27,10 +27,10 @@ export const machinesTopic: Topic<void, GivenMachines, Control> = {
     firstName: optional(text),
     partitions: whole,
   }),
-  answer: givenHere,
+  answer: localMachineOptions,
 };
 
-export function givenHere({ settings }: Control): GivenMachines {
+export function localMachineOptions({ settings }: Control): GivenMachines {
   return {
     names: [...settings.machines.keys()],
     hasStateMachine: settings.stateMachine !== undefined,

@@ -20,7 +20,7 @@ export interface Alignment extends Goal {
 }
 
 /** The goal of giving the source the members of the target. @throws as `findMembers` */
-export async function alignment(
+export async function planAlignment(
   operation: Operation,
   { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
 ): Promise<Alignment> {

@@ -20,7 +20,7 @@ import type { Control } from '../state/context.ts';
  * Makes learners of those `voters` that are no members of the source.
  * @throws as `changePartitions`
  */
-export async function supplySource(
+export async function replicateSourceTo(
   control: Control,
   { sourceId }: RangeChange,
   voters: readonly NodeId[],

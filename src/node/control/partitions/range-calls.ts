@@ -24,7 +24,7 @@ import { checkOpen, nowMs, systemTypes } from '../../shared/index.ts';
 import { commitAsLeader, type Operation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-export function makeStep(operation: Operation, request: RangeStep): Promise<void> {
+export function commitRangeStep(operation: Operation, request: RangeStep): Promise<void> {
   const { replicas } = operation.control;
   const call = { topic: stepTopic, request, limits: roundTripLimits(operation) };
   return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);

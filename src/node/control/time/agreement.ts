@@ -40,7 +40,7 @@ export function tickTime(control: Control): void {
  * Ends the phase after startup in which this node's time is unconfirmed (`time.start`), because
  * another node agrees with it. Proposals that were held back for that are retried.
  */
-export function endStart(control: Control): void {
+export function confirmStartupTime(control: Control): void {
   if (control.time.start?.heldUntilMs !== undefined) retryHeldEntries(control);
   confirmStart(control.time);
 }
@@ -91,7 +91,7 @@ function judgeClocks(control: Control): void {
     stepTime(control, toMs);
   if (time.start === undefined || isAlone) return;
   noteCompared(time);
-  if (hasMajority(readings, time.steady.lastMs)) endStart(control);
+  if (hasMajority(readings, time.steady.lastMs)) confirmStartupTime(control);
 }
 
 /**

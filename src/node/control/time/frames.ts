@@ -6,7 +6,7 @@ import { clockToleranceMs } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { disputeStart, driftMsMax, mergeTimestamp } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
-import { endStart, stepTime } from './agreement.ts';
+import { confirmStartupTime, stepTime } from './agreement.ts';
 
 /**
  * How far apart the times of two nodes can be that both agree with the median, allowing for the
@@ -23,7 +23,7 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
     Math.abs(peerMs - steady.lastMs) <= clockToleranceMs ||
     Math.abs(peerMs - steady.wallMs()) <= clockToleranceMs;
   if (isAgreed) {
-    if (start !== undefined) endStart(control);
+    if (start !== undefined) confirmStartupTime(control);
     mergeTimestamp(control, from, timestamp);
     return;
   }

@@ -2,7 +2,7 @@
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
-import { isUnheard, noteReceiving } from '../../peers/index.ts';
+import { awaitsFirstGossip, noteReceiving } from '../../peers/index.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
@@ -89,7 +89,7 @@ function receiveMessage(
     if (tryStepForRead(replicas, partition, message)) return;
   } else hurryForPeer(replicas);
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
-  if (isVote && isUnheard(replicas.peers, from)) return;
+  if (isVote && awaitsFirstGossip(replicas.peers, from)) return;
   if (isVote && breaksPromise(replicas, partition, message)) return;
   // The core answers the announcement of a deposed leader; the current leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {

@@ -8,7 +8,7 @@ import { historyOf } from '../../../cluster/builds.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
 import type { BuildProposal } from '../../../ports/builds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { callPeer, connectedIds, isAvailable, poll, type Topic } from '../../peers/index.ts';
+import { callPeer, connectedIds, isFeatureAvailable, poll, type Topic } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import { hasNumbers } from '../build-gate.ts';
 import { partitionOf } from '../replicas.ts';
@@ -118,7 +118,7 @@ async function proposalFor(
 ): Promise<BuildProposal | undefined> {
   const { proposal, adoption } = partition.versioning?.facts._build ?? {};
   if (version === adoption?.version.number)
-    return isAvailable(replicas.peers, 'builds') ? adoption : undefined;
+    return isFeatureAvailable(replicas.peers, 'builds') ? adoption : undefined;
   if (version !== proposal?.version.number) return undefined;
   const machineSurvey = await surveyMachine(replicas, partition);
   const partitionVersions = machineSurvey.partitionIds.map(

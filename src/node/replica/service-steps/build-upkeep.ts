@@ -7,7 +7,7 @@ import { invalidOption } from '../../../base/errors.ts';
 import { developmentId } from '../../../base/node-limits.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import { startOverAdvice } from '../../../services/service/versions.ts';
-import { isAvailable } from '../../peers/index.ts';
+import { isFeatureAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { buildProblemOf } from '../versions/build-problem.ts';
@@ -84,7 +84,7 @@ function maintainBuilds(
 function recordFirstBuild(replicas: Replicas, partition: Partition): void {
   const adoption = partition.versioning?.facts._build?.adoption;
   if (adoption === undefined || replicas.cluster.genesis.isReadOnly) return;
-  if (!isAvailable(replicas.peers, 'builds')) return;
+  if (!isFeatureAvailable(replicas.peers, 'builds')) return;
   void commitNumber(replicas, partition, adoption).catch((error: unknown) =>
     noteStepFailed(replicas, partition, error),
   );

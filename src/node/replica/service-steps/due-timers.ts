@@ -6,7 +6,7 @@
 import type { Agenda } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { isAvailable } from '../../peers/index.ts';
+import { isFeatureAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteVersion } from '../versions/own-version.ts';
@@ -62,7 +62,7 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (agenda.hasName === true) replicas.owner.onServiceApplied(partition);
       reviewSwitch(replicas, partition);
       if (replicas.cluster.genesis.isReadOnly) return;
-      if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
+      if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
       if (agenda.dueMs === undefined) pending.delete(partition);
       else pending.set(partition, agenda);

@@ -7,7 +7,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { durationText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, isRefusing, peerHas, takesCalls } from '../../peers/index.ts';
+import { callPeer, hasContact, refusesConnections, peerHas, takesCalls } from '../../peers/index.ts';
 import type { RunningMigration } from '../../shared/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -126,7 +126,7 @@ export function tickMigrations(replicas: Replicas): void {
     const isOver =
       peerReport.heardTicks * settings.tickMs > heardMs ||
       (node.tickCount - peerReport.toldAtTick) * settings.tickMs > heardMs + silentMs;
-    if (isOver || !peers.table.has(peer) || isRefusing(peers, peer)) ofPeers.delete(peer);
+    if (isOver || !peers.table.has(peer) || refusesConnections(peers, peer)) ofPeers.delete(peer);
   }
   if (migrations.size + informed.size === 0) return;
   if (node.tickCount % Math.ceil(settings.electionTicks / reviewsPerElection) !== 0) return;

@@ -13,8 +13,8 @@ import type { Topic } from '../../peers/index.ts';
 import {
   callPeer,
   hasContact,
-  isAvailable,
-  obstaclesOf,
+  isFeatureAvailable,
+  featureObstacles,
   peerLacks,
   workflowsVersionIf,
 } from '../../peers/index.ts';
@@ -188,9 +188,9 @@ export async function surveyVersions(
   );
   return {
     members,
-    gate: obstaclesOf(peers, 'services'),
-    laterGate: obstaclesOf(peers, 'queues'),
-    buildGate: obstaclesOf(peers, 'builds'),
+    gate: featureObstacles(peers, 'services'),
+    laterGate: featureObstacles(peers, 'queues'),
+    buildGate: featureObstacles(peers, 'builds'),
     assuredVersions: assuredVersions(replicas, partitionIds),
   };
 }
@@ -204,7 +204,7 @@ function assuredVersions(
   { peers, partitions }: Replicas,
   partitionIds: readonly PartitionId[],
 ): Map<PartitionId, number> {
-  const version = workflowsVersionIf((name) => isAvailable(peers, name));
+  const version = workflowsVersionIf((name) => isFeatureAvailable(peers, name));
   const ids = partitionIds.filter((id) => partitions.get(id)?.versioning?.facts.isWorkflows);
   return new Map(ids.map((id) => [id, version]));
 }

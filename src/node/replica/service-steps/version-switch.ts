@@ -8,7 +8,7 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { callPeer, checkUpgraded, isAvailable, poll } from '../../peers/index.ts';
+import { callPeer, checkUpgraded, isFeatureAvailable, poll } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { checkNotDiverged } from '../divergence/forced-comparison.ts';
 import { leaderNode } from '../replicas.ts';
@@ -152,7 +152,7 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
     checkUpgraded(replicas.peers, 'services');
     if (versioning.facts._build) await (await prepareNumber(replicas, partition, version))();
     const isUpgraded =
-      versioning.facts.journal !== undefined && isAvailable(replicas.peers, 'journals');
+      versioning.facts.journal !== undefined && isFeatureAvailable(replicas.peers, 'journals');
     await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
   } catch (error) {
     replicas.serviceSteps.behind.add(partition);

@@ -14,7 +14,7 @@ import {
   noteJournalUpgraded,
   noteServicesUsed,
   noteWorkflowsVersion,
-  obstaclesOf,
+  featureObstacles,
   workflowsVersionIf,
 } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
@@ -137,7 +137,7 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
   const facts = partition.versioning?.facts;
   if (!facts?.isWorkflows) return configuredVersion;
   const allowed = workflowsVersionIf((name) =>
-    obstaclesOf(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
+    featureObstacles(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
   );
   return allowed < facts.newestVersion
     ? Math.min(allowed, configuredVersion ?? allowed)

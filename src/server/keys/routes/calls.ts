@@ -17,7 +17,7 @@ import { encodeWrite } from '../store/extended-command.ts';
 import type { KeyValueResult } from '../store/machine.ts';
 import { requestCodec, valueCodec } from '../store/requests.ts';
 import type { FoundValue } from '../store/stored-value.ts';
-import { writePuts } from './extended-writes.ts';
+import { writeWithLifetimes } from './extended-writes.ts';
 import type { KeyWriter } from './state.ts';
 
 export function writeKey(
@@ -69,7 +69,7 @@ export function writeHeldKey(
   const data = encodeWrite(command);
   if (lifetime === undefined)
     return writer.node.route(key).replicate(commandEntryType, data, options);
-  return writePuts(writer, { key, data, lifetimes: [lifetime] }, options);
+  return writeWithLifetimes(writer, { key, data, lifetimes: [lifetime] }, options);
 }
 
 export interface KeyState {

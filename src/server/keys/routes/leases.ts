@@ -13,7 +13,7 @@ import { visitRanges } from '../store/key-partitions.ts';
 import type { LeaseResult } from '../store/machine.ts';
 import { requestCodec } from '../store/requests.ts';
 import type { LeaseState } from '../store/stored-value.ts';
-import { findLease, hasSwitched, writeExtended } from './extended-writes.ts';
+import { findLease, acceptsExtendedCommands, writeExtended } from './extended-writes.ts';
 import { parseLeaseId } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 
@@ -31,7 +31,7 @@ export async function renewLease(store: ServedKeys, context: HttpContext): Promi
   context.caller.checkWriter();
   const lease = leaseIn(context);
   // A partition that is still at version 1 of the state machine has no leases.
-  if (!(await hasSwitched(store, lease, context))) throw leaseNotFound();
+  if (!(await acceptsExtendedCommands(store, lease, context))) throw leaseNotFound();
   return answerOf(store, lease, await write(store, { kind: 'renew', lease }, context));
 }
 
@@ -45,7 +45,7 @@ export async function getLease(store: ServedKeys, context: HttpContext): Promise
 export async function revokeLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);
-  if (!(await hasSwitched(store, lease, context))) return jsonAnswer(200, { lease });
+  if (!(await acceptsExtendedCommands(store, lease, context))) return jsonAnswer(200, { lease });
   await write(store, { kind: 'revoke', lease }, context);
   const { node } = store;
   const options = { signal: context.signal };

@@ -10,11 +10,11 @@ import type { KommanderNode, RoutedCommit, WriteOptions } from '../../../index.t
 import { extendedCommandCodec, keysOf, type Transaction } from '../store/extended-command.ts';
 import { movesMax, tooManyMovesError } from '../store/key-partitions.ts';
 import { queryKey } from './calls.ts';
-import { hasSwitched, writePuts } from './extended-writes.ts';
+import { acceptsExtendedCommands, writeWithLifetimes } from './extended-writes.ts';
 import { withSession } from './own-sessions.ts';
 import type { KeyWriter } from './state.ts';
 
-/** @throws CROSS_PARTITION, and as `writePuts` */
+/** @throws CROSS_PARTITION, and as `writeWithLifetimes` */
 export function commitTransaction(
   writer: KeyWriter,
   transaction: Transaction,
@@ -38,7 +38,7 @@ export function commitTransaction(
       // transactions (it has switched to version 2 of the state machine).
       if (
         keyElsewhere === undefined ||
-        (mayBeRetry && rangeVersion > 0 && (await hasSwitched(writer, key, options)))
+        (mayBeRetry && rangeVersion > 0 && (await acceptsExtendedCommands(writer, key, options)))
       ) {
         // If the keys are apart, pass an outdated range version on purpose: the leader then writes
         // nothing, and returns only the cached result of an earlier attempt, if there is one.
@@ -47,7 +47,7 @@ export function commitTransaction(
           ifRangeVersion: keyElsewhere === undefined ? rangeVersion : rangeVersion - 1,
         };
         const command = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
-        const commit = await writePuts(writer, command, pinnedOptions).catch(ignoreOutdatedRange);
+        const commit = await writeWithLifetimes(writer, command, pinnedOptions).catch(ignoreOutdatedRange);
         if (commit !== undefined) return commit;
       } else {
         // This read brings the node's map up to date, in case that it has missed a merge.
