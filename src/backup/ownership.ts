@@ -72,7 +72,8 @@ export async function checkOwnership(
   if (destinationMark !== undefined && expected.sequenceMax < destinationMark.sequence)
     throw destinationError(title, 'shorter', destinationMark);
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
-  if (destinationMark !== undefined && head.sequence <= destinationMark.sequence) throw foreignBackupError;
+  if (destinationMark !== undefined && head.sequence <= destinationMark.sequence)
+    throw foreignBackupError;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   const hasLayout = chain.map !== undefined;
   const hasMarkedCut = marks.some(
@@ -131,7 +132,8 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
   }
   if (!hasMatchingWrite && chain.origin.isForeignName(head.layout)) return false;
   const sinceMs = hasMatchingWrite ? 0 : head.timeMs - commitMsMax;
-  for (const end of inconclusiveEnds) if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
+  for (const end of inconclusiveEnds)
+    if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
   return true;
 }
 

@@ -207,7 +207,8 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
     const { fromSequence, throughSequence, byteLength } = bundle;
     const last = groups.at(-1);
     if (last !== undefined && throughSequence <= last.row.throughSequence) continue;
-    const isAdjacentInBlock = last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
+    const isAdjacentInBlock =
+      last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
     if (isAdjacentInBlock && last.byteLength + byteLength <= bytesMax) {
       last.row = { fromSequence: last.row.fromSequence, throughSequence };
       last.byteLength += byteLength;

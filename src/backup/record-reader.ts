@@ -78,7 +78,9 @@ export class RecordReader {
         .sort((a, b) => recordCountOf(b) - recordCountOf(a));
       for (const bundle of bundles) {
         tried.add(bundle.name);
-        const bytes = (await this.#recordsOf(bundle).catch(noteDamage))?.[sequence - bundle.fromSequence];
+        const bytes = (await this.#recordsOf(bundle).catch(noteDamage))?.[
+          sequence - bundle.fromSequence
+        ];
         if (bytes !== undefined) return bytes;
       }
       if (count === 1) {

@@ -52,7 +52,8 @@ export async function deleteBefore(objects: Objects, firstSequence: number): Pro
 function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: string) => boolean {
   const referencedNames = new Set([first.layout, ...bases.map(({ name }) => name)]);
   return (name) =>
-    (sequenceIn(name) ?? Infinity) < first.neededSequence && !referencedNames.has(name.replace(/\/\d+$/, ''));
+    (sequenceIn(name) ?? Infinity) < first.neededSequence &&
+    !referencedNames.has(name.replace(/\/\d+$/, ''));
 }
 
 /** The first record whose entries the newest recovery point needs. */
@@ -73,7 +74,8 @@ export async function missingObject(objects: Objects, head: Head): Promise<strin
   const isStored = new Uint8Array(head.sequence + 1 - fromSequence);
   // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
   const range = { fromSequence, throughSequence: head.sequence };
-  for await (const sequence of singleRecordsIn(objects, range)) isStored[sequence - fromSequence] = 1;
+  for await (const sequence of singleRecordsIn(objects, range))
+    isStored[sequence - fromSequence] = 1;
   if (!isStored.includes(0)) return undefined;
   for (const bundle of await listBundles(objects)) {
     const end = bundle.throughSequence + 1 - fromSequence;

@@ -304,7 +304,10 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
     const { size } = chain.awaited;
     const draft = await draftRecord(chain, cuts);
     const hasMetadataChange = chain.awaited.size !== size || chain.floor !== undefined;
-    if (chain.map === undefined || (draft.cuts.length + draft.logs.length === 0 && !hasMetadataChange))
+    if (
+      chain.map === undefined ||
+      (draft.cuts.length + draft.logs.length === 0 && !hasMetadataChange)
+    )
       continue;
     // The cut goes to disk first, so that after a crash it proves that the record is ours.
     await origin.memory.sync(signal);

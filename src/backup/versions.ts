@@ -24,7 +24,11 @@ export type KnownBases = Map<number, readonly Base[] | undefined>;
  *
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
-export async function reviewVersions(chain: Chain, cuts: Cuts, knownBases: KnownBases): Promise<void> {
+export async function reviewVersions(
+  chain: Chain,
+  cuts: Cuts,
+  knownBases: KnownBases,
+): Promise<void> {
   const { origin, objects } = chain;
   const services = await origin.versions(objects.signal);
   objects.signal.throwIfAborted();

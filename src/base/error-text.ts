@@ -66,7 +66,8 @@ function objectText(error: object): string {
       return Object(value) === value || value === undefined ? [] : `${name}: ${textOf(value)}`;
     });
   const diagnostics = primitiveFields(diagnosticFields);
-  const fields = diagnostics.length > 0 ? diagnostics : primitiveFields(Object.keys(error).slice(0, 16));
+  const fields =
+    diagnostics.length > 0 ? diagnostics : primitiveFields(Object.keys(error).slice(0, 16));
   return fields.length > 0 ? `{ ${fields.join(', ')} }` : noText;
 }
 

@@ -37,12 +37,16 @@ function typoDistance(candidate: string, typedName: string): number {
   const stem = normalized(candidate.replace(knownUnit, ''));
   if (stem === whole || typedName === whole) return boundedEditDistance(whole, typedName);
   if (typedName.startsWith(stem) && givenUnit.test(typedName.slice(stem.length))) return 0.5;
-  return Math.min(boundedEditDistance(whole, typedName), 0.5 + boundedEditDistance(stem, typedName));
+  return Math.min(
+    boundedEditDistance(whole, typedName),
+    0.5 + boundedEditDistance(stem, typedName),
+  );
 }
 
 function boundedEditDistance(word: string, typedName: string): number {
   const slipsMax = Math.min(2, Math.floor(word.length / 5));
-  for (let slips = 0; slips <= slipsMax; slips++) if (isWithinEdits(word, typedName, slips)) return slips;
+  for (let slips = 0; slips <= slipsMax; slips++)
+    if (isWithinEdits(word, typedName, slips)) return slips;
   return Number.POSITIVE_INFINITY;
 }
 

@@ -179,7 +179,10 @@ function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move 
   }
   // Before giving up an unfinished move, check whether finishing it would improve the balance.
   const unfinishedTargets = draft.nodes.filter(({ nodeId }) => nodeId === learnerChange.from);
-  return evenOut(draft, 'replica', [partition], unfinishedTargets) ?? replicaMove(draft, partition, learnerChange);
+  return (
+    evenOut(draft, 'replica', [partition], unfinishedTargets) ??
+    replicaMove(draft, partition, learnerChange)
+  );
 }
 
 function replicaMove(draft: LayoutDraft, partition: LedPartition, change: Repair): Move {

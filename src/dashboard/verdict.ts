@@ -116,7 +116,9 @@ function marginText(cluster: ClusterOverview, problems: readonly Finding[]): str
     finding.severity === 'critical' ? !isOutage(finding) : finding.cause === 'writes-waiting';
   if (!problems.some(isOutage) || problems.some(mayStopWrites)) return undefined;
   const margins = marginsOf(cluster);
-  const haveWorkingLeaders = margins.every(({ partition, voters }) => voters.includes(partition.leader ?? ''));
+  const haveWorkingLeaders = margins.every(({ partition, voters }) =>
+    voters.includes(partition.leader ?? ''),
+  );
   const spareCount = margins.reduce((least, each) => Math.min(least, each.spareCount), Infinity);
   if (margins.length === 0 || !haveWorkingLeaders || spareCount < 0) return undefined;
   const weakest = margins.filter((each) => each.spareCount === spareCount);

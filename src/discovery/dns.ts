@@ -54,8 +54,13 @@ function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
       signal.addEventListener('abort', cancel);
       try {
         const rules = servers === undefined ? await machineSearchRules() : noSearchRules;
-        return await firstFound(searchedNames(name, rules), describeServers(currentResolver, rules), (each) =>
-          port === undefined ? servicesOf(currentResolver, each) : addressesOf(currentResolver, each, port),
+        return await firstFound(
+          searchedNames(name, rules),
+          describeServers(currentResolver, rules),
+          (each) =>
+            port === undefined
+              ? servicesOf(currentResolver, each)
+              : addressesOf(currentResolver, each, port),
         );
       } finally {
         signal.removeEventListener('abort', cancel);

@@ -40,7 +40,8 @@ export class ResponseStreams {
   ): { readonly body: ReadableStream<Uint8Array>; readonly sent: Promise<void> } {
     const { clientGone, isEndless } = sending;
     const body = new Body(clientGone);
-    const endEarly = (): void => body.end(isEndless ? undefined : new Error('the answer is not whole'));
+    const endEarly = (): void =>
+      body.end(isEndless ? undefined : new Error('the answer is not whole'));
     const pump = async (): Promise<void> => {
       for await (const piece of source) {
         if (clientGone.signal.aborted) return endEarly();

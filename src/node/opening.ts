@@ -5,7 +5,7 @@
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
-import { beginContinuous, syncTelemetryProviders, loadBackup } from './api/index.ts';
+import { beginContinuous, loadBackup, syncTelemetryProviders } from './api/index.ts';
 import { buildLayers, randomOf } from './build-layers.ts';
 import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';

@@ -33,10 +33,16 @@ export function databaseOf(current: () => Connection | undefined): Database {
     );
   }
 
-  function call(method: Method, sql: string, given: BindValues, rowFormat = defaultRowFormat): never {
+  function call(
+    method: Method,
+    sql: string,
+    given: BindValues,
+    rowFormat = defaultRowFormat,
+  ): never {
     const connection = active();
     const { runner } = connection.scope;
-    if (runner !== undefined) return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
+    if (runner !== undefined)
+      return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
     return connection.timed(sql, () => {
       const prepared = connection.prepared(sql, connection.scope.role);
       const run = (): unknown => execute(prepared, method, given.map(bound), rowFormat);
@@ -66,7 +72,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const connection = active();
     const { scope } = connection;
     const rows =
-      scope.runner?.iterate(selectOf(sql, given, rowFormat)) ?? iterateDirectly(sql, given, rowFormat);
+      scope.runner?.iterate(selectOf(sql, given, rowFormat)) ??
+      iterateDirectly(sql, given, rowFormat);
     scope.iterators ??= new Set();
     scope.iterators.add(rows);
     const end = (): IteratorResult<never> => {
@@ -201,7 +208,9 @@ function guardingSequences(connection: Connection, run: () => unknown): unknown 
     );
     const exhaustedSequence = hasSequences.get() && connection.own(sql).get();
     if (exhaustedSequence === undefined) return result;
-    throw new Error(`the sequence of "${String(exhaustedSequence.name)}" must be below ${lastRowid}`);
+    throw new Error(
+      `the sequence of "${String(exhaustedSequence.name)}" must be below ${lastRowid}`,
+    );
   });
 }
 

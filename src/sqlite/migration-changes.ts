@@ -61,7 +61,9 @@ export class Changes {
   /** Whether the rows or the columns of a table may have changed. */
   concerns(table: string): boolean {
     this.#followTriggers();
-    return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSameName(each, table));
+    return [...this.#changes.keys(), ...this.#altered].some((each) =>
+      this.#isSameName(each, table),
+    );
   }
 
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
@@ -151,7 +153,9 @@ export class Changes {
   }
 
   #changesOf(table: string): Change[] {
-    return [...this.#changes].flatMap(([name, each]) => (this.#isSameName(name, table) ? each : []));
+    return [...this.#changes].flatMap(([name, each]) =>
+      this.#isSameName(name, table) ? each : [],
+    );
   }
 
   #updates({ updatedColumns }: Change, { columns }: KeySide): boolean {

@@ -36,7 +36,9 @@ export function incompatibilityOf(
 ): string | undefined {
   const [expectedColumns, presentColumns] = [columnsOf(codeSchema), columnsOf(presentSchema)];
   const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
-  const [knownTitles, foundTitles] = [expectedColumns, presentColumns].map((all) => new Set(all.map(titleOf)));
+  const [knownTitles, foundTitles] = [expectedColumns, presentColumns].map(
+    (all) => new Set(all.map(titleOf)),
+  );
   const removedColumn = expectedColumns.find((each) => !foundTitles?.has(titleOf(each)));
   if (removedColumn !== undefined)
     return `it needs the column ${removedColumn.table}.${removedColumn.name}, which a later migration has removed. ${advice}`;
@@ -45,7 +47,10 @@ export function incompatibilityOf(
       .flatMap((each) => (each.table.toLowerCase() === table.toLowerCase() ? each.name : []))
       .join();
   for (const [, table = ''] of code.matchAll(positionalInsert))
-    if (namesIn(expectedColumns, table) !== '' && namesIn(expectedColumns, table) !== namesIn(presentColumns, table))
+    if (
+      namesIn(expectedColumns, table) !== '' &&
+      namesIn(expectedColumns, table) !== namesIn(presentColumns, table)
+    )
       return `it inserts into ${table} without naming the columns, which are now ${namesIn(presentColumns, table)}. Name them in that INSERT, and freeze that`;
   const tables = new Set(expectedColumns.map(({ table }) => table.toLowerCase()));
   const newRequiredColumn = presentColumns.find(

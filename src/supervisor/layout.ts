@@ -83,7 +83,8 @@ export function hostOptionsAt<Options extends HostOptions>(
   const { members = [] } = options;
   const listed: (readonly [NodeId, Endpoint?])[] =
     Symbol.iterator in members ? [...members].map((id) => [id]) : Object.entries(members);
-  const [conflictingMember] = listed.find(([id, endpoint]) => id === nodeId || endpoint === advertise) ?? [];
+  const [conflictingMember] =
+    listed.find(([id, endpoint]) => id === nodeId || endpoint === advertise) ?? [];
   if (conflictingMember !== undefined) {
     throw invalidOption(
       'members',
@@ -127,14 +128,18 @@ export function checkDirectories(data: string, nodeId: NodeId, count: number): v
     );
   }
   const stored = readdirSync(data).filter((name) => isStore(join(data, name)));
-  const thisHostDirectories = stored.filter((name) => name === nodeId || name.startsWith(`${nodeId}.`));
+  const thisHostDirectories = stored.filter(
+    (name) => name === nodeId || name.startsWith(`${nodeId}.`),
+  );
   if (thisHostDirectories.length === 0 && stored.length > 0) {
     throw invalidOption(
       'data',
       `holds the data of ${stored.join(', ')}, and none of ${nodeId}: start with the id as before, or choose another directory`,
     );
   }
-  const surplus = thisHostDirectories.filter((name) => Number(name.slice(nodeId.length + 1)) > count);
+  const surplus = thisHostDirectories.filter(
+    (name) => Number(name.slice(nodeId.length + 1)) > count,
+  );
   if (surplus.length === 0) return;
   throw invalidOption(
     'nodes',

@@ -567,7 +567,7 @@ export const seededBugs: readonly SeededBug[] = [
         function: 'withinElection',
         change: {
           returns:
-            "new Promise((done) => settings.clock.setTimer(100, () => done({ kind: 'pending' })))",
+            "new Promise((done) => replicas.settings.clock.setTimer(100, () => done({ kind: 'pending' })))",
         },
       },
     ],

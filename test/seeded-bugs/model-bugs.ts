@@ -94,9 +94,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'sessions',
     seed: 2,
-    places: [
-      { function: 'halfOf', beside: 'absorb', change: { property: 'writes', is: 'new Map()' } },
-    ],
+    places: [{ function: 'halfOf', beside: 'absorb', change: { without: 'keep' } }],
   },
   {
     id: 'merge-drops-sessions',
@@ -185,7 +183,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'tickets',
     seed: 2,
-    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 4 } }],
+    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 3 } }],
   },
   {
     id: 'ticket-in-both-halves',

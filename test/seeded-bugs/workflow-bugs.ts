@@ -196,6 +196,6 @@ export const workflowBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'workflows',
     seed: 7,
-    places: [{ function: 'hasRoom', beside: 'tryBegin', change: { replace: '<', by: '<=' } }],
+    places: [{ function: 'isBelowLimit', beside: 'tryBegin', change: { replace: '<', by: '<=' } }],
   },
 ];

@@ -200,7 +200,10 @@ async function readPair(directory: string, name: string): Promise<CertificateWit
   if (!hasPem && !hasKey) return undefined;
   if (!hasPem || !hasKey) {
     const [existing, missing] = hasPem ? [files.pem, files.key] : [files.key, files.pem];
-    throw invalid('out', `${existing} exists without ${missing}: restore that file, or remove both`);
+    throw invalid(
+      'out',
+      `${existing} exists without ${missing}: restore that file, or remove both`,
+    );
   }
   let certificate: X509Certificate;
   let privateKey: KeyObject;

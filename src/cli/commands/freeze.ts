@@ -115,7 +115,9 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
       note(command, ...migrations.map((name) => `${service} takes the migration ${name}`));
   if (flags.replace !== undefined)
     note(command, 'a cluster that has run a replaced migration will not run its replacement');
-  show(command, { services }, () => linesText(services.map(flags.check ? checkResultLine : freezeResultLine)));
+  show(command, { services }, () =>
+    linesText(services.map(flags.check ? checkResultLine : freezeResultLine)),
+  );
   if (flags.check && services.some(({ changes }) => changes.length > 0))
     process.exitCode = exitCodes.failed;
 }
@@ -129,7 +131,10 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
     return {
       ...service,
       migrationsFolder: folder === undefined ? undefined : resolve(folder),
-      replaced: replacedMigration !== undefined && /^[1-9]\d*$/.test(replacedMigration) ? Number(replacedMigration) : replacedMigration,
+      replaced:
+        replacedMigration !== undefined && /^[1-9]\d*$/.test(replacedMigration)
+          ? Number(replacedMigration)
+          : replacedMigration,
     };
   });
 }

@@ -237,7 +237,9 @@ async function planAndApply(
   for (const request of requests)
     await withPolling(requestUntilDone(change, request), async (signal) => {
       const remainingCount = await countSteps(change, requests, signal);
-      change.progress(`${Math.max(0, steps.length - remainingCount)} of ${steps.length} steps done`);
+      change.progress(
+        `${Math.max(0, steps.length - remainingCount)} of ${steps.length} steps done`,
+      );
     });
   if (removedLast.length > 0) await requestUntilDone(change, removalOf(removedLast));
   show(command, { outcome: 'done', steps, removed, kept: retainedNodes }, () => 'done\n');

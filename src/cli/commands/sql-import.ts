@@ -94,7 +94,14 @@ async function importRest(
       counts.writtenCount += count;
       progress(`${counts.doneCount.toLocaleString('en')} of ${rowsText(rowCount)}`);
     };
-    return writeBatches(source, { target, service, described: tableDescription, survey, skipBy, onBatch });
+    return writeBatches(source, {
+      target,
+      service,
+      described: tableDescription,
+      survey,
+      skipBy,
+      onBatch,
+    });
   });
 }
 

@@ -27,7 +27,10 @@ export class Availability {
 
   /** Like `longestMs`, but only for the gaps that had not ended at the previous call. */
   takeRecentMs(nowMs: number): number {
-    const recentMs = Math.max(this.#recentLongestMs, nowMs - Math.min(...this.#lastAcknowledgedMs.values()));
+    const recentMs = Math.max(
+      this.#recentLongestMs,
+      nowMs - Math.min(...this.#lastAcknowledgedMs.values()),
+    );
     this.#recentLongestMs = 0;
     return recentMs;
   }
@@ -35,7 +38,8 @@ export class Availability {
   /** The longest gap so far, gaps that have not ended included, in milliseconds. */
   longestMs(nowMs: number): number {
     let longestMs = this.#longestMs;
-    for (const lastMs of this.#lastAcknowledgedMs.values()) longestMs = Math.max(longestMs, nowMs - lastMs);
+    for (const lastMs of this.#lastAcknowledgedMs.values())
+      longestMs = Math.max(longestMs, nowMs - lastMs);
     return longestMs;
   }
 }

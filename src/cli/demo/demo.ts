@@ -190,7 +190,9 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   // Only `--split` reports failed writes. In the other modes nodes may be stopped, so failures are
   // expected.
   const failures = options.split ? load.failures : [];
-  const printProblem = options.json ? (text: string) => run.screen.say(text) : linesTo(process.stderr);
+  const printProblem = options.json
+    ? (text: string) => run.screen.say(text)
+    : linesTo(process.stderr);
   for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
     printProblem(problem);
   }

@@ -51,7 +51,11 @@ export function csvRecords(
   // In Excel, a first line such as `sep=;` sets the delimiter.
   const declaredDelimiter = /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
   const delimiter = declaredDelimiter ?? delimiterOf(head);
-  const lines = csvLines(chunks, { head, delimiter, firstLine: declaredDelimiter === undefined ? 1 : 2 });
+  const lines = csvLines(chunks, {
+    head,
+    delimiter,
+    firstLine: declaredDelimiter === undefined ? 1 : 2,
+  });
   return recordsOf(nullText ? withNulls(lines, nullText) : lines, {
     mayHaveDecimalComma: delimiter !== ',',
     mayHaveNullMarkers: nullText === undefined,

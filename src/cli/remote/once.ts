@@ -62,7 +62,8 @@ export async function postOnce<Json>(
       if (!isKommanderError(error) || finalCodes.includes(error.code)) throw error;
       if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
       mayHaveTakenEffect ||= error.mayHaveCommitted;
-      const isUnanswered = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
+      const isUnanswered =
+        error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
       // MACHINE_VERSION without a reason means that the service is still migrating, so waiting
       // helps. A reason names an obstacle that only an operator can remove.
       const isSwitching = error.code === 'MACHINE_VERSION' && error.details.reason === undefined;

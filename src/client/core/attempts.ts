@@ -188,7 +188,8 @@ async function attemptUnbatched<Result>(
     outcome = await exchange(call, attempt, path, request.headers?.());
   }
   const isOnlyAttempt = call.open.length === 1;
-  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt)) return outcome;
+  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt))
+    return outcome;
   attempt.isUnsafe = call.isWrite;
   return await exchange(call, attempt, request.plainPath());
 }

@@ -44,7 +44,8 @@ export function takeOffer(
   const isShared = offer === 'calls' && !sockets.isForStreams;
   // Wait for the second offer, because a client that makes a single call has no use for a socket.
   sockets.offerCount += 1;
-  const shouldOpenShared = isShared && sockets.offerCount > 1 && !(openedAgeMs && openedAgeMs() < reopeningMs);
+  const shouldOpenShared =
+    isShared && sockets.offerCount > 1 && !(openedAgeMs && openedAgeMs() < reopeningMs);
   if (!streamTarget && !shouldOpenShared) return undefined;
   const onRefused = (): void => {
     const forMs = refusal ? doubled(refusal.forMs, 1, refusedMsMax) : refusedMsMin;

@@ -121,7 +121,10 @@ function fieldsOfEtcd(position: InputPosition, { key, value, lease }: Fields): F
     return { key: text, valueBase64, leased: Number(lease ?? 0) !== 0 };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    throw badLine(position, `the key ${shownJson(key, 64)} is not UTF-8, which all keys must be here`);
+    throw badLine(
+      position,
+      `the key ${shownJson(key, 64)} is not UTF-8, which all keys must be here`,
+    );
   }
 }
 
@@ -135,7 +138,10 @@ function lacksValues(position: InputPosition): KommanderError {
 function keyLineOf(position: InputPosition, fields: Fields): KeyLine {
   for (const name in fields) {
     if (knownNames.has(name)) continue;
-    throw badLine(position, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
+    throw badLine(
+      position,
+      `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`,
+    );
   }
   const { key } = fields;
   const { keyBytesMax } = keyValueLimits;

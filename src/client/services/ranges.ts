@@ -42,7 +42,9 @@ export class ServiceRanges {
       return;
     }
     this.#keyRouting = parts[1] as KeyRouting;
-    const nonOverlapping = this.#ranges.filter((old) => old.endHash <= fromHash || old.fromHash >= endHash);
+    const nonOverlapping = this.#ranges.filter(
+      (old) => old.endHash <= fromHash || old.fromHash >= endHash,
+    );
     this.#ranges = [...nonOverlapping, { text, fromHash, endHash, version, leader }];
   }
 

@@ -98,7 +98,8 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
           const movedTo = redirectTargetOf(error, used.url);
           switchServer(used, movedTo);
           const isLastAttempt = count === connectionsPerRequestMax;
-          if (isLastAttempt || (movedTo === undefined && !wasAbandoned)) throw problemOf(error, used);
+          if (isLastAttempt || (movedTo === undefined && !wasAbandoned))
+            throw problemOf(error, used);
         } finally {
           signal.removeEventListener('abort', giveUp);
         }

@@ -62,7 +62,9 @@ export function takeAnswer(
   for (const [key, found] of endpoints) {
     const before = known.get(key);
     const isEndpointStillListed = before !== undefined && found.includes(before.node.endpoint);
-    const endpoint = isEndpointStillListed ? before.node.endpoint : must(found[0], 'an entry has an endpoint');
+    const endpoint = isEndpointStillListed
+      ? before.node.endpoint
+      : must(found[0], 'an entry has an endpoint');
     if (found.length > 1) {
       doubles.set(key, [endpoint, ...found.filter((each) => each !== endpoint)]);
     }

@@ -83,9 +83,14 @@ function initialOf(
   return tablesOf(linker, schema, ownKeys && { ...Object.fromEntries(otherKeys), ...ownKeys });
 }
 
-function schemaOf(buildMigrations: readonly BuildMigration[], appliedMigrations: readonly KnownMigration[]): string {
+function schemaOf(
+  buildMigrations: readonly BuildMigration[],
+  appliedMigrations: readonly KnownMigration[],
+): string {
   const sqlByName = new Map(buildMigrations.map(({ name, sql }) => [name, sql]));
-  return sqlOfFiles(filesOf(appliedMigrations.map(({ name, sql }) => ({ name, sql: sqlByName.get(name) ?? sql }))));
+  return sqlOfFiles(
+    filesOf(appliedMigrations.map(({ name, sql }) => ({ name, sql: sqlByName.get(name) ?? sql }))),
+  );
 }
 
 function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
@@ -118,12 +123,15 @@ export function foreignKeysOf(
   const presentStorage = storageFor(schema);
   // The bundle may embed the SQL files as its `schema`. Those lines are not code, so skip them.
   const code = build.text.split('\n').filter((line) => !hasFiles(line));
-  const misfit = presentStorage && storageFor(ownSchema)?.misfitWith?.(presentStorage, code.join('\n'));
+  const misfit =
+    presentStorage && storageFor(ownSchema)?.misfitWith?.(presentStorage, code.join('\n'));
   if (misfit !== undefined) throw new Error(misfit);
   const ownKeys = keysOf(written.initial);
   if (ownKeys === undefined) return [];
   return Object.entries(keysOf(given.last()?.initial) ?? {}).flatMap(([table, column]) =>
-    presentStorage?.tables?.includes(table) && !Object.hasOwn(ownKeys, table) ? { table, column } : [],
+    presentStorage?.tables?.includes(table) && !Object.hasOwn(ownKeys, table)
+      ? { table, column }
+      : [],
   );
 }
 

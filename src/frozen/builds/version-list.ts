@@ -272,8 +272,12 @@ export class Numbering {
     });
     const ends = { from: former.definition, to: target.definition, own: ownBuild };
     const definition = stepOf(this.#setting.linker, ends, dueMigrations);
-    const skippedVersions = this.history?.versions.filter(({ number }) => number > from && number < to);
-    const cancelled = [...(skippedVersions ?? []), meaning.version].flatMap((each) => each.cancelled);
+    const skippedVersions = this.history?.versions.filter(
+      ({ number }) => number > from && number < to,
+    );
+    const cancelled = [...(skippedVersions ?? []), meaning.version].flatMap(
+      (each) => each.cancelled,
+    );
     return { ...target, definition, former, ...(cancelled.length > 0 && { cancelled }) };
   }
 

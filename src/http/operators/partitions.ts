@@ -37,7 +37,8 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
   // A node that the cluster refuses has only the initial map, which may be outdated.
   const listed = state === 'refused' ? [] : partitions;
   const page = listed.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
-  const keyPartitions = state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
+  const keyPartitions =
+    state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
   const ids = keyPartitions.map(({ partitionId }) => partitionId);
   const [{ members }, sizes] = await Promise.all([
     surveyMembers(node, status, context.signal),

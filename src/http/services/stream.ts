@@ -271,7 +271,8 @@ export class Stream {
     try {
       while (this.#endReason === undefined) {
         await this.#gather();
-        if (this.#endReason === undefined) yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
+        if (this.#endReason === undefined)
+          yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
       }
     } catch (error) {
       this.end(error);

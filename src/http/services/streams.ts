@@ -278,7 +278,9 @@ async function authorizeSubscription(
     const items = state.node.subscribe(service.machine as never, options as never);
     for await (const { event, state: part, cursor } of items as AsyncIterable<Item>) {
       if (event !== undefined && !publicEvents.includes(event.name)) continue;
-      const item = part ? { state: { ...part, answer: combined(initialQuery, part.answer) } } : { event };
+      const item = part
+        ? { state: { ...part, answer: combined(initialQuery, part.answer) } }
+        : { event };
       sentCursor = cursor;
       if (part) checkAnswerSize(item);
       await stream.send(part ? stateSender : eventSender, () => [

@@ -31,7 +31,10 @@ export type HttpAnswer = WholeAnswer | StreamedAnswer;
 /**
  * The error codes of Node.js's `pipeline` when the client disconnects, or has disconnected already.
  */
-const disconnectCodes: readonly unknown[] = ['ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_UNABLE_TO_PIPE'];
+const disconnectCodes: readonly unknown[] = [
+  'ERR_STREAM_PREMATURE_CLOSE',
+  'ERR_STREAM_UNABLE_TO_PIPE',
+];
 /** Milliseconds for which a connection that is to be closed waits for more of a refused body. */
 const lingerMs = 5_000;
 

@@ -46,7 +46,10 @@ export async function inspect(
     if (other.isTrusted || caFile === undefined) caFile = files.nodesCaFile;
   }
   const isAlsoClient = mode === 'mtls' && !isForClients;
-  const failure = await tryHandshake(contents, { signers: path.certificates, isCalling: isAlsoClient });
+  const failure = await tryHandshake(contents, {
+    signers: path.certificates,
+    isCalling: isAlsoClient,
+  });
   const usageProblem = failure && {
     kind: 'usage' as const,
     text: `TLS refuses ${files.certificateFile} as the certificate of a ${failure.role}: ${failure.reason}`,

@@ -57,7 +57,9 @@ export function signerPath(
     Math.min(Number.MAX_SAFE_INTEGER, ...certificates.slice(1).map(endMsOf));
   return paths.sort(
     (a, b) =>
-      Number(b.isTrusted) - Number(a.isTrusted) || hasValidityStarted(b) - hasValidityStarted(a) || endOf(b) - endOf(a),
+      Number(b.isTrusted) - Number(a.isTrusted) ||
+      hasValidityStarted(b) - hasValidityStarted(a) ||
+      endOf(b) - endOf(a),
   )[0] as SignerPath;
 }
 

@@ -24,7 +24,7 @@ export { awaitEntry, feedOf } from './feed/feed.ts';
 export { awaitMessages } from './messages/delivery-wait.ts';
 export { relayMessages, tickRelays } from './messages/relay.ts';
 export { metricsOf } from './metrics/current-values.ts';
-export { syncTelemetryProviders, detachTelemetryProviders } from './metrics/open-telemetry.ts';
+export { detachTelemetryProviders, syncTelemetryProviders } from './metrics/open-telemetry.ts';
 export { tickReadiness } from './readiness/catch-up-triggers.ts';
 export { isServing, unreadyReasons } from './readiness/verdict.ts';
 export { directOf } from './routing/direct.ts';

@@ -69,7 +69,8 @@ function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
 }
 
 function forCaller(nodeId: NodeId, error: unknown): KommanderError {
-  if (!isKommanderError(error)) return peerUnavailableError(nodeId, 'it met an error, see its log', true);
+  if (!isKommanderError(error))
+    return peerUnavailableError(nodeId, 'it met an error, see its log', true);
   if (error.code === 'ABORTED')
     return peerUnavailableError(nodeId, 'its work was ended', error.mayHaveCommitted);
   if (!localStopErrors.has(error.code)) return error;

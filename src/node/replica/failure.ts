@@ -21,7 +21,9 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
   // help.
   const isMachineFailure =
     isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'MEMORY_FULL');
-  const crashReportPath = isMachineFailure ? undefined : keepCrashReport(replicas, partition, cause);
+  const crashReportPath = isMachineFailure
+    ? undefined
+    : keepCrashReport(replicas, partition, cause);
   const reportFields = crashReportPath === undefined ? {} : { evidence: crashReportPath };
   const error = isMachineFailure ? cause : replicaStopped(partition, cause, reportFields);
   partition.stopped = error;

@@ -163,7 +163,11 @@ async function withWalErrors<Result>(call: () => Promise<Result>): Promise<Resul
 export function guardedClock(clock: Clock, observe: Observer): Clock {
   if (clock === systemClock) return clock;
   const { failed, worked } = failureReporter(observe, 'clock');
-  function attempt<Result>(method: keyof Clock, call: () => Result, fallback: () => Result): Result {
+  function attempt<Result>(
+    method: keyof Clock,
+    call: () => Result,
+    fallback: () => Result,
+  ): Result {
     try {
       const result = call();
       worked(method);

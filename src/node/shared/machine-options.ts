@@ -146,7 +146,10 @@ export function factoryOf(
 export function unrecordedNames(options: MachineOptions, map: PartitionMap): string[] {
   const names = [...options.machines.keys()].filter((name) => !map.machines.includes(name));
   const defaultMachineNames = names.filter((name) => spaceOfName(options, map, name) === 0);
-  return [...(hasUnnamedKeys(map) ? defaultMachineNames : []), ...names.filter((name) => !defaultMachineNames.includes(name))];
+  return [
+    ...(hasUnnamedKeys(map) ? defaultMachineNames : []),
+    ...names.filter((name) => !defaultMachineNames.includes(name)),
+  ];
 }
 
 /**

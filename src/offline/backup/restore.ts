@@ -94,7 +94,13 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
   const fill = async ({ source, timeMs }: ChosenSource): Promise<RestoreResult> => {
     const versionTracker = notingVersions(source);
-    const clusterId = await fillStore(versionTracker.source, { wal, nodeId, members, attempt, isReadOnly });
+    const clusterId = await fillStore(versionTracker.source, {
+      wal,
+      nodeId,
+      members,
+      attempt,
+      isReadOnly,
+    });
     const ids = [...source.map.entries.keys()];
     const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
     const partitions = unnamed.length || ids.length;

@@ -45,7 +45,9 @@ interface Piece {
 
 export function choosePartitions(survivors: readonly Survivor[]): Choice {
   const stages = stagesOf(survivors);
-  const bestStages = new Map(stages.toReversed().map((stage) => [stage.replica.partitionId, stage]));
+  const bestStages = new Map(
+    stages.toReversed().map((stage) => [stage.replica.partitionId, stage]),
+  );
   const history = historyOf(survivors, bestStages.get(0)?.survivor);
   const keyless = keylessIds(history, bestStages).map((partitionId) => ({
     partitionId,
@@ -57,7 +59,10 @@ export function choosePartitions(survivors: readonly Survivor[]): Choice {
     ...survivors.flatMap(({ replicas }) => [...replicas.keys()]),
   ];
   const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newest.nextPartitionId);
-  const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), { best: bestStages, freeId });
+  const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), {
+    best: bestStages,
+    freeId,
+  });
   const partitions = [...keyless, ...keyed].sort((a, b) => a.partitionId - b.partitionId);
   return {
     history,

@@ -41,7 +41,10 @@ export interface PartitionNeed {
 export function needsOf(survey: StoreSurvey): PartitionNeed[] {
   const unboundedDamage = survey.damages.find(({ lost }) => lost === 'anything');
   if (unboundedDamage !== undefined) {
-    const where = unboundedDamage.partitionId === undefined ? '' : ` of partition ${unboundedDamage.partitionId}`;
+    const where =
+      unboundedDamage.partitionId === undefined
+        ? ''
+        : ` of partition ${unboundedDamage.partitionId}`;
     throw repairRefusal(
       `more than entries${where} is damaged (${unboundedDamage.what}); this node may have forgotten a vote`,
     );

@@ -76,7 +76,10 @@ export async function workUnderLease<Value>(
   let hasLeaseEnded = false;
   startJobs(worker, work, grant);
   for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded); ) {
-    if (hasLeaseEnded || (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))) {
+    if (
+      hasLeaseEnded ||
+      (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))
+    ) {
       await nextChangeOf(worker);
       continue;
     }

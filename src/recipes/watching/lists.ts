@@ -135,7 +135,12 @@ export function queueStatus(state: State, name: string): QueueStatus {
 export function lockStatus({ locks, leases }: State, name: string): LockStatus {
   const holderAndWaiters = locks.get(name) ?? [];
   const [token = 0] = holderAndWaiters;
-  return { name, nodeId: leases.get(token)?.nodeId ?? '', token, waiting: holderAndWaiters.length - 1 };
+  return {
+    name,
+    nodeId: leases.get(token)?.nodeId ?? '',
+    token,
+    waiting: holderAndWaiters.length - 1,
+  };
 }
 
 /** The first `count` items in the order of `compare`, found without sorting them all. */

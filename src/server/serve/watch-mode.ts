@@ -85,9 +85,14 @@ export function fitDirectory(
     // Finds a service whose stored state no longer fits. A different frozen build is no problem,
     // because the node migrates to it. The exception is a service's first build: it counts as the
     // code from before it was frozen, so its shape is compared.
-    if (current?.build !== undefined && current.build !== build && (build !== undefined || !current.isFirst))
+    if (
+      current?.build !== undefined &&
+      current.build !== build &&
+      (build !== undefined || !current.isFirst)
+    )
       return [];
-    if (digest === undefined || (current !== undefined && current.version > Number(version))) return [];
+    if (digest === undefined || (current !== undefined && current.version > Number(version)))
+      return [];
     return current?.version === Number(version) && current.digest === digest ? [] : name;
   });
   if (changed !== undefined) {

@@ -138,14 +138,19 @@ function storedProperties(
   const ownNames = isInstance ? Object.getOwnPropertyNames(object) : Object.keys(object);
   // Name, message and code come first, so that there is room for them.
   const priorityNames = isInstance || isTopLevel ? namedProperties : [];
-  const names = new Set([...priorityNames, ...ownNames.slice(0, isTopLevel ? propertiesMax : causeSizeMax)]);
+  const names = new Set([
+    ...priorityNames,
+    ...ownNames.slice(0, isTopLevel ? propertiesMax : causeSizeMax),
+  ]);
   if (isInstance || isTopLevel) names.delete('stack');
   const value: [string, StoredValue][] = [];
   const hidden: [string, StoredValue][] = [];
   for (const name of names) {
     if (walk.room < 0) break;
     const descriptor = Object.getOwnPropertyDescriptor(object, name);
-    const property: unknown = priorityNames.includes(name) ? propertyOf(object, name) : descriptor?.value;
+    const property: unknown = priorityNames.includes(name)
+      ? propertyOf(object, name)
+      : descriptor?.value;
     if (property === undefined && !(descriptor !== undefined && 'value' in descriptor)) continue;
     const { room } = walk;
     walk.room -= name.length;

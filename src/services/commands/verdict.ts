@@ -38,7 +38,8 @@ function errorReportedIn(verdict: Fields, command: unknown): Error | undefined {
   // ArkType returns its errors as an array with a summary.
   if (Array.isArray(verdict) && typeof verdict.summary === 'string')
     return Object.assign(new Error(verdict.summary), { issues: verdict });
-  if (!isNegative(verdict) || (isObject(command) && isParsedCommand(verdict, command))) return undefined;
+  if (!isNegative(verdict) || (isObject(command) && isParsedCommand(verdict, command)))
+    return undefined;
   if (isError(verdict.error)) return verdict.error;
   const complaint = complaintNames.map((name) => verdict[name]).find(Boolean);
   const issues: readonly unknown[] = Array.isArray(complaint) ? complaint : [complaint];

@@ -56,7 +56,8 @@ export function noteCommand(
  * newest version and that version keeps its keys apart. Any other switch may change every answer.
  */
 export function noteSwitch({ instance, store, versions }: ChangeSource, version: Version): void {
-  const keepsAnswers = store.header.version === 0 && version === versions.newest && isolatesKeys(version);
+  const keepsAnswers =
+    store.header.version === 0 && version === versions.newest && isolatesKeys(version);
   if (!keepsAnswers) noteChangeOfAnyKey(instance);
 }
 

@@ -99,7 +99,8 @@ function trim(
   assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
   assert(droppedThrough <= marks.lastPosition, 'Invariant: no record is above lastPosition');
   if (droppedThrough > 0) {
-    for (const each of readKinds) if (lastDropped[each] > 0) journal.dropThrough(droppedThrough, each);
+    for (const each of readKinds)
+      if (lastDropped[each] > 0) journal.dropThrough(droppedThrough, each);
     noteDropped(marks.droppedEvents, allHashes, lastDropped.event);
     noteDropped(marks.droppedRefusals, allHashes, lastDropped.refusal);
     forgetGaps(marks, lastDropped.event);

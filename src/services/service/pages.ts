@@ -90,8 +90,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     });
   const isForeign = spansWithin(request.origins, range).some(
     (span) =>
-      span.value > 0 &&
-      spansWithin(marks.origins, span).some(({ value }) => value !== span.value),
+      span.value > 0 && spansWithin(marks.origins, span).some(({ value }) => value !== span.value),
   );
   const start = isForeign ? 'foreign' : resumePositionsOf(marks, { ...request, positions });
   if (typeof start === 'string') return start;

@@ -88,7 +88,9 @@ export async function checkTimers(
         versions.builds === undefined
           ? `give version ${version.number} a migrateTimer that changes or cancels such timers`
           : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${original.command}${force}\``;
-      throw new Error(`the timer "${original.id}" of the key "${original.key}" ${problem}; ${advice}`);
+      throw new Error(
+        `the timer "${original.id}" of the key "${original.key}" ${problem}; ${advice}`,
+      );
     }
   }
 }
@@ -119,7 +121,10 @@ function problemOf(
   // Each build has its own copy of a schema, so `===` cannot show that it is unchanged, and an
   // earlier build cannot gain a `migrateTimer`. So accept the timer if both schemas treat its input
   // alike.
-  if (version.former !== undefined && isDeepStrictEqual(mismatch, schemaMismatchOf(formerSchema, input)))
+  if (
+    version.former !== undefined &&
+    isDeepStrictEqual(mismatch, schemaMismatchOf(formerSchema, input))
+  )
     return undefined;
   return mismatch && `has an input that the new schema of "${command}" ${mismatch.text}`;
 }

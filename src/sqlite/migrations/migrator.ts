@@ -197,7 +197,10 @@ export class Migrator {
     let hasAnswered = false;
     for (let count = 1; !this.#isInline(span); count++) {
       const database = (await this.#file.attached()) ?? this.#file.created();
-      const signal = AbortSignal.any([database.log.closing, ...(cancelSignal ? [cancelSignal] : [])]);
+      const signal = AbortSignal.any([
+        database.log.closing,
+        ...(cancelSignal ? [cancelSignal] : []),
+      ]);
       const withTrackedRemote = (use: (remote: RemoteConnection) => Promise<void>): Promise<void> =>
         withRemote(signal, (remote) =>
           use(remote).finally(() => {
@@ -216,7 +219,8 @@ export class Migrator {
         signal.throwIfAborted();
         const isLast = count === migratorLimits.attemptsMax;
         const hasEnded = error instanceof ProcessFailure;
-        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#fallBackToEventLoop(error);
+        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered)))
+          this.#fallBackToEventLoop(error);
         else if (isLast || (!hasEnded && database.log.isAttached())) throw error;
         else await this.#pauseAfter(error, count);
       } finally {

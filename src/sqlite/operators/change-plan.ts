@@ -76,14 +76,16 @@ function changeIn(schema: Schema, sql: string, tokens: readonly Token[]): Rewrit
   if (!/^ (?:update set|delete from)(?: where)?$/.test(form) || !isOneTable(target?.tokens ?? []))
     throw unsupported();
   const table = tableNamed(schema, target?.tokens[0]);
-  const assignments = (set ? clausesOf(sql, set, [',']) : []).map(([, { tokens: assignmentTokens }]) => {
-    const [name, equals] = assignmentTokens;
-    if (!isSign(equals, '=')) throw unsupported();
-    return [
-      columnNamed(schema, table, name),
-      `(${sql.slice(equals?.end, assignmentTokens.at(-1)?.end)})`,
-    ] as const;
-  });
+  const assignments = (set ? clausesOf(sql, set, [',']) : []).map(
+    ([, { tokens: assignmentTokens }]) => {
+      const [name, equals] = assignmentTokens;
+      if (!isSign(equals, '=')) throw unsupported();
+      return [
+        columnNamed(schema, table, name),
+        `(${sql.slice(equals?.end, assignmentTokens.at(-1)?.end)})`,
+      ] as const;
+    },
+  );
   // The last assignment to a column counts.
   const values = new Map(assignments);
   if ([...values.keys()].some((name) => quoted(name) === table.key))

@@ -64,7 +64,8 @@ export function recorderOf(versions: Versions, partitionId: PartitionId): Record
       try {
         const result = run(...args);
         const context: unknown = args.at(-1);
-        if (currentExecution && context instanceof Context) currentExecution.outcome = effectsOf(context);
+        if (currentExecution && context instanceof Context)
+          currentExecution.outcome = effectsOf(context);
         return result;
       } catch (error) {
         if (currentExecution)

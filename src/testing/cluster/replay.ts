@@ -213,7 +213,11 @@ async function playCommands(
   const isInComparedPeriod = ({ timestamp }: EntryPosition): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
   // What ran before `since`, or before the deployed version did, is not compared.
-  for (let first = remaining[0]; first !== undefined && partition.next === undefined; first = remaining[0]) {
+  for (
+    let first = remaining[0];
+    first !== undefined && partition.next === undefined;
+    first = remaining[0]
+  ) {
     // A machine at version 0 has not begun yet, so begin it at the version of the call, unless that
     // number names a build (`aliasMin` and above).
     const call = callIn(first);
@@ -246,10 +250,10 @@ async function playCommands(
   newOutcomes.reverse();
   for (const [at, entry] of remaining.entries()) {
     const translation = must(translations[at], 'each entry is translated');
-    const outcomes = [oldOutcomes[at], 'index' in translation ? newOutcomes.pop() : translation] as [
-      Applied,
-      Applied,
-    ];
+    const outcomes = [
+      oldOutcomes[at],
+      'index' in translation ? newOutcomes.pop() : translation,
+    ] as [Applied, Applied];
     compare(replay, entry, outcomes);
   }
 }

@@ -105,13 +105,20 @@ function publicApiOf(cluster: Cluster): TestCluster {
       throw invalidArgument('nodeId', what);
     },
     leaderOf(partitionOrMachine, key = '') {
-      const subject = typeof partitionOrMachine === 'number' ? `partition ${partitionOrMachine}` : 'the partition';
+      const subject =
+        typeof partitionOrMachine === 'number'
+          ? `partition ${partitionOrMachine}`
+          : 'the partition';
       return waitFor(cluster, `${subject} has no leader`, () => {
         // During a deployment, only some nodes have a given version of a machine.
         const nodes = connectedNodes(cluster);
         const node =
-          nodes.find(({ nodeId }) => hasMachine(slotOf(cluster, nodeId), partitionOrMachine)) ?? nodes[0];
-        const id = typeof partitionOrMachine === 'function' ? node?.partitionOf(key, partitionOrMachine) : partitionOrMachine;
+          nodes.find(({ nodeId }) => hasMachine(slotOf(cluster, nodeId), partitionOrMachine)) ??
+          nodes[0];
+        const id =
+          typeof partitionOrMachine === 'function'
+            ? node?.partitionOf(key, partitionOrMachine)
+            : partitionOrMachine;
         return agreedLeader(cluster, id ?? node?.partitionIds()[1] ?? 1);
       });
     },

@@ -95,7 +95,9 @@ function replaceSources(): void {
   const randomness = (owner: object, name: string, fake: Fake): void =>
     replaceFunction(owner, { name, kind: 'randomness' }, fake);
   clock(Date, 'Date.now', (machineCall, real) => fakeTimeMs(machineCall, Number(real)));
-  clock(performance, 'performance.now', (machineCall, real) => fakeTimeMs(machineCall, Number(real)));
+  clock(performance, 'performance.now', (machineCall, real) =>
+    fakeTimeMs(machineCall, Number(real)),
+  );
   clock(
     process,
     'process.uptime',

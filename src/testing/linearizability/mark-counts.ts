@@ -77,7 +77,9 @@ export function countAsUnplaced(counts: MarkCounts<unknown>, operation: number):
 
 /** Whether a mark that is still needed cannot come at all, from a state with the mark `present`. */
 export function isHopelessFrom(counts: MarkCounts<unknown>, present: number): boolean {
-  return counts.neededCount.some((_, mark) => mark !== present && isNeededButUnreachable(counts, mark));
+  return counts.neededCount.some(
+    (_, mark) => mark !== present && isNeededButUnreachable(counts, mark),
+  );
 }
 
 /** Like `isHopelessFrom`, after `operation` has changed the mark from `before` to `present`. */
@@ -109,7 +111,10 @@ export function marksError(what: string): KommanderError {
   );
 }
 
-function isNeededButUnreachable({ neededCount, makerCount }: MarkCounts<unknown>, mark: number): boolean {
+function isNeededButUnreachable(
+  { neededCount, makerCount }: MarkCounts<unknown>,
+  mark: number,
+): boolean {
   return (neededCount[mark] as number) > 0 && makerCount[mark] === 0;
 }
 

@@ -208,7 +208,9 @@ function isHopeless<State, Input, Output>(
 }
 
 /** Asks the model whether the outputs of the next unplaced operations are still possible. */
-function areNextOutputsPossible<State, Input, Output>(search: Search<State, Input, Output>): boolean {
+function areNextOutputsPossible<State, Input, Output>(
+  search: Search<State, Input, Output>,
+): boolean {
   const { task, events, states, now } = search;
   const state = states.states[now.state] as State;
   for (const kind of [Kind.readOnly, Kind.changing]) {
@@ -306,7 +308,10 @@ function pop(search: Search<unknown, unknown, unknown>): number {
 }
 
 /** Toggles an operation in the set of placed ones. The events must be up to date already. */
-function togglePlaced({ now, events, task }: Search<unknown, unknown, unknown>, operation: number): void {
+function togglePlaced(
+  { now, events, task }: Search<unknown, unknown, unknown>,
+  operation: number,
+): void {
   if (operation >= task.requiredCount) {
     const bit = operation - task.requiredCount;
     now.optional[bit >>> 5] = (now.optional[bit >>> 5] as number) ^ (1 << (bit & 31));

@@ -136,7 +136,11 @@ async function change(
   membershipChange: MembershipChange,
   signal: AbortSignal,
 ): Promise<string> {
-  const changed = await calls.changeMembership({ partitionId, changes: [membershipChange], signal });
+  const changed = await calls.changeMembership({
+    partitionId,
+    changes: [membershipChange],
+    signal,
+  });
   const { index, term, voters, learners } = changed;
   return JSON.stringify({ partitionId, index, term, voters, learners });
 }

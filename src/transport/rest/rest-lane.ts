@@ -77,7 +77,8 @@ export class RestLane implements InboundLane {
   take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     if (this.#isStopped) return stream.close(http2Constants.NGHTTP2_REFUSED_STREAM);
     const sequence = sequenceOf(headers);
-    const isInWindow = sequence >= this.#nextSequence && sequence < this.#nextSequence + requestsUnderWayMax;
+    const isInWindow =
+      sequence >= this.#nextSequence && sequence < this.#nextSequence + requestsUnderWayMax;
     if (!isInWindow || this.#reorderBuffer.has(sequence))
       return this.#fail(stream, malformed('kommander-sequence is missing, or not the next number'));
     const bytesMax = bodyBytesMax(this.#gate.node.settings.frameBytesMax);

@@ -129,7 +129,9 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
     const what = `acknowledged batches ${lastBatch + 1} … ${proven.batchNumber} are lost: the log is damaged in the middle`;
     yield damageItem(what, { file: proven.file });
   }
-  const ids = [...partitionIds].filter((id) => only === undefined || id === only).sort((a, b) => a - b);
+  const ids = [...partitionIds]
+    .filter((id) => only === undefined || id === only)
+    .sort((a, b) => a - b);
   yield* runsOf(handle, only, ids);
 }
 

@@ -122,7 +122,8 @@ async function readSegments(
         continue;
       }
       const bytes = await file.read({ position: 0, byteLength: segment.byteLength });
-      const scanned = firstBreak === undefined ? scanSegment(bytes, { ...segment, before }) : undefined;
+      const scanned =
+        firstBreak === undefined ? scanSegment(bytes, { ...segment, before }) : undefined;
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;

@@ -223,7 +223,11 @@ export function encodeFooter(
   writeUint32(trailer, 12, crc32(body));
   writeUint32(trailer, 16, location.lastCrc);
   writeUint53(trailer, 20, location.lastBatch);
-  writeUint32(trailer, trailerChecksummedBytes, crc32(trailer.subarray(0, trailerChecksummedBytes)));
+  writeUint32(
+    trailer,
+    trailerChecksummedBytes,
+    crc32(trailer.subarray(0, trailerChecksummedBytes)),
+  );
   return { body, trailer };
 }
 

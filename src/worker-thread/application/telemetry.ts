@@ -1,7 +1,10 @@
 // OpenTelemetry stays in the application's thread, where its providers and the caller's context
 // are. So do the handles of services, whose meters the node's thread gets at every tick.
 
-import { syncTelemetryProvidersWith, detachTelemetryProviders } from '../../node/api/metrics/open-telemetry.ts';
+import {
+  detachTelemetryProviders,
+  syncTelemetryProvidersWith,
+} from '../../node/api/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';

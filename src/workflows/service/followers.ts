@@ -76,7 +76,11 @@ export function followersIn(
   });
   const [unread] = run.signals ?? [];
   if (unread !== undefined && waitThreshold.round < Infinity)
-    followers.push({ name: '', after: waitThreshold.after, kept: `the unread signal "${unread.name}"` });
+    followers.push({
+      name: '',
+      after: waitThreshold.after,
+      kept: `the unread signal "${unread.name}"`,
+    });
   if (hasLostUnnamed(run.history) && effectThreshold.round < Infinity && !mayKeepResults)
     followers.push({
       name: '',

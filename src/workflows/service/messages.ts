@@ -204,10 +204,12 @@ export function answerParent(turn: Turn, run: Run): void {
  * effects it has left, and `change` alters that answer, it tells the parent again.
  */
 export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
-  const hasAnsweredParent = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
+  const hasAnsweredParent =
+    run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
   const before = hasAnsweredParent ? worstReasonOf(remainingEffectsOf(run)) : undefined;
   change();
-  if (hasAnsweredParent && worstReasonOf(remainingEffectsOf(run)) !== before) answerParent(turn, run);
+  if (hasAnsweredParent && worstReasonOf(remainingEffectsOf(run)) !== before)
+    answerParent(turn, run);
 }
 
 function outcomeOfStopped({ version }: Turn, run: Run, isAnswerToUndo: boolean): WaitOutcome {

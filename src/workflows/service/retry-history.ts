@@ -77,7 +77,10 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
   run.isStopping = hasFailedUndos(run);
   if (run.isStopping) return dropEntries(run, ({ name }) => failedUndos.has(name));
   const dropped = droppedIn(run.history);
-  const followers = circumstances.version > 2 && !circumstances.isForced ? followersIn(run, dropped, circumstances) : [];
+  const followers =
+    circumstances.version > 2 && !circumstances.isForced
+      ? followersIn(run, dropped, circumstances)
+      : [];
   for (const { name, kept } of followers) {
     assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
     dropped.add(name).add(undoPrefix + name);
@@ -110,8 +113,12 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     if (reasonOf(account, false) === undefined) continue;
     // The entries that recorded this effect are gone, so a note keeps it on record.
     // Its start is no longer known either, so `since: 0` makes every signal count as following it.
-    const mayHaveCausedSignals = circumstances.version > 2 && account.hasUndo && !children.has(name);
-    addNote({ ...noteOf('lost', name, account.hasUndo), ...(mayHaveCausedSignals && { since: 0 }) });
+    const mayHaveCausedSignals =
+      circumstances.version > 2 && account.hasUndo && !children.has(name);
+    addNote({
+      ...noteOf('lost', name, account.hasUndo),
+      ...(mayHaveCausedSignals && { since: 0 }),
+    });
   }
 }
 

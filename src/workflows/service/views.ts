@@ -270,7 +270,8 @@ function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
   // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
   // has ended.
   for (const { name, sinceMs } of running)
-    if (!endedNames.has(name)) steps.set(name, { ...summaryOrNew(name, sinceMs), status: 'running', sinceMs });
+    if (!endedNames.has(name))
+      steps.set(name, { ...summaryOrNew(name, sinceMs), status: 'running', sinceMs });
   for (const [name, { reason }] of run.earlyCalls ?? [])
     steps.set(name, { ...summaryOrNew(name, run.sinceMs), error: reason });
   return [...steps.values()];

@@ -284,7 +284,9 @@ export class Execution implements Hold {
   /**
    * Saves the changes. If the service rejects them as unwritable, saves the status `stuck` instead.
    */
-  async #write(intended: Next): Promise<{ readonly next: Next; readonly saved: Saved | undefined }> {
+  async #write(
+    intended: Next,
+  ): Promise<{ readonly next: Next; readonly saved: Saved | undefined }> {
     const { service } = this.host.link;
     const write = this.#buildWrite(intended);
     try {

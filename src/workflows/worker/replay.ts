@@ -431,7 +431,8 @@ export class Replay {
 
   #checkNew(task: Task): void {
     const { name, kind, wait, undo } = task;
-    if (kind === 'child' && undo !== undefined) this.#requireServiceVersion(2, `the undo of the child "${name}"`);
+    if (kind === 'child' && undo !== undefined)
+      this.#requireServiceVersion(2, `the undo of the child "${name}"`);
     if (kind !== 'signal') return;
     if (wait?.signals !== undefined) this.#requireServiceVersion(3, 'flow.waitForAny');
     if (this.#waits.checkNew(task))

@@ -220,7 +220,8 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   trace.lastRound = tracer.round;
   // The pattern of a combinator: `Promise.resolve` reads `constructor`, then `then` gets two
   // callbacks.
-  const looksLikeCombinator = typeof onValue === 'function' && typeof onError === 'function' && wasConstructorRead;
+  const looksLikeCombinator =
+    typeof onValue === 'function' && typeof onError === 'function' && wasConstructorRead;
   // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
   // decides a race of settled promises, and stored runs must decide their races as they first did.
   // So the delay is kept.

@@ -135,7 +135,8 @@ function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention
   let strongest: Attention = trace.hasLost ? 'lost' : 'unused';
   for (const { kind, by } of trace.uses) {
     const waiterAttention = visit(by);
-    const attention = waiterAttention === 'unused' && kind !== 'then' ? 'detached' : waiterAttention;
+    const attention =
+      waiterAttention === 'unused' && kind !== 'then' ? 'detached' : waiterAttention;
     if (attentions.indexOf(attention) > attentions.indexOf(strongest)) strongest = attention;
   }
   return strongest;

@@ -230,7 +230,10 @@ async function partitionsOf(
   }
   const version = commonVersion === 0 ? versions.newest : findVersion(versions, commonVersion);
   if (version !== undefined) return { version, partitions };
-  throw invalidArgument('service', `this node lacks version ${commonVersion} of the service; ask another`);
+  throw invalidArgument(
+    'service',
+    `this node lacks version ${commonVersion} of the service; ask another`,
+  );
 }
 
 function partitionBusyError(partitionId: number, reason: string): KommanderError {

@@ -29,21 +29,21 @@ const trustMs = 2 * pausesMs.agreed;
  * @param reportedSequence the number of the newest record, from a shipper whose release makes no
  *   marks
  */
-export function checkDestinationIfDue(api: Api, continuous: Continuous, reportedSequence?: number): void {
+export function checkDestinationIfDue(
+  api: Api,
+  continuous: Continuous,
+  reportedSequence?: number,
+): void {
   const { watch, remembered } = continuous;
   const [mark] = remembered.summary.marks;
   const expected = reportedSequence ?? mark;
   if (expected === undefined || nowMs(api) < watch.dueMs) return;
   watch.dueMs = Infinity;
-  void checkDestination(api, continuous, expected);
+  void runCheck(api, continuous, expected);
 }
 
 /** Never rejects. */
-async function checkDestination(
-  api: Api,
-  continuous: Continuous,
-  expected: Mark | number,
-): Promise<void> {
+async function runCheck(api: Api, continuous: Continuous, expected: Mark | number): Promise<void> {
   const { watch, settings, code } = continuous;
   const startMs = nowMs(api);
   const { clock } = api.settings;
@@ -56,7 +56,9 @@ async function checkDestination(
   try {
     if (typeof expected !== 'number') await code.checkMark(objects, expected, watch.seen);
     const mark =
-      typeof expected === 'number' ? await adoptLegacyRecord(api, continuous, objects, expected) : expected;
+      typeof expected === 'number'
+        ? await adoptLegacyRecord(api, continuous, objects, expected)
+        : expected;
     noteDestinationVerified(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
@@ -96,7 +98,11 @@ async function adoptLegacyRecord(
 }
 
 /** Notes that the destination had the record of this mark at a time of the monotonic clock. */
-export function noteDestinationVerified(watch: Watch, mark: Mark | undefined, timeMs: number): void {
+export function noteDestinationVerified(
+  watch: Watch,
+  mark: Mark | undefined,
+  timeMs: number,
+): void {
   watch.seen = mark;
   watch.agreedMs = Math.max(watch.agreedMs ?? -Infinity, timeMs);
   watch.failure = undefined;

@@ -6,7 +6,12 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { nowMs, retryingMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
-import { type BackupWork, isPartitionGoneError, notCopiedError, backupCallLimits } from './local-copies.ts';
+import {
+  type BackupWork,
+  backupCallLimits,
+  isPartitionGoneError,
+  notCopiedError,
+} from './local-copies.ts';
 
 /** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
 export async function* entriesIn(
@@ -21,7 +26,8 @@ export async function* entriesIn(
   const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
     const page = await appliedPage(work, cursor).catch((error: unknown) => {
-      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error)) throw error;
+      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error))
+        throw error;
     });
     if (page === undefined) return;
     const wanted = page.slice(0, throughIndex + 1 - cursor.nextIndex);

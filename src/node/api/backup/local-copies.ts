@@ -186,7 +186,10 @@ function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): L
  * The version of a service's state at an applied index; 0 if it has none.
  * @throws PARTITION_MOVED the replica may have had another version there than it has now
  */
-export async function localServiceVersion(api: Api, { partitionId, index }: CopyPosition): Promise<number> {
+export async function localServiceVersion(
+  api: Api,
+  { partitionId, index }: CopyPosition,
+): Promise<number> {
   const partition = partitionOf(api.replicas, partitionId);
   // The machine itself is asked, because `versioning` lags behind a machine in another thread. Such
   // a machine rejects the call if it is not a service.

@@ -9,7 +9,7 @@ import type { KeptCut } from '../../../backup/memory.ts';
 import { timestampAt, timestampWallMs } from '../../../time/timestamp.ts';
 import { type Continuous, noSummary } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
-import { rememberCut, memoryLimits, mergeMemory, noteSummary } from './memory.ts';
+import { memoryLimits, mergeMemory, noteSummary, rememberCut } from './memory.ts';
 import { cutsPerPage, decodeRemembered } from './memory-format.ts';
 
 const startMs = Date.UTC(2026, 0, 1);

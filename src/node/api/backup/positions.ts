@@ -53,7 +53,10 @@ export function findLeads(
 ): Promise<LeaderPositions> {
   const { control, peers, settings } = work.api;
   // Not with the caller's signal: the call that ends a pause must be sent in any case.
-  const limits = roundTripLimits({ control, limits: backupCallLimits({ ...work, signal: undefined }) });
+  const limits = roundTripLimits({
+    control,
+    limits: backupCallLimits({ ...work, signal: undefined }),
+  });
   const positionsByPartition = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
   const leads = new Map<PartitionId, LeaderPosition>();
   const { promise, resolve, reject } = Promise.withResolvers<LeaderPositions>();

@@ -26,13 +26,13 @@ import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.t
 import type { Api } from '../state/context.ts';
 import {
   type BackupWork,
+  backupCallLimits,
   type CopyPosition,
   catchUpLocally,
   holdLocalCopy,
-  notCopiedError,
-  backupCallLimits,
-  type VersionedRange,
   localServiceVersion,
+  notCopiedError,
+  type VersionedRange,
   type WantedCopy,
 } from './local-copies.ts';
 

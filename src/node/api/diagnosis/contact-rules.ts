@@ -200,7 +200,10 @@ function isMutual(cause: ContactCause): cause is keyof typeof mutualCauses {
 }
 
 /** Blames the asked node if it has the same complaint about all its peers, and has two or more. */
-function askedNodeAtFaultFinding(own: NodeReport, complaints: readonly Complaint[]): Finding | undefined {
+function askedNodeAtFaultFinding(
+  own: NodeReport,
+  complaints: readonly Complaint[],
+): Finding | undefined {
   const { nodeId, connections } = own;
   const cause = complaints[0]?.cause;
   const alike = complaints.filter((each) => each.from === nodeId && each.cause === cause);

@@ -22,7 +22,7 @@ import type { Api } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { collectFacts, ownFacts } from './member-facts.ts';
-import { findingsAbout, findingsOf, withPartitionIdsCapped, uncappedFindingsOf } from './rules.ts';
+import { findingsAbout, findingsOf, uncappedFindingsOf, withPartitionIdsCapped } from './rules.ts';
 import { serviceRows } from './service-rows.ts';
 import { versionsById } from './version-rules.ts';
 

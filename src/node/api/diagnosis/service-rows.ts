@@ -2,7 +2,7 @@
 
 import type { MachineVersions, ServiceOverview } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
-import { consumersIn, delayMsOf, latestReports, consumerTroubleOf } from './service-rules.ts';
+import { consumersIn, consumerTroubleOf, delayMsOf, latestReports } from './service-rules.ts';
 
 const worstFirst = ['overtaken', 'blocking', 'stuck'] as const;
 

@@ -33,7 +33,10 @@ import type { Api } from '../state/context.ts';
  * @returns the file's path; undefined if the node has no directory for states
  * @throws NODE_CLOSED, the errors of the disk, and those of the machine's `snapshot`
  */
-export async function writeDivergedStateFile(api: Api, { id, machine }: Partition): Promise<string | undefined> {
+export async function writeDivergedStateFile(
+  api: Api,
+  { id, machine }: Partition,
+): Promise<string | undefined> {
   const { directory, isRealTime, clock } = api.settings.storeHome;
   if (directory === undefined) return undefined;
   const firstPath = join(directory, `differing-${id}`);

@@ -32,14 +32,20 @@ import {
   type Assignment,
   freeSlot,
   leaveQueue,
-  waitUntilWoken,
-  tryReserveSlot,
   releaseReservedSlot,
+  tryReserveSlot,
+  waitUntilWoken,
   wake,
 } from './handler-pool.ts';
 import { contentOf, hashAndIdOf } from './items.ts';
 import { retryPauseMs } from './journals.ts';
-import { otherClaimsRemainingMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
+import {
+  holdsClaim,
+  otherClaimsRemainingMs,
+  type ReadPage,
+  readPage,
+  turnMsOf,
+} from './subscription.ts';
 
 /**
  * What one iteration of an assignment (`tryRound`) reads: the records of the keys that may proceed.

@@ -14,8 +14,8 @@ import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import { type Step, type Steps, type SubscriptionPosition, sharedItems } from './shared-reads.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 import {
-  moveCursorToPageStart,
   beginSubscription,
+  moveCursorToPageStart,
   pageRecords,
   type ReadPage,
   readPage,

@@ -22,9 +22,9 @@ import { CallTime } from '../routing/call-time.ts';
 import { askQuery } from '../routing/queries.ts';
 import {
   type Method,
+  orInvalidInput,
   parsedInput,
   type ServiceAccess,
-  orInvalidInput,
   validKey,
 } from '../routing/service-access.ts';
 import { Journals } from './journals.ts';

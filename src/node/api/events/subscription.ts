@@ -186,7 +186,10 @@ export async function readPage(
 }
 
 /** Sets the cursor to the positions and origins at which the page begins. */
-export function moveCursorToPageStart({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
+export function moveCursorToPageStart(
+  { cursor }: Subscription,
+  page: Page & { readonly range: SpanRange },
+): void {
   overlay(cursor.positions, page.range, page.positions);
   overlay(cursor.origins, page.range, page.origins);
 }

@@ -109,8 +109,7 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
     },
     watches,
     cancel() {
-      for (const watch of watches)
-        if (watch.delete(interest)) watch.endIfUnused();
+      for (const watch of watches) if (watch.delete(interest)) watch.endIfUnused();
     },
   };
 }

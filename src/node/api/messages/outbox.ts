@@ -16,7 +16,11 @@ import type { Api } from '../state/context.ts';
 import type { Relay } from '../state/messages.ts';
 
 /** The messages that follow those which the relay has read. @throws PARTITION_MOVED */
-export function readOutboxPage(api: Api, relay: Relay, watched: readonly Relayed[]): Promise<OutboxPage> {
+export function readOutboxPage(
+  api: Api,
+  relay: Relay,
+  watched: readonly Relayed[],
+): Promise<OutboxPage> {
   const places = watched.map(({ position, from }) => ({ position, key: from }));
   return ask(api, relay, { after: relay.position, watched: places });
 }

@@ -37,8 +37,14 @@ import {
 import { factoryOf, nowMs, spaceOfName, Waits } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
-import { drainQueue, isRelayCurrent, isRetryDue, noteSettled, messageEntryBytesMax } from './batches.ts';
-import { readOutboxPage, parseAsync } from './outbox.ts';
+import {
+  drainQueue,
+  isRelayCurrent,
+  isRetryDue,
+  messageEntryBytesMax,
+  noteSettled,
+} from './batches.ts';
+import { parseAsync, readOutboxPage } from './outbox.ts';
 
 /**
  * Called when the leader of a service with a name has applied entries, or the first entry of its

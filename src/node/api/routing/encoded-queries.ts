@@ -10,7 +10,7 @@ import { needsCaller, throwUnpacked } from '../../../services/service/query-erro
 import { lastNumberOf } from '../../../services/service/versions.ts';
 import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { CallTime } from './call-time.ts';
-import { type ServiceAccess, orInvalidInput } from './service-access.ts';
+import { orInvalidInput, type ServiceAccess } from './service-access.ts';
 import { decodeAnswer } from './typed-handles.ts';
 
 interface Reply {
@@ -33,7 +33,12 @@ export async function sendEncodedQuery(
   const time = new CallTime(owner.timing, options);
   if (call.hidesCaller === true || !personalQueries.has(call.name)) {
     try {
-      return await send(access, route, orInvalidInput(encodeRequest, call, owner.timeMs()), options);
+      return await send(
+        access,
+        route,
+        orInvalidInput(encodeRequest, call, owner.timeMs()),
+        options,
+      );
     } catch (error) {
       if (!needsCaller(error) || call.hidesCaller === true) throw error;
       personalQueries.add(String(error.details.query));

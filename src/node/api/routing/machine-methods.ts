@@ -32,7 +32,8 @@ export function machineMethods(
   settings: NodeSettings,
   plain: PlainMethods,
 ): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
-  const resolveMachine = <Machine>(machine: Machine): Machine => registeredMachine(ownerOf(), machine);
+  const resolveMachine = <Machine>(machine: Machine): Machine =>
+    registeredMachine(ownerOf(), machine);
   const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(resolveMachine(machine));
   const route = (key: Key, requestedMachine?: MachineFactory): unknown => {
     if (typeof requestedMachine !== 'function') return plain.route(key);

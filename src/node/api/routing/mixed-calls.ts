@@ -14,7 +14,13 @@ import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/
 import { buildCallAt } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { versionAt } from './encoded-queries.ts';
-import { parsedInTime, type Method, roundsMax, type ServiceAccess, singleInputCall } from './service-access.ts';
+import {
+  type Method,
+  parsedInTime,
+  roundsMax,
+  type ServiceAccess,
+  singleInputCall,
+} from './service-access.ts';
 
 export interface Pending<Options> {
   readonly route: Route;
@@ -51,7 +57,8 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
     const early = { ...partitionVersion, command };
     const { version } = early;
     const { builds } = versions;
-    if (builds !== undefined && version > builds.lastNumber) await awaitBuildOfVersion(access, early, time);
+    if (builds !== undefined && version > builds.lastNumber)
+      await awaitBuildOfVersion(access, early, time);
     if (builds !== undefined && (await access.firstCalls.hasWaited(early, time))) continue;
     const call = await (builds === undefined
       ? callAt(method, pending, { version, time })

@@ -20,17 +20,17 @@ import { checkedOptions } from '../../shared/index.ts';
 import { CallTime, withQueryTimeLimit } from './call-time.ts';
 import type { Reply } from './direct.ts';
 import { sendEncodedQuery } from './encoded-queries.ts';
-import { prepareMixedVersionCall, type Pending } from './mixed-calls.ts';
+import { type Pending, prepareMixedVersionCall } from './mixed-calls.ts';
 import {
   asCaller,
   directDestination,
   isSettled,
   type Method,
+  orInvalidInput,
   parsedInput,
   roundsMax,
   routeOf,
   singleInputCall,
-  orInvalidInput,
   validKey,
 } from './service-access.ts';
 
@@ -172,7 +172,9 @@ async function readRouted(
       ? [singleInputCall(method, key, input), options]
       : await prepareMixedVersionCall(method, { route, key, given: rawInput, input, options });
     const { partitionId, answer } = await (access.firstCalls.isHeld(route)
-      ? access.firstCalls.afterWait(route, name, rest, (left) => sendEncodedQuery(access, route, call, left))
+      ? access.firstCalls.afterWait(route, name, rest, (left) =>
+          sendEncodedQuery(access, route, call, left),
+        )
       : sendEncodedQuery(access, route, call, rest));
     // An answer is `[version, result]`, or only `[version]` if that version cannot run the query.
     // Version 0 means that the partition has no version yet.

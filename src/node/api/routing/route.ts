@@ -149,7 +149,12 @@ export async function query(
     const { index, term, answer } = await submit(replicas, partition, routed, request);
     return { partitionId: partition.id, index, term, answer };
   };
-  return await retry(api.peers, read, read.mayForward ? retryWhenMisrouted : retryWhenMoved, attempt);
+  return await retry(
+    api.peers,
+    read,
+    read.mayForward ? retryWhenMisrouted : retryWhenMoved,
+    attempt,
+  );
 }
 
 /**

@@ -128,23 +128,22 @@ export function routeOf(
 
 /** Whether the input of the newest version fits every version that the partition may be in. */
 export function isSettled(
-  { access: { versions, reached }, sameSince: sameSchemaSince }: Method,
+  { access: { versions, reached }, sameSince }: Method,
   { partitionId }: Partitioned,
   options?: CallOptions,
 ): boolean {
   if (versions.builds !== undefined) return reached.get(partitionId) === versions.newest.number;
   // A call with an idempotency key always learns the version first. If this node's code were too
   // old, the partition would keep the refusal of the call as the result for that key.
-  if (sameSchemaSince === versions.oldest.number && options?.idempotencyKey === undefined)
-    return true;
-  return (reached.get(partitionId) ?? 0) >= sameSchemaSince;
+  if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
+  return (reached.get(partitionId) ?? 0) >= sameSince;
 }
 
 /** A call with a single input, for all versions that share the newest version's input schema. */
 export function singleInputCall(method: Method, key: string, input: unknown): Call {
-  const { access, name, sameSince: sameSchemaSince, caller, hidesCaller } = method;
+  const { access, name, sameSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
-  const firstVersion = access.versions.builds === undefined ? sameSchemaSince : lastVersion;
+  const firstVersion = access.versions.builds === undefined ? sameSince : lastVersion;
   return { name, key, firstVersion, lastVersion, inputs: [input], caller, hidesCaller };
 }
 

@@ -13,13 +13,13 @@ import { afterRefusal, isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { type Draw, drawKeyForRetries } from './drawn-keys.ts';
-import { prepareMixedVersionCall, type Pending } from './mixed-calls.ts';
+import { type Pending, prepareMixedVersionCall } from './mixed-calls.ts';
 import {
   encodedCall,
-  parsedInTime,
   isSettled,
   type Method,
   parsedInput,
+  parsedInTime,
   roundsMax,
   routeOf,
   singleInputCall,

@@ -4,7 +4,7 @@
 import { list, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { retry, throwWithoutEffect, retryWhenMisrouted } from '../../peers/index.ts';
+import { retry, retryWhenMisrouted, throwWithoutEffect } from '../../peers/index.ts';
 import type { Addressed, Partition, Receipt, SessionOutcome } from '../../replica/index.ts';
 import {
   addressed,
@@ -44,7 +44,9 @@ export function ticketMethods(api: Api): TicketMethods {
     },
     async tickets(partitionId, options) {
       const limits = limitsOf(api, checkedOptions(options));
-      return retry(api.peers, limits, retryWhenMisrouted, () => listTickets(api, partitionId, limits));
+      return retry(api.peers, limits, retryWhenMisrouted, () =>
+        listTickets(api, partitionId, limits),
+      );
     },
   };
 }

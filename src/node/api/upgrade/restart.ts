@@ -80,7 +80,9 @@ function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   const cannotReach = (one: Member, other: Member): boolean =>
     one.unreached?.includes(other.nodeId) === true;
   return among.some((candidate) => {
-    const reached = among.filter((each) => !cannotReach(candidate, each) && !cannotReach(each, candidate));
+    const reached = among.filter(
+      (each) => !cannotReach(candidate, each) && !cannotReach(each, candidate),
+    );
     return voteResult(sets, new Map(reached.map(({ replicaId }) => [replicaId, true]))) === 'won';
   });
 }

@@ -306,7 +306,11 @@ export async function changeKeepingPlacement(
  * Refreshes a node's state, since nodes may fail or begin to leave during a long operation. A
  * joining node that the operation names counts as healthy, because the operation waits for it.
  */
-function withCurrentState(control: Control, node: PlacedNode, goalRoles: Goal['roles']): PlacedNode {
+function withCurrentState(
+  control: Control,
+  node: PlacedNode,
+  goalRoles: Goal['roles'],
+): PlacedNode {
   const { nodeId, state } = node;
   const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
   const isLeaving = goalRoles.has(nodeId) ? goalRoles.get(nodeId) !== 'voter' : phase === 'leaving';

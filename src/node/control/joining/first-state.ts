@@ -132,7 +132,8 @@ function checkFirstMembers(
       `is "${nodeId}", but the data directory belongs to a cluster of ${firstMemberIds.join(', ')}`,
     );
   }
-  const listsOtherMembers = members.size > 0 && firstMemberIds.join() !== [...members.keys()].sort().join();
+  const listsOtherMembers =
+    members.size > 0 && firstMemberIds.join() !== [...members.keys()].sort().join();
   if (listsOtherMembers) {
     const listedIds = [...members.keys()].sort().join(', ');
     throw invalidOption(

@@ -121,7 +121,8 @@ function targetTimeMs(
 ): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
-  const isJustStarted = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
+  const isJustStarted =
+    start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
   if (!isJustStarted || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
   // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing

@@ -59,7 +59,8 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   const previousDoubt = outcomes.doubt;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
   // compared, so that the difference is reported.
-  if (difference === 'untold' && (previousDoubt || verdict || !isLeading(replicas, partition))) return;
+  if (difference === 'untold' && (previousDoubt || verdict || !isLeading(replicas, partition)))
+    return;
   let doubt = previousDoubt;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
     const inheritedDoubt = previousDoubt?.difference === 'untold' ? undefined : previousDoubt;
@@ -72,7 +73,8 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
     outcomes.doubt = doubt;
     replicas.outcomes.doubted.add(partition);
   }
-  const hasNewEvidence = !doubt.dissenters.has(dissenter) || doubt !== previousDoubt || (isTold && !doubt.isTold);
+  const hasNewEvidence =
+    !doubt.dissenters.has(dissenter) || doubt !== previousDoubt || (isTold && !doubt.isTold);
   doubt.isKept ||= previousDoubt?.isKept === true || isUndecided(partition);
   replicas.outcomes.isUnstored ||= hasNewEvidence && (doubt.isFenced || doubt.isKept);
   doubt.dissenters.add(dissenter);

@@ -220,7 +220,8 @@ function shownEntries(
   const { version, sealedFor } = partition.ranging.applied;
   return entriesAfterSkips(replicas, partition, entries).map((entry) => {
     const step = rangeStepIn(entry);
-    const isAbortedSeal = step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
+    const isAbortedSeal =
+      step?.kind === 'seal' && (sealedFor === undefined || step.version < version);
     return isAbortedSeal ? withPayload(entry, undefined) : entry;
   });
 }

@@ -7,7 +7,13 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { durationText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, refusesConnections, peerHas, takesCalls } from '../../peers/index.ts';
+import {
+  callPeer,
+  hasContact,
+  peerHas,
+  refusesConnections,
+  takesCalls,
+} from '../../peers/index.ts';
 import type { RunningMigration } from '../../shared/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';

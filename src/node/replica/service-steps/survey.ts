@@ -12,9 +12,9 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import {
   callPeer,
+  featureObstacles,
   hasContact,
   isFeatureAvailable,
-  featureObstacles,
   peerLacks,
   workflowsVersionIf,
 } from '../../peers/index.ts';

@@ -240,7 +240,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    const isDue = (): boolean => !isMerging() && (!needsLastRun || blocksWritesForDryRun(partition));
+    const isDue = (): boolean =>
+      !isMerging() && (!needsLastRun || blocksWritesForDryRun(partition));
     if (assignBuildNumber !== undefined && isDue()) await assignBuildNumber();
     if (!isDue()) return;
     checkUpgraded(replicas.peers, 'services');

@@ -9,12 +9,12 @@ import type { Agenda } from '../../../ports/service-steps.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import {
   checkUpgraded,
+  featureObstacles,
   noteGatedVersion,
   noteImportsUsed,
   noteJournalUpgraded,
   noteServicesUsed,
   noteWorkflowsVersion,
-  featureObstacles,
   workflowsVersionIf,
 } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
@@ -137,7 +137,9 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
   const facts = partition.versioning?.facts;
   if (!facts?.isWorkflows) return configuredVersion;
   const allowed = workflowsVersionIf((name) =>
-    featureObstacles(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
+    featureObstacles(replicas.peers, name).every(
+      (it) => it.nodeId !== nodeId || it.reason !== 'hold',
+    ),
   );
   return allowed < facts.newestVersion
     ? Math.min(allowed, configuredVersion ?? allowed)

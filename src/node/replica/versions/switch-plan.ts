@@ -132,7 +132,8 @@ export function planSwitch(
     if (!hasReplica || version === 0) continue;
     const { triedVersion = 0, failure } = facts?.replica ?? {};
     const isSwitchPossible = nextVersion > version;
-    if (isSwitchPossible && (triedVersion !== nextVersion || failure !== undefined)) untried.push(nodeId);
+    if (isSwitchPossible && (triedVersion !== nextVersion || failure !== undefined))
+      untried.push(nodeId);
     // A failure counts even if no switch is possible: a node that pins its version (`holdVersions`)
     // makes the dry run of a later one by itself.
     const counts = isSwitchPossible ? triedVersion === nextVersion : triedVersion > version;

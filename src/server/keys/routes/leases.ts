@@ -13,7 +13,7 @@ import { visitRanges } from '../store/key-partitions.ts';
 import type { LeaseResult } from '../store/machine.ts';
 import { requestCodec } from '../store/requests.ts';
 import type { LeaseState } from '../store/stored-value.ts';
-import { findLease, acceptsExtendedCommands, writeExtended } from './extended-writes.ts';
+import { acceptsExtendedCommands, findLease, writeExtended } from './extended-writes.ts';
 import { parseLeaseId } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 

@@ -47,7 +47,9 @@ export function commitTransaction(
           ifRangeVersion: keyElsewhere === undefined ? rangeVersion : rangeVersion - 1,
         };
         const command = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
-        const commit = await writeWithLifetimes(writer, command, pinnedOptions).catch(ignoreOutdatedRange);
+        const commit = await writeWithLifetimes(writer, command, pinnedOptions).catch(
+          ignoreOutdatedRange,
+        );
         if (commit !== undefined) return commit;
       } else {
         // This read brings the node's map up to date, in case that it has missed a merge.

@@ -86,9 +86,12 @@ export function planTransaction(
 
 function conditionHolds(state: State, condition: Condition): boolean {
   const { key, is } = condition;
-  if (condition.kind === 'index') return satisfiesComparison(state.versionOf(key) - condition.index, is);
+  if (condition.kind === 'index')
+    return satisfiesComparison(state.versionOf(key) - condition.index, is);
   const stored = state.get(key);
-  return stored !== undefined && satisfiesComparison(Buffer.compare(stored.value, condition.value), is);
+  return (
+    stored !== undefined && satisfiesComparison(Buffer.compare(stored.value, condition.value), is)
+  );
 }
 
 /**

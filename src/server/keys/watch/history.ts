@@ -154,7 +154,8 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
     let latest: Handover | undefined;
     for (const handover of track.handovers) {
       const { version, rangeVersion, range } = handover;
-      if (version <= after || rangeVersion >= rangeVersionBound || range.endHash <= fromHash) continue;
+      if (version <= after || rangeVersion >= rangeVersionBound || range.endHash <= fromHash)
+        continue;
       if (range.fromHash <= fromHash) latest = handover;
       else if (range.fromHash < endHash) joinedVersion = Math.min(joinedVersion, version);
       endHash = Math.min(endHash, latest === handover ? range.endHash : range.fromHash);

@@ -119,7 +119,8 @@ function conversionsBetween(input: unknown, output: unknown): Conversion[] {
   for (const { path, input: before, output: after } of pairs) {
     if (typeOf(before) !== typeOf(after)) continue;
     if (!isComparedByParts(before, after)) {
-      if (!isDeepStrictEqual(before, after)) conversions.push({ path, input: before, output: after });
+      if (!isDeepStrictEqual(before, after))
+        conversions.push({ path, input: before, output: after });
     } else if (!seen.has(before)) {
       seen.add(before);
       for (const [name, value] of Object.entries(before))

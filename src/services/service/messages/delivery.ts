@@ -103,7 +103,10 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
       if (answers?.has(`${position} ${from}`)) report.answered.push(at);
       continue;
     }
-    const waitReason = reasonToWait(arrival, message, { lastVersion: batch.lastVersion, isCrowded });
+    const waitReason = reasonToWait(arrival, message, {
+      lastVersion: batch.lastVersion,
+      isCrowded,
+    });
     if (waitReason !== undefined || heldHashes.has(fromHash)) {
       heldHashes.add(fromHash);
       update(positions, hashRange(fromHash), (old) => Math.min(old, Math.max(0, position - 1)));

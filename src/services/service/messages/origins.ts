@@ -67,7 +67,8 @@ export class Origins {
 
   #sweep(journal: JournalTable): void {
     const unsent = new Set(Array.from(journal.after(0, 'message'), ({ position }) => position));
-    for (const position of this.#byPosition.keys()) if (!unsent.has(position)) this.#byPosition.delete(position);
+    for (const position of this.#byPosition.keys())
+      if (!unsent.has(position)) this.#byPosition.delete(position);
     this.#nextSweepSize = this.#byPosition.size + Math.max(originLimits.sweptCountMin, unsent.size);
   }
 }

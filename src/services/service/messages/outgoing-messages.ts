@@ -32,8 +32,14 @@ export function noteSender({ header }: ServiceStore, commandName: string): void 
  * send more. Changes to an in-memory state cannot be rolled back, so this must be decided before
  * the command runs. It is assumed to send if a command of that name has ever sent a message.
  */
-export function isBlockedByOutbox(store: ServiceStore, version: Version, commandName: string): boolean {
-  return store.header.messages?.senders.includes(commandName) === true && isOutboxFull(store, version);
+export function isBlockedByOutbox(
+  store: ServiceStore,
+  version: Version,
+  commandName: string,
+): boolean {
+  return (
+    store.header.messages?.senders.includes(commandName) === true && isOutboxFull(store, version)
+  );
 }
 
 export function isOutboxFull({ journal }: ServiceStore, version: Version): boolean {

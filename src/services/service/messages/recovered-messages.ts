@@ -49,7 +49,10 @@ function afterRecoveryOf(definition: AnyDefinition): string | undefined {
  * Schemas run only when a message is relayed, so a message that needs a schema cannot run here. It
  * is kept as failed, for an operator to retry.
  */
-function canRunUnparsed({ version }: Arrival, { command: commandName, refusal }: LostMessage): boolean {
+function canRunUnparsed(
+  { version }: Arrival,
+  { command: commandName, refusal }: LostMessage,
+): boolean {
   const operation = version.commands.get(commandName);
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);
 }

@@ -362,8 +362,16 @@ async function checkRestorePoints(
     await restoreOf(tested.machine, await snapshotOf(stopped.machine));
     assert.deepStrictEqual(await tested.state(), await stopped.state(), `restored behind ${cut}`);
     await tested.apply(bench.entries().slice(cut));
-    assert.deepStrictEqual([...stopped.results, ...tested.results], uninterrupted.results, `cut ${cut}`);
-    assert.deepStrictEqual(await tested.state(), await uninterrupted.state(), `went on behind ${cut}`);
+    assert.deepStrictEqual(
+      [...stopped.results, ...tested.results],
+      uninterrupted.results,
+      `cut ${cut}`,
+    );
+    assert.deepStrictEqual(
+      await tested.state(),
+      await uninterrupted.state(),
+      `went on behind ${cut}`,
+    );
   }
 }
 

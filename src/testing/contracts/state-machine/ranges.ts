@@ -36,7 +36,11 @@ export function defineRanges(rule: Rule): void {
       const transferred = await target.state();
       await checkDigest(bench, target, 'of the new partition of a split');
       await target.machine.restoreRange?.(lower, undefined);
-      assert.deepStrictEqual(await target.state(), transferred, 'only the keys of the range are given');
+      assert.deepStrictEqual(
+        await target.state(),
+        transferred,
+        'only the keys of the range are given',
+      );
       await machine.restoreRange(upper, undefined);
       assert.notDeepStrictEqual(await source.state(), fullState, 'the range is forgotten');
       await checkDigest(bench, source, 'of the source of a split');

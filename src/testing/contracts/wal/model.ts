@@ -235,7 +235,8 @@ function randomEntries(
 ): Entry[] {
   const firstIndexMin = partition.base.index + 1;
   const appendIndex = lastIndexOf(partition) + 1;
-  const overwrittenCount = random.below(3) > 0 ? 0 : random.below(random.below(4) === 0 ? 1_000 : 12);
+  const overwrittenCount =
+    random.below(3) > 0 ? 0 : random.below(random.below(4) === 0 ? 1_000 : 12);
   let index = Math.max(firstIndexMin, appendIndex - overwrittenCount);
   let term = termAt(partition, index - 1);
   const entries: Entry[] = [];

@@ -25,7 +25,8 @@ export function unsettledFleet(world: World): string | undefined {
     const orphanedReplicaId = membersOf(confState).find((id) =>
       processes.every(({ host }) => host.replicaId !== id),
     );
-    if (orphanedReplicaId !== undefined) return `no node has replica ${orphanedReplicaId} of partition ${partitionId}`;
+    if (orphanedReplicaId !== undefined)
+      return `no node has replica ${orphanedReplicaId} of partition ${partitionId}`;
   }
   return calls.size > 0 ? 'a call of the operator has no answer' : undefined;
 }

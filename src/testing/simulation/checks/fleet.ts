@@ -185,7 +185,9 @@ function checkVoteRemovalDurable(
 
 function checkNoRemovedVoter({ roster, configurations, owners }: Fleet): void {
   for (const [partitionId, { confState }] of configurations) {
-    const removedVoter = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
+    const removedVoter = votersOf(confState).find(
+      (id) => roster !== undefined && isRemoved(roster, id),
+    );
     if (removedVoter === undefined) continue;
     throw new ViolationError(
       droppedRule,

@@ -230,7 +230,8 @@ function checkStoredEntry(
     );
   for (const [index, content] of contents) {
     const appliedEntry = order.entries.get(index);
-    if (appliedEntry?.content === content && (appliedEntry?.term ?? entry.term) === entry.term) continue;
+    if (appliedEntry?.content === content && (appliedEntry?.term ?? entry.term) === entry.term)
+      continue;
     throw new ViolationError(
       'The stored logs of all members are equal',
       `entry ${index} of ${host.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${appliedEntry?.term}, ${JSON.stringify(appliedEntry?.content)}`,

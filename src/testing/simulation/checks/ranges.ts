@@ -130,7 +130,8 @@ function checkOwner(
   const ranges = rangesOf(world);
   const change = changeOf(ranges.map, partitionId);
   // A partition that has abandoned its split or merge owns its former keys, before the map says so.
-  const isAbandoned = layers && change && skipOfChange(layers.replicas, partitionId, change.version);
+  const isAbandoned =
+    layers && change && skipOfChange(layers.replicas, partitionId, change.version);
   const map = (isAbandoned && ranges.maps.get(change.version)) || ranges.map;
   const ownerId = ownerOfHash({ ...ranges, map }, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;

@@ -273,20 +273,28 @@ function noteRead(
       if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
 }
 
-async function read(world: World, clients: Clients, clientCall: ClientCall<AnyRead>): Promise<void> {
+async function read(
+  world: World,
+  clients: Clients,
+  clientCall: ClientCall<AnyRead>,
+): Promise<void> {
   const { client, operation } = clientCall;
   const { consistency = 'linearizable' } = operation;
   const way = drawWay(world, clientCall.random, operation);
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...clientCall, way }, async (node, options, nodeProcess) => {
-    const nodeCall = { way, node, nodeProcess, options: { ...options, consistency } };
-    const reading = await readBy(world, nodeCall, (machine) => {
-      noteRead(world, clients, { machine, operation });
-      return callUserCode('the output of a read', () => operation.output(machine));
-    });
-    const role = raftOf(nodeProcess, reading.partitionId)?.role;
-    return { ...reading, isFollower: role !== Role.leader };
-  });
+  const outcome = await attempt(
+    world,
+    { ...clientCall, way },
+    async (node, options, nodeProcess) => {
+      const nodeCall = { way, node, nodeProcess, options: { ...options, consistency } };
+      const reading = await readBy(world, nodeCall, (machine) => {
+        noteRead(world, clients, { machine, operation });
+        return callUserCode('the output of a read', () => operation.output(machine));
+      });
+      const role = raftOf(nodeProcess, reading.partitionId)?.role;
+      return { ...reading, isFollower: role !== Role.leader };
+    },
+  );
   if (outcome.kind !== 'done') return;
   clients.readCount += 1;
   if (consistency === 'local') return;

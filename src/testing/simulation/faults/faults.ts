@@ -283,7 +283,8 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const partitionId = somePartition(world, random);
     const nodeProcess = leaderOrAny(world, random, partitionId);
     const retainingProcess = random.below(2) === 0 ? someProcess(world, random) : undefined;
-    if (retainingProcess !== undefined) retainLogForAWhile(world, random, retainingProcess, partitionId);
+    if (retainingProcess !== undefined)
+      retainLogForAWhile(world, random, retainingProcess, partitionId);
     if (nodeProcess !== undefined) askForCheckpoint(world, nodeProcess, partitionId);
   },
 

@@ -151,7 +151,8 @@ function candidates(world: World, random: Random): NodeId[] {
   const mayOverrideOrder = random.below(3) === 0;
   return [...fleetOf(world).wishes]
     .filter(
-      ([nodeId, { order }]) => !hostOf(world, nodeId).isLost && (mayOverrideOrder || order === undefined),
+      ([nodeId, { order }]) =>
+        !hostOf(world, nodeId).isLost && (mayOverrideOrder || order === undefined),
     )
     .map(([nodeId]) => nodeId);
 }
@@ -163,7 +164,8 @@ function tryOrder(
 ): boolean {
   const fleet = fleetOf(world);
   const wantedRoles = Object.entries(wanted);
-  if (wantedRoles.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId))) return false;
+  if (wantedRoles.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId)))
+    return false;
   const voters = [...fleet.wishes].filter(
     ([nodeId, { role, mayBeRemoved }]) => (wanted[nodeId] ?? role) === 'voter' && !mayBeRemoved,
   );

@@ -81,7 +81,8 @@ function call(world: World, order: Order): void {
   // would undo later orders.
   const isList = order.kind === 'setList' && orderWishes.length === fleet.wishes.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
-  const requestedRoleOf: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);
+  const requestedRoleOf: OpenCall = (nodeId) =>
+    roles.get(nodeId) ?? (isList ? 'removed' : undefined);
   const limits = { timeoutMs: oneOf(fleet.random, [1, 5, 20]) * electionMs };
   const where = { nodeId: node.nodeId };
   if (fleet.calls.size > 0) world.coverage.callsOverlapped += 1;

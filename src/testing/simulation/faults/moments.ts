@@ -272,7 +272,10 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
   const confState = raftOf(leader, partitionId)?.confState;
   if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
   const others = nodeIds.filter((nodeId) => nodeId !== leader.host.nodeId);
-  const remainingVoters = [leader.host.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
+  const remainingVoters = [leader.host.nodeId, ...others].slice(
+    0,
+    Math.floor((nodeIds.length - 1) / 2),
+  );
   if (remainingVoters.length < votersMin || confState.voters.length < nodeIds.length) return;
   const pairs = pairsBetween(world, remainingVoters);
   const dieMs = random.below(20);

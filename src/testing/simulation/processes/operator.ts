@@ -66,7 +66,8 @@ function isReadmitted(world: World, host: Host): boolean {
     const isSettled = (nodeProcess: NodeProcess): boolean => {
       const { confState } = must(raftOf(nodeProcess, partitionId), 'a member has a replica');
       return (
-        !isJoint(confState) && !membersOf(confState).some((id) => isFormerReplicaIdOf(currentReplicaId, id))
+        !isJoint(confState) &&
+        !membersOf(confState).some((id) => isFormerReplicaIdOf(currentReplicaId, id))
       );
     };
     return members.length > 0 && members.every(isSettled);

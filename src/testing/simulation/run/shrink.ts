@@ -73,7 +73,11 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
 type Try = (smaller: Smaller) => Promise<boolean>;
 
 /** Nothing that comes after the violation can have caused it, unless it was found at the end. */
-async function shrinkTime(first: SimulationResult, best: () => Smaller, stillFails: Try): Promise<void> {
+async function shrinkTime(
+  first: SimulationResult,
+  best: () => Smaller,
+  stillFails: Try,
+): Promise<void> {
   const foundMs = Math.ceil(first.virtualMs);
   // The plan of faults ends before the run does, and must still include all faults before the
   // violation.

@@ -280,7 +280,8 @@ function newWorld(
       // An older image that has replaced the disk does not count towards a commit.
       const isPresent = host.replicaId === replicaId && host.expected !== 'outdated';
       const currentViews = isPresent ? [host.durable] : [];
-      const formerViews = host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
+      const formerViews =
+        host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
       return [...currentViews, ...formerViews];
     },
     isOutdated: (nodeId) => hosts.get(nodeId)?.expected === 'outdated',

@@ -200,13 +200,19 @@ export class KeyTable {
       }
       const existingPosition = findKey(page, probe);
       const place = { page, position: existingPosition ?? countBelow(page, probe) };
-      const addedBytes = byteLength + (existingPosition === undefined ? entryBytes : -lengthOf(page, existingPosition));
+      const addedBytes =
+        byteLength +
+        (existingPosition === undefined ? entryBytes : -lengthOf(page, existingPosition));
       const isAlone = page.count === (existingPosition === undefined ? 0 : 1);
       if (!isAlone && pageBytes(page) + addedBytes > pageBytesMax) {
         // Normally split in the middle. For a large record, split right beside it, so that it ends
         // up on a page of its own and its small neighbours stay together.
         const isSplitBesideRecord = byteLength > pageBytesMax / 2 || page.count === 1;
-        const splitPosition = isSplitBesideRecord ? (existingPosition === 0 ? 1 : place.position) : page.count >>> 1;
+        const splitPosition = isSplitBesideRecord
+          ? existingPosition === 0
+            ? 1
+            : place.position
+          : page.count >>> 1;
         this.#splitAt(path, { page, position: splitPosition }, key);
         continue;
       }

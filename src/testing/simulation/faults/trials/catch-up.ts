@@ -80,7 +80,10 @@ async function fallBehindAndReturn(
     world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
     const isChanging = (world.ranges?.map.changes.length ?? 0) > 0;
     return (
-      isChanging || leader.clock.isDead || nodeProcess.clock.isDead || circumstances() !== initialCircumstances
+      isChanging ||
+      leader.clock.isDead ||
+      nodeProcess.clock.isDead ||
+      circumstances() !== initialCircumstances
     );
   };
   setAllLinks(world, nodeId, 'cut');
