@@ -5,7 +5,9 @@
 //
 // A cut is a recovery point: a committed index for each partition. To restore it takes each
 // partition's base (a full copy) and tail (the entries after that copy). A layout is the stored
-// partition map with its bases, and a span is an unbroken series of restorable cuts.
+// partition map with its bases, and a span is an unbroken series of restorable cuts. `keep` is the
+// retention period. `origin` is the cluster that is backed up, and `origin.memory` is what its
+// nodes store about the backup on their own disks.
 
 import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
@@ -43,7 +45,10 @@ export interface Head extends BackupRecord {
  */
 export interface Chain {
   readonly origin: Origin;
-  /** The store. It writes and deletes only while the destination has the `expected` record. */
+  /**
+   * The store. It writes and deletes only while it still has the newest record, which
+   * `expected.mark` identifies by number and digest.
+   */
   readonly objects: Objects;
   readonly expected: Expectation;
   /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
@@ -55,7 +60,7 @@ export interface Chain {
   readonly runOffsetMs: number;
   /** The newest intact record; undefined while the store is empty. */
   head: Head | undefined;
-  /** These three are the layout of the next record. `layoutName` is set once it is stored. */
+  /** `map` and `bases` are the layout of the next record. `layoutName` is set once it is stored. */
   map: PartitionMap | undefined;
   readonly bases: Map<PartitionId, Base>;
   layoutName: string | undefined;
@@ -166,7 +171,7 @@ export function shippedIndex({ tails, bases }: Chain, partitionId: PartitionId):
   return (tails.get(partitionId) ?? bases.get(partitionId))?.index ?? 0;
 }
 
-/** Whether the cut is behind the chain: the chain already has a later map, or later entries. */
+/** Whether the chain already has a later partition map than the cut, or later entries. */
 export function isBehind(chain: Chain, cut: Cut): boolean {
   if (cut.map.version < (chain.map?.version ?? 0)) return true;
   return [...cut.indexes].some(([partitionId, index]) => index < shippedIndex(chain, partitionId));
@@ -234,14 +239,14 @@ export async function tryAppend(
  * Saves a mark (the number and digest of the newest record) in the cluster, which later recognises
  * its own backup by it.
  *
- * @param stored the last cut that this record has added
+ * @param storedCut the last cut that this record has added
  */
-export function rememberHead({ origin, expected }: Chain, stored: KeptCut | undefined): void {
+export function rememberHead({ origin, expected }: Chain, storedCut: KeptCut | undefined): void {
   const mark = must(expected.mark, 'a head has its mark');
   const { marks, storedStamp, needs } = origin.memory.summary();
   origin.memory.note({
     marks: withMark(marks, mark),
-    storedStamp: stored?.stamp ?? storedStamp,
+    storedStamp: storedCut?.stamp ?? storedStamp,
     needs: marks[0]?.place === mark.place ? needs : undefined,
   });
 }

@@ -30,7 +30,7 @@ export interface Cuts {
    */
   waiting: TakenCut[];
   attemptCount: number;
-  /** The last cut. No other is taken until something is committed. */
+  /** The newest cut taken. No other is taken until something is committed, or this is cleared. */
   known: TakenCut | undefined;
   /** When the last successful attempt began, as a wall-clock time. */
   lookedMs: number | undefined;
@@ -48,28 +48,31 @@ export async function takeNextCut(
   signal: AbortSignal,
 ): Promise<TakenCut | undefined> {
   const { known, lookedMs: sinceMs } = cuts;
-  const seen = { seenNumber: ++cuts.attemptCount, seenMs: origin.clock.monotonicMs() };
-  const beforeMs = timestampWallMs(origin.system().timestamp);
+  const attempt = { seenNumber: ++cuts.attemptCount, seenMs: origin.clock.monotonicMs() };
+  const attemptWallMs = timestampWallMs(origin.system().timestamp);
   const cut = await origin.takeCut(known, signal);
   signal.throwIfAborted();
-  cuts.lookedMs = beforeMs;
+  cuts.lookedMs = attemptWallMs;
   if (known !== undefined && cut === known) {
-    Object.assign(known, seen);
+    Object.assign(known, attempt);
     return undefined;
   }
   const { length } = origin.memory.cuts();
-  cuts.known = { ...origin.memory.keep(cut), ...seen, sinceMs };
+  cuts.known = { ...origin.memory.keep(cut), ...attempt, sinceMs };
   cuts.waiting.push(cuts.known);
   if (origin.memory.cuts().length <= length) dropForgotten(origin, cuts);
   return cuts.known;
 }
 
-/** Drops the cuts that the cluster's memory has thinned out to stay within its bound. */
+/**
+ * Drops the queued cuts that `origin.memory` has evicted to stay within its size limit. The first
+ * cut (being written) and the last one always stay.
+ */
 function dropForgotten({ memory }: Origin, cuts: Cuts): void {
-  const kept = new Set<Stamp>(memory.cuts().map(({ stamp }) => stamp));
+  const retainedStamps = new Set<Stamp>(memory.cuts().map(({ stamp }) => stamp));
   cuts.waiting = cuts.waiting.filter((cut, at, all) => {
     const next = all[at + 1];
-    if (at === 0 || next === undefined || kept.has(cut.stamp)) return true;
+    if (at === 0 || next === undefined || retainedStamps.has(cut.stamp)) return true;
     next.sinceMs = cut.sinceMs;
     return false;
   });

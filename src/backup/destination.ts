@@ -32,9 +32,9 @@ async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference 
   return differenceBySequence(await newestSequence(objects), mark.sequence);
 }
 
-function differenceBySequence(newest: number, marked: number): Difference {
-  if (newest === 0) return 'empty';
-  return newest < marked ? 'shorter' : 'unknown';
+function differenceBySequence(newestNumber: number, markedNumber: number): Difference {
+  if (newestNumber === 0) return 'empty';
+  return newestNumber < markedNumber ? 'shorter' : 'unknown';
 }
 
 /** Undefined if the record is missing or damaged. */
@@ -120,8 +120,9 @@ export function needsOperator(error: unknown): boolean {
  * @throws the `destinationError` of a difference; BACKUP_STORE_FAILED, ABORTED
  */
 export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Promise<void> {
-  const isSeen = seen?.sequence === mark.sequence && seen.digests[0] === mark.digests[0];
-  if (mark.isLarge && isSeen && (await newestSequence(objects)) === mark.sequence) return;
+  // A large record is not fetched twice: it is enough that a listing shows it as the newest.
+  const wasCheckedBefore = seen?.sequence === mark.sequence && seen.digests[0] === mark.digests[0];
+  if (mark.isLarge && wasCheckedBefore && (await newestSequence(objects)) === mark.sequence) return;
   const difference = await differenceFrom(objects, mark);
   if (difference !== undefined) throw destinationError(objects.title, difference, mark);
 }
@@ -184,7 +185,8 @@ export async function checkDestination(
   if ((listed[0] ?? 0) > expected.sequenceMax) throw overtakenError(title);
   if (mark !== undefined && !(mark.isLarge && listed.includes(mark.sequence))) {
     const difference = await differenceFrom(objects, mark);
-    // The shipper has a newer mark by now, and retention may have deleted the old mark's record.
+    // If the shipper has written a record during this check, retention may have deleted the old
+    // mark's record. Check again with the new mark.
     if (difference === 'unknown' && mark !== expected.mark)
       return checkDestination(objects, expected, isThorough);
     if (difference === 'unknown') throw overtakenError(title);
@@ -193,6 +195,7 @@ export async function checkDestination(
   expected.agreedMs = Math.max(expected.agreedMs, startMs);
 }
 
+/** Another shipper may have written records, so this one must load the backup again. */
 function overtakenError(title: string): KommanderError {
   return new KommanderError(`the backup in ${title} has changed, and is read again`, {
     code: 'BACKUP_CORRUPT',

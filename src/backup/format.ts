@@ -21,6 +21,7 @@ interface Gap {
   readonly throughIndex: LogIndex;
 }
 
+/** A position in a partition's log. */
 export interface Position {
   readonly index: LogIndex;
   readonly term: Term;
@@ -53,7 +54,10 @@ export interface Base extends Position {
   readonly byteLength: number;
 }
 
-/** The map and the bases. They seldom change, and so are stored apart from the records. */
+/**
+ * The partition map, the position of partition 0 (`system`), and the bases. They seldom change, and
+ * so are stored apart from the records.
+ */
 export interface Layout {
   readonly map: PartitionMap;
   readonly system: Position;
@@ -123,7 +127,7 @@ export interface BackupRecord {
   readonly spans: readonly Span[];
   readonly tails: readonly Tail[];
   readonly cuts: readonly RecordedCut[];
-  /** Runs of entries, in the order of each log. */
+  /** The new log entries, in log order. `runs` holds encoded batches of consecutive entries. */
   readonly logs: readonly { readonly partitionId: PartitionId; readonly runs: Uint8Array }[];
 }
 
@@ -220,7 +224,7 @@ export function recordName(sequence: number): string {
 /**
  * The name of a layout or base.
  *
- * @param sequence that of the first record that may refer to it
+ * @param sequence the number of the first record that may refer to it
  */
 export function stateName(sequence: number, unique: string): string {
   return `${statesPrefix}${digitsOf(sequence)}-${unique}`;

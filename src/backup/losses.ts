@@ -1,6 +1,8 @@
 // Decides whether a backup object that the newest recovery point needs is really lost, or only
 // seems so. The repair uploads a new base (full copy) of every partition and leaves a period that
-// cannot be restored, so it must not begin because a volume was unmounted for a moment.
+// cannot be restored, so it must not begin because a volume was unmounted for a moment. The backup
+// is a chain of numbered records, and `head` is the newest. Old records are merged into larger
+// objects, which keeps listings short.
 
 import type { Chain, Head } from './chain.ts';
 import { checkDestination, newestSequence } from './destination.ts';
@@ -32,10 +34,10 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
 export async function seemsComplete(chain: Chain, objects: Objects): Promise<boolean | undefined> {
   const { head, expected } = chain;
   if (head === undefined) return false;
-  const listed = await listedOnce(objects);
-  if (listed === undefined) return undefined;
-  if ((await newestSequence(listed)) > expected.sequenceMax) return false;
-  return (await missingObject(listed, head)) === undefined;
+  const cachedListing = await listedOnce(objects);
+  if (cachedListing === undefined) return undefined;
+  if ((await newestSequence(cachedListing)) > expected.sequenceMax) return false;
+  return (await missingObject(cachedListing, head)) === undefined;
 }
 
 /** Whether a layout (the list of bases) or a chunk of a base exists, and matches its checksum. */

@@ -44,11 +44,13 @@ export function matchesMark(mark: Mark, record: BackupRecord): boolean {
  */
 export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   assert(mark.digests.length === 1, 'the mark is that of one record');
-  const former = marks.find(({ place }) => place === mark.place);
-  const distance = mark.sequence - (former?.sequence ?? -Infinity);
-  const earlier = former !== undefined && distance <= 1 ? former.digests.slice(1 - distance) : [];
-  const digests = [...mark.digests, ...earlier].slice(0, digestsMax);
-  return [{ ...mark, digests }, ...marks.filter((each) => each !== former)].slice(
+  const formerMark = marks.find(({ place }) => place === mark.place);
+  const distance = mark.sequence - (formerMark?.sequence ?? -Infinity);
+  // Digests are newest first. At distance 0 (the same record) the first is a duplicate, at
+  // distance 1 all are kept, and after a larger jump they would not be consecutive.
+  const earlierDigests = formerMark !== undefined && distance <= 1 ? formerMark.digests.slice(1 - distance) : [];
+  const digests = [...mark.digests, ...earlierDigests].slice(0, digestsMax);
+  return [{ ...mark, digests }, ...marks.filter((each) => each !== formerMark)].slice(
     0,
     destinationsMax,
   );

@@ -1,5 +1,7 @@
 // Reads and writes the objects of a backup in a store. Each is compressed, and has a checksum over
-// its name and its content. Each call has a time limit, even if the store ignores its signal.
+// its name and its content. Each call has a time limit, even if the store ignores its signal. A
+// record is one of the numbered objects that make up a continuous backup. Layout of an object:
+// magic (4 bytes), SHA-256 checksum (32 bytes), deflated content.
 
 import { createHash } from 'node:crypto';
 import { promisify } from 'node:util';
@@ -32,7 +34,7 @@ export interface Objects extends OpenedStore {
 
 /** `KBK`, and the version of the format. */
 const magic = Uint8Array.of(0x4b, 0x42, 0x4b, 1);
-const headBytes = magic.byteLength + 32;
+const headerBytes = magic.byteLength + 32;
 const objectBytesMax = 67_108_864;
 /** Up to this size, compressing is quicker than a round trip to the thread pool. */
 const inlineBytesMax = 32_768;
@@ -101,11 +103,11 @@ export async function probeObject(objects: Objects, name: string): Promise<void>
 
 /** @throws MalformedBytesError */
 async function unpackObject(name: string, bytes: Uint8Array): Promise<Uint8Array> {
-  if (bytes.byteLength < headBytes) throw new MalformedBytesError('it is cut short');
+  if (bytes.byteLength < headerBytes) throw new MalformedBytesError('it is cut short');
   if (Buffer.compare(bytes.subarray(0, magic.byteLength), magic) !== 0)
     throw new MalformedBytesError('it is no object of a backup, or a later release has written it');
-  const packed = bytes.subarray(headBytes);
-  if (!checksumOf(name, packed).equals(bytes.subarray(magic.byteLength, headBytes)))
+  const packed = bytes.subarray(headerBytes);
+  if (!checksumOf(name, packed).equals(bytes.subarray(magic.byteLength, headerBytes)))
     throw new MalformedBytesError('its checksum does not match');
   try {
     const limit = { maxOutputLength: objectBytesMax };
@@ -311,7 +313,7 @@ async function callStoreOnce<Result>(
   const { store, clock, timeoutMs, signal } = objects;
   signal.throwIfAborted();
   const call = new AbortController();
-  const { promise: ended, reject } = Promise.withResolvers<never>();
+  const { promise: interrupted, reject } = Promise.withResolvers<never>();
   const end = (): void => {
     reject(new Error(`it has not answered within ${timeoutMs} ms`));
     call.abort();
@@ -319,7 +321,7 @@ async function callStoreOnce<Result>(
   const timer = clock.setTimer(timeoutMs, end);
   signal.addEventListener('abort', end);
   try {
-    return await Promise.race([ended, work(store, { signal: call.signal })]);
+    return await Promise.race([interrupted, work(store, { signal: call.signal })]);
   } finally {
     timer.cancel();
     signal.removeEventListener('abort', end);

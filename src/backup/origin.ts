@@ -16,7 +16,7 @@ export interface EntryRange {
   readonly throughIndex: LogIndex;
 }
 
-/** The copy of a partition that a shipper asks for. */
+/** A shipper's request for a copy of a partition. */
 export interface WantedBase {
   readonly partitionId: PartitionId;
   readonly rangeVersion: number;
@@ -56,7 +56,7 @@ export interface Origin {
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   /** The position of partition 0, the system partition. */
   system(): Position;
-  /** Whether every node that may ship can read merged records. */
+  /** Whether backup records may be merged: every node that may become the shipper can read them. */
   mayMerge(): boolean;
   /** @returns `known` itself if nothing was committed since */
   takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;

@@ -21,7 +21,7 @@ import { RecordReader } from './record-reader.ts';
 
 /** How many entries on each side of a stored log's end `timesAgreeAtEnd` checks. */
 const searchedEntriesMax = 8;
-/** A write may have been appended this long before a cut that lacks it. */
+/** The longest assumed commit delay: a cut may lack a write that was appended this much earlier. */
 const commitMsMax = 1_000;
 
 /**
@@ -76,12 +76,13 @@ export async function checkOwnership(
     throw foreignBackupError;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   const hasLayout = chain.map !== undefined;
+  // It is ours if it adds no cut to an earlier record that has a mark.
   const hasMarkedCut = marks.some(
     ({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs,
   );
   if (hasLayout && hasMarkedCut) return undefined;
-  const kept = await keptLastCut(chain, head);
-  if (kept !== undefined) return kept;
+  const rememberedCut = await keptLastCut(chain, head);
+  if (rememberedCut !== undefined) return rememberedCut;
   if (hasLayout && (await isInLogs(chain, head, cut))) return undefined;
   throw foreignBackupError;
 }

@@ -118,23 +118,23 @@ async function deleteReplacedObjects(
   const names = new Set(bundles.map(({ name }) => name));
   for (const name of states.keys()) if (!names.has(name)) states.delete(name);
   for (const name of names) if (!states.has(name)) states.set(name, nowMs);
-  const due = bundles.filter(({ name, throughSequence }) => {
+  const dueBundles = bundles.filter(({ name, throughSequence }) => {
     const seenMs = states.get(name);
     // A bundle that includes this shipper's newest records was made by a later shipper.
     if (throughSequence > head.sequence - unmergedCount) return false;
     return typeof seenMs === 'number' && nowMs - seenMs >= mergeLimits.graceMs;
   });
-  if (due.length === 0) return;
-  const singles = await singlesWithin(objects, due);
-  for (const bundle of due.sort((a, b) => recordCountOf(b) - recordCountOf(a))) {
+  if (dueBundles.length === 0) return;
+  const singleRecords = await singlesWithin(objects, dueBundles);
+  for (const bundle of dueBundles.sort((a, b) => recordCountOf(b) - recordCountOf(a))) {
     if (!states.has(bundle.name)) continue;
-    const records = [...singles].filter((sequence) => hasRecord(bundle, sequence));
-    const narrower = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
-    const sources = [...records.map(recordName), ...narrower.map(({ name }) => name)];
-    if (sources.length > 0 && (await tryReadingBack(merging, bundle))) {
-      await deleteObjects(objects, sources);
-      for (const sequence of records) singles.delete(sequence);
-      for (const { name } of narrower) states.delete(name);
+    const records = [...singleRecords].filter((sequence) => hasRecord(bundle, sequence));
+    const narrowerBundles = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
+    const replacedNames = [...records.map(recordName), ...narrowerBundles.map(({ name }) => name)];
+    if (replacedNames.length > 0 && (await tryReadingBack(merging, bundle))) {
+      await deleteObjects(objects, replacedNames);
+      for (const sequence of records) singleRecords.delete(sequence);
+      for (const { name } of narrowerBundles) states.delete(name);
     }
     states.set(bundle.name, 'cleared');
   }
@@ -207,6 +207,7 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
     const { fromSequence, throughSequence, byteLength } = bundle;
     const last = groups.at(-1);
     if (last !== undefined && throughSequence <= last.row.throughSequence) continue;
+    // A remainder of 1 means that the bundle begins a new wide block.
     const isAdjacentInBlock =
       last?.row.throughSequence === fromSequence - 1 && fromSequence % size !== 1;
     if (isAdjacentInBlock && last.byteLength + byteLength <= bytesMax) {
@@ -220,20 +221,20 @@ async function mergeWideBlocks(pass: Pass): Promise<void> {
 }
 
 /** Stores a range of records as one bundle, or as several if it is large or a record is lost. */
-async function mergeRange(pass: Pass, row: SequenceRange): Promise<void> {
+async function mergeRange(pass: Pass, range: SequenceRange): Promise<void> {
   const { bytesMax, recordsMin } = mergeLimits;
   let records: Uint8Array[] = [];
   let byteLength = 0;
   /** The last record that was read. */
-  let sequence = row.fromSequence - 1;
+  let sequence = range.fromSequence - 1;
   const store = async (): Promise<void> => {
     if (records.length === 0) return;
-    const gathered = { fromSequence: sequence + 1 - records.length, throughSequence: sequence };
-    await putBundle(pass, bundleOf(gathered, byteLength), records);
+    const bufferedRange = { fromSequence: sequence + 1 - records.length, throughSequence: sequence };
+    await putBundle(pass, bundleOf(bufferedRange, byteLength), records);
     records = [];
     byteLength = 0;
   };
-  for (const fetched of fetchedAhead(row, (each) => unlessDamaged(pass.reader.encoded(each)))) {
+  for (const fetched of fetchedAhead(range, (each) => unlessDamaged(pass.reader.encoded(each)))) {
     const bytes = await fetched;
     if (bytes === undefined) {
       await store();

@@ -2,7 +2,10 @@
 // recovery point: a committed index for each partition. Each partition gets a base (a full copy) if
 // it needs one, and its tail (the entries after the base) is extended up to each cut. A cut is
 // dropped if a base or entries that it needs are no longer available. The layout is the partition
-// map with its bases; all cuts of one record share it.
+// map with its bases; all cuts of one record share it. `chain` is the writer's state of the backup.
+// In it, `broken` lists the partitions that need a new base, `awaited` the unfinished uploads that
+// written cuts depend on, and `uploads.unused` the uploads that no layout refers to yet. To renew a
+// base is to replace it with a newer copy. `keep` is the retention period.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
@@ -132,7 +135,8 @@ async function areBasesUsable(
   for (const upload of neededUploads) {
     await upload.held;
     if (upload.state === 'failed') throw upload.failure;
-    // The replica may only have been behind, so the next cut tries again.
+    // `gone`: the replica's range or version was not the requested one. It may only have been
+    // behind, so the next cut tries again.
     if (upload.state === 'gone') chain.uploads.unused.delete(uploadKeyOf(upload));
   }
   return neededUploads.every((upload) => isBaseWithinCut(upload, cut));
@@ -195,6 +199,7 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
       chain.origin.observe({ level: 'warn', name: 'backup-base-failed', fields: { error } });
       chain.renewalRunMs = runMs + Math.min(tailMsMax, renewalPauseMs);
     }
+    // Discard a failed or outdated copy. Adopt any other once the backup has the entries up to it.
     const index = shippedIndex(chain, partitionId);
     if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
       unused.delete(key);
@@ -243,8 +248,8 @@ export function tryRenewBase(chain: Chain, partitionId: PartitionId): Upload | u
   const { lastCut, uploads } = chain;
   const entry = lastCut?.map.entries.get(partitionId);
   if (lastCut === undefined || entry === undefined) return undefined;
-  const begun = uploads.unused.get(uploadKeyOf(entry));
-  return begun ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
+  const runningUpload = uploads.unused.get(uploadKeyOf(entry));
+  return runningUpload ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
 }
 
 /**
@@ -277,15 +282,15 @@ function addEntries(
   const runs = Buffer.concat(encodeRuns(entries));
   draft.logs.push({ partitionId, runs });
   draft.byteLength += runs.byteLength;
-  const last = must(entries.at(-1), 'no page is empty');
-  const first = { fromSequence: draft.sequence, fromRunMs: runMsOf(chain), byteLength: 0 };
-  const tail = chain.tails.get(partitionId) ?? first;
+  const lastEntry = must(entries.at(-1), 'no page is empty');
+  const emptyTail = { fromSequence: draft.sequence, fromRunMs: runMsOf(chain), byteLength: 0 };
+  const tail = chain.tails.get(partitionId) ?? emptyTail;
   chain.tails.set(partitionId, {
     ...tail,
     partitionId,
     byteLength: tail.byteLength + runs.byteLength,
-    index: last.index,
-    checksum: crc32(payloadOf(last)),
+    index: lastEntry.index,
+    checksum: crc32(payloadOf(lastEntry)),
   });
   for (const entry of entries) {
     const timestamp = chain.origin.timestampOf(entry);

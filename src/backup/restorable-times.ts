@@ -5,7 +5,8 @@
 // The backup is a chain of numbered records with cuts (recovery points); the newest is the head. A
 // cut needs its record's layout (the partition map with its bases), the pieces (chunks) of each
 // base (full copy of a partition), and the records since. A stretch is a range of records with one
-// layout.
+// layout, and a hole is a range of missing records. A span is an unbroken series of cuts that the
+// head lists as restorable.
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
@@ -83,7 +84,7 @@ export function noFindings(): Findings {
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 export async function restorableTimes(
-  given: Objects,
+  baseObjects: Objects,
   head: BackupRecord,
   findings: Findings = noFindings(),
 ): Promise<RestorableTimes> {
@@ -91,7 +92,7 @@ export async function restorableTimes(
   const [fromSequence, throughSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
   if (fromSequence === undefined || throughSequence === undefined)
     return { periods: [], loss: undefined };
-  const objects = { ...given, newestName: () => recordName(head.sequence) };
+  const objects = { ...baseObjects, newestName: () => recordName(head.sequence) };
   const names = new Set<string>();
   for await (const name of namesIn(objects, statesPrefix)) names.add(name);
   if ([...findings.names].some((name) => !names.has(name))) findings.losses.clear();
@@ -103,8 +104,8 @@ export async function restorableTimes(
     ...(await listRecords(objects, head)),
     losses: [],
   };
-  const listed = { fromSequence, throughSequence };
-  const stretches = await stretchesOf(survey, listed);
+  const listedRange = { fromSequence, throughSequence };
+  const stretches = await stretchesOf(survey, listedRange);
   await findLostBases(survey, stretches);
   await findLostEntries(survey, stretches);
   const losses = survey.losses
@@ -112,7 +113,7 @@ export async function restorableTimes(
     .sort((a, b) => a.fromSequence - b.fromSequence);
   const periods: Period[] = [];
   // Each range has periods of its own, because `periodsOf` would join them across a short loss.
-  for (const range of subtractRanges(listed, losses)) {
+  for (const range of subtractRanges(listedRange, losses)) {
     const parts: Period[] = [];
     for (const span of spans) parts.push(...(await partWithin(survey, span, range)));
     periods.push(...periodsOf(parts));
@@ -205,8 +206,8 @@ async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]
       holes.find((hole) => overlap(hole, { fromSequence: neededSequence, throughSequence }));
     if (firstHole() === undefined) continue;
     // Within a stretch, a later record needs all that an earlier one needs.
-    const stored = subtractRanges(stretch, holes).at(-1);
-    const record = stored && (await recordAt(survey, stored.throughSequence));
+    const lastStoredRange = subtractRanges(stretch, holes).at(-1);
+    const record = lastStoredRange && (await recordAt(survey, lastStoredRange.throughSequence));
     if (record !== undefined) neededSequence = firstNeededSequence(record);
     const hole = firstHole();
     if (hole === undefined) continue;

@@ -4,7 +4,9 @@
 //
 // A continuous backup is a chain of numbered records with cuts (recovery points). A cut needs a
 // base (full copy) of each partition, stored in pieces (chunks), the layout that lists those bases,
-// and the records with the entries since. Old records are merged into bundles.
+// and the records with the entries since. Old records are merged into larger objects (bundles). The
+// head is the newest record; its `spans` list the cuts that can be restored. `keep` is the
+// retention period.
 
 import { assert } from '../base/assert.ts';
 import { listBundles, singleRecordsIn } from './bundles.ts';
@@ -105,15 +107,15 @@ export async function firstCutToKeep(chain: Chain, head: Head): Promise<CutPosit
   const { spans } = head;
   const fromSequence = spans[0]?.fromSequence ?? head.sequence;
   const reader = new RecordReader(chain.objects);
-  const listed = { fromSequence, throughSequence: head.sequence };
-  const old = await reader.findLast(listed, (record) => isOld(chain, record));
-  const cutSequence = old === undefined ? 0 : lastCutSequence(old);
+  const listedRange = { fromSequence, throughSequence: head.sequence };
+  const lastExpiredRecord = await reader.findLast(listedRange, (record) => isOld(chain, record));
+  const cutSequence = lastExpiredRecord === undefined ? 0 : lastCutSequence(lastExpiredRecord);
   const span = spans.findLast((each) => each.fromSequence <= cutSequence);
   const sequence = Math.min(cutSequence, span?.throughSequence ?? 0);
   if (sequence <= fromSequence) return undefined;
   assert(sequence <= (spans.at(-1)?.throughSequence ?? 0), 'the newest recovery point is kept');
-  const [first] = (await unlessDamaged(reader.get(sequence)))?.cuts ?? [];
-  return first && { sequence, timeMs: first.timeMs };
+  const [firstCut] = (await unlessDamaged(reader.get(sequence)))?.cuts ?? [];
+  return firstCut && { sequence, timeMs: firstCut.timeMs };
 }
 
 /**
@@ -137,7 +139,10 @@ export async function oldSequenceOf(chain: Chain, head: Head): Promise<number> {
   return oldSequence;
 }
 
-/** A record must be old by both `runMs` and the wall clock, so a wrong clock deletes nothing. */
+/**
+ * A record must be older than `keep` by both the backup's running time (`runMs`) and the wall
+ * clock, so a wrong clock deletes nothing.
+ */
 function isOld(chain: Chain, record: BackupRecord): boolean {
   return Math.min(...agesOf(chain, record)) >= chain.keepMs;
 }

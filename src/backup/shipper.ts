@@ -3,8 +3,9 @@
 // numbered records from the store, proves it to be this cluster's, and appends records, while
 // further loops verify and clean up the store. After any failure other than an outage, only the
 // loop that takes cuts continues. The others restart from what the store has and from
-// `origin.memory`, which the nodes keep on their disks. A base is a full copy of a partition, with
-// which a restore begins.
+// `origin.memory`, which the nodes keep on their disks. `origin` is the cluster that is backed up.
+// A base is a full copy of a partition, with which a restore begins. `cuts.known` is the newest cut
+// taken, and `chain.storedCut` the newest that can be restored.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
@@ -136,15 +137,16 @@ function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped 
 async function flush(shipping: Shipping): Promise<void> {
   const { cuts, failures, signal } = shipping;
   const { attemptCount } = cuts;
+  // Whether an attempt that began after this call has taken the cut, or found it still current.
   const isNew = (cut?: { readonly seenNumber: number }): boolean =>
     (cut?.seenNumber ?? 0) > attemptCount;
   // While the store is down, the cut is still worth taking: the next shipper will write it.
-  const isOver = (): boolean =>
+  const isFinished = (): boolean =>
     failures.has('cut') ||
     isNew(shipping.chain?.storedCut) ||
     (failures.size > 0 && isNew(cuts.known));
   cutNow(shipping);
-  while (!signal.aborted && !isOver()) await sleep(shipping, sleepMsMax);
+  while (!signal.aborted && !isFinished()) await sleep(shipping, sleepMsMax);
 }
 
 function cutNow(shipping: Shipping): void {
@@ -158,9 +160,9 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     // A long interval must not delay the first cut, or a repair.
     const isCutUrgent = cuts.known === undefined || shipping.failures.has('cut');
     const intervalMs = isCutUrgent ? failurePauseMs : shipping.settings.intervalMs;
-    const restMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
-    if (restMs > 0) {
-      await sleep(shipping, Math.min(restMs, sleepMsMax));
+    const remainingMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
+    if (remainingMs > 0) {
+      await sleep(shipping, Math.min(remainingMs, sleepMsMax));
       continue;
     }
     shipping.cutMs = origin.clock.monotonicMs();
@@ -258,7 +260,7 @@ async function ship(
 
 /**
  * After a failed write that is not retried, such as the upload of a log, the shipper drops its
- * `Chain` and begins again. With a full store, that would happen every time before a sweep could
+ * `Chain` and begins again. With a full store, that would happen every time before retention could
  * delete anything, so this function frees space.
  */
 async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Promise<void> {
@@ -270,7 +272,11 @@ async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Pr
   await freeSpace(chain);
 }
 
-/** @throws why this cluster must not write to the destination */
+/**
+ * Proves that this cluster may write to the destination, and queues the cuts that earlier shippers
+ * have left unwritten.
+ * @throws why this cluster must not write there
+ */
 async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): Promise<void> {
   const { origin, cuts } = shipping;
   const { head, objects } = chain;
@@ -284,11 +290,11 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
     if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
     while (!objects.signal.aborted && !isUsable(cuts)) await sleep(shipping, sleepMsMax);
     objects.signal.throwIfAborted();
-    const stored = await checkOwnership(chain, head, must(cuts.known, 'the cut is usable'));
-    const missing = await findLoss(chain);
+    const storedCut = await checkOwnership(chain, head, must(cuts.known, 'the cut is usable'));
+    const missingName = await findLoss(chain);
     objects.signal.throwIfAborted();
-    rememberHead(chain, stored);
-    noteDamage(shipping, chain, missing);
+    rememberHead(chain, storedCut);
+    noteDamage(shipping, chain, missingName);
   }
   recallCuts(origin, cuts);
 }
@@ -303,6 +309,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
     }
     const { size } = chain.awaited;
     const draft = await draftRecord(chain, cuts);
+    // An upload has finished, or retention has chosen a new first cut to keep (`floor`).
     const hasMetadataChange = chain.awaited.size !== size || chain.floor !== undefined;
     if (
       chain.map === undefined ||

@@ -85,45 +85,45 @@ function spanMs(span: string, refuse: Refuse): number {
 
 /** Takes the time of day and the zone out of the text, in any order. What is left is the date. */
 function calendarTime(
-  given: string,
+  text: string,
   { nowMs, localZone }: { readonly nowMs: number; readonly localZone: string },
   refuse: Refuse,
 ): number {
-  let rest = given
+  let remainingText = text
     .replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)?/i, '$1-$2-$3 $4:$5:$6')
     // JavaScript's dates repeat their offset in words.
     .replace(/(?<=GMT[+-]\d{4}) \([a-z ]+\)$/i, '')
     .replace(/(?<=\d)[T_](?=\d)|:(?!\d)/gi, ' ');
   const take = (pattern: RegExp): (string | undefined)[] | undefined => {
-    const match = pattern.exec(rest) ?? undefined;
+    const match = pattern.exec(remainingText) ?? undefined;
     // An @ marks where the match stood, because an offset counts only after the time of day.
-    rest = rest.replace(pattern, ' @');
+    remainingText = remainingText.replace(pattern, ' @');
     return match;
   };
-  if (rest.includes('@')) refuse(`is no time; ${examples}`);
-  const clock =
+  if (remainingText.includes('@')) refuse(`is no time; ${examples}`);
+  const clockMatch =
     take(/(?<![\d:+])(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?(?![\d:])(?:\s*([ap])\.?m\b\.?)?/i) ??
     take(/(?<![\d:.])(\d\d?)()()()\s*([ap])\.?m\b\.?/i);
   const offset = take(/@\s*(?:(?:UTC|GMT)?\s*([+-])(\d\d?)(?::?([0-5]\d))?|Z|UTC|GMT)(?![\w:/])/i);
-  const name = take(/\[?\b([a-z]+(?:\/[a-z][\w+-]*)+)\]?/i)?.[1];
-  if (offset === undefined && /@\s*(?:(?!oct|sat|sept|at)[a-z]{2,4}t|[cemp]t|msk)\b/i.test(rest))
+  const zoneName = take(/\[?\b([a-z]+(?:\/[a-z][\w+-]*)+)\]?/i)?.[1];
+  if (offset === undefined && /@\s*(?:(?!oct|sat|sept|at)[a-z]{2,4}t|[cemp]t|msk)\b/i.test(remainingText))
     refuse(
       'has the abbreviation of a zone, which may have several meanings; give an offset like +01:00, or a zone like Europe/Berlin',
     );
-  if (name !== undefined && !isZone(name)) refuse(`has the unknown zone ${name}`);
+  if (zoneName !== undefined && !isZone(zoneName)) refuse(`has the unknown zone ${zoneName}`);
   const [, sign, hours = 0, minutes = 0] = offset ?? [];
   if (Number(hours) > 14) refuse('has an offset of more than 14 hours');
   const offsetMs = (sign === '-' ? -60_000 : 60_000) * (Number(hours) * 60 + Number(minutes));
-  const zone = offset === undefined ? (name ?? localZone) : offsetMs;
+  const zone = offset === undefined ? (zoneName ?? localZone) : offsetMs;
 
-  const words = rest.toLowerCase().match(/[^\s,@]+/g) ?? [];
+  const words = remainingText.toLowerCase().match(/[^\s,@]+/g) ?? [];
   const todayMs = Math.floor((nowMs + offsetAt(zone, nowMs)) / dayMs) * dayMs;
   const dateMs = dateOf(words, todayMs, refuse);
-  if (clock === undefined) refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
-  const timeMs = instantOf(dateMs + timeOfDay(clock, refuse), zone, refuse);
+  if (clockMatch === undefined) refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
+  const timeMs = instantOf(dateMs + timeOfDay(clockMatch, refuse), zone, refuse);
   // A time in the future probably means another zone than this host's. It would restore the
   // newest recovery point, and with it the mistake that the restore is meant to undo.
-  if (timeMs > nowMs && (words.length === 0 || (offset ?? name) === undefined))
+  if (timeMs > nowMs && (words.length === 0 || (offset ?? zoneName) === undefined))
     refuse(
       `is still to come: ${understoodText(timeMs, nowMs, localZone)}; give the date and the zone`,
     );
@@ -160,6 +160,7 @@ function dateOf(words: readonly string[], todayMs: number, refuse: Refuse): numb
   const isComplete = first > 0 && (monthName !== undefined || (second > 0 && year !== parts[1]));
   if (parts.length !== 3 || year === undefined || !isComplete)
     refuse(`is no date with a year of four digits; ${examples}`);
+  // The possible [month, day] pairs. With the year last, 03/04 may be read either way.
   const readings = monthName ? [[indexIn(months, monthName) + 1, first]] : [[first, second]];
   if (!monthName && year !== parts[0] && first !== second) readings.push([second, first]);
   const [dateMs, otherMs] = readings.flatMap(([month = 0, day = 0]) => {
@@ -179,12 +180,12 @@ function dateOf(words: readonly string[], todayMs: number, refuse: Refuse): numb
 /** The moment at which the clocks of a zone show a time. */
 function instantOf(wallMs: number, zone: Zone, refuse: Refuse): number {
   const offsets = [...new Set([-dayMs, dayMs].map((stepMs) => offsetAt(zone, wallMs + stepMs)))];
-  const [only, other] = offsets.filter((each) => offsetAt(zone, wallMs - each) === each);
-  if (only !== undefined && other === undefined) return wallMs - only;
+  const [validOffset, secondValidOffset] = offsets.filter((each) => offsetAt(zone, wallMs - each) === each);
+  if (validOffset !== undefined && secondValidOffset === undefined) return wallMs - validOffset;
   const choices = offsets.map(
     (each) => `${each < 0 ? '-' : '+'}${timeText(Math.abs(each)).slice(11, 16)}`,
   );
-  const what = only === undefined ? 'never occurs' : 'occurs twice';
+  const what = validOffset === undefined ? 'never occurs' : 'occurs twice';
   return refuse(`${what} in ${zone}, where the clocks change; add ${choices.join(' or ')}`);
 }
 

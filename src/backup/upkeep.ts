@@ -1,7 +1,8 @@
 // Background maintenance of a continuous backup, which is a chain of numbered records with cuts
 // (recovery points). A sweep applies retention (`retention.ts`), and a merge pass combines old
 // records into larger objects (`record-merges.ts`); the two never run at once. Writing the backup
-// depends on neither, so failures are only logged.
+// depends on neither, so failures are only logged. `head` is the newest record, and its `spans`
+// list the cuts that can be restored.
 
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
@@ -60,7 +61,10 @@ export async function runMaintenance(
   };
   const pauseMs = Math.min(sweepMs, mergeLimits.graceMs);
   let sweepAtMs = clock.monotonicMs();
-  /** Whether the last sweep has chosen a floor while no other was waiting for a record. */
+  /**
+   * Whether the last sweep has set `floor` while none was pending. If no record has applied it by
+   * the next iteration, the store may be full, so the next sweep runs early.
+   */
   let isFloorNew = false;
   for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
     if (chain.head === undefined) continue;

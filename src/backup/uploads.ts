@@ -60,8 +60,8 @@ export function uploadKeyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} 
 
 /** The unused upload of this partition and range version, which is begun if there is none. */
 export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Upload {
-  const known = uploads.unused.get(uploadKeyOf(wanted));
-  if (known !== undefined) return known;
+  const existingUpload = uploads.unused.get(uploadKeyOf(wanted));
+  if (existingUpload !== undefined) return existingUpload;
   const { promise: held, resolve } = Promise.withResolvers<void>();
   const upload: Upload = { ...wanted, held, state: 'holding', base: undefined, failure: undefined };
   uploads.unused.set(uploadKeyOf(wanted), upload);
@@ -79,9 +79,9 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
-    const stored = await uploads.sending(() => uploadPieces(objects, base, copy)).finally(free);
+    const storedSizes = await uploads.sending(() => uploadPieces(objects, base, copy)).finally(free);
     await uploads.sending(() => awaitReadable(objects, base));
-    upload.base = { ...base, ...stored };
+    upload.base = { ...base, ...storedSizes };
     upload.state = 'stored';
   };
   void run()
@@ -101,35 +101,35 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
  * damage: if the store refuses even a new base, uploading another would not help. A lost or damaged
  * piece is left to the periodic checks (`verification.ts`).
  */
-async function awaitReadable(given: Objects, base: Base): Promise<void> {
-  const objects = { ...given, newestName: () => undefined };
+async function awaitReadable(baseObjects: Objects, base: Base): Promise<void> {
+  const objects = { ...baseObjects, newestName: () => undefined };
   await unlessDamaged(getObject(objects, pieceName(base, 0), pieceCodec));
 }
 
 async function uploadPieces(
-  given: Objects,
+  baseObjects: Objects,
   base: Base,
   copy: HeldBase,
 ): Promise<Pick<Base, 'pieceCount' | 'byteLength'>> {
   // The copy of a log keeps that log from being compacted, so it must not wait out an outage.
-  const objects = base.content.kind === 'log' ? { ...given, mayRepeat: () => false } : given;
+  const objects = base.content.kind === 'log' ? { ...baseObjects, mayRepeat: () => false } : baseObjects;
   let pieceCount = 0;
   let byteLength = 0;
-  let gathered: Uint8Array[] = [];
-  let gatheredBytes = 0;
+  let buffered: Uint8Array[] = [];
+  let bufferedBytes = 0;
   const put = async (isLast: boolean): Promise<void> => {
     const name = pieceName(base, pieceCount++);
-    const piece: Piece = { pieceCount: isLast ? pieceCount : 0, bytes: Buffer.concat(gathered) };
-    byteLength += gatheredBytes;
-    gathered = [];
-    gatheredBytes = 0;
+    const piece: Piece = { pieceCount: isLast ? pieceCount : 0, bytes: Buffer.concat(buffered) };
+    byteLength += bufferedBytes;
+    buffered = [];
+    bufferedBytes = 0;
     if (!(await putObject(objects, name, pieceCodec, piece)))
       throw damagedObject(objects, name, 'was written by another program');
   };
   for await (const { bytes } of copy.pieces()) {
-    if (gatheredBytes >= pieceBytesMin) await put(false);
-    gathered.push(bytes);
-    gatheredBytes += bytes.byteLength;
+    if (bufferedBytes >= pieceBytesMin) await put(false);
+    buffered.push(bytes);
+    bufferedBytes += bytes.byteLength;
   }
   await put(true);
   return { pieceCount, byteLength };

@@ -79,7 +79,7 @@ export async function keepProbing(chain: Chain, reporting: Reporting): Promise<v
   }
 }
 
-/** The newest record, unless new bases are on their way. */
+/** The newest record, unless some partition needs a new base or is still uploading one. */
 function completeHead({ head, broken, awaited }: Chain): Head | undefined {
   return broken.size + awaited.size > 0 ? undefined : head;
 }

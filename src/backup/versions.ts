@@ -16,7 +16,10 @@ import { tryRenewBase } from './records.ts';
 
 type Services = ReadonlyMap<PartitionId, ServiceVersion>;
 
-/** The bases of the first and of the last listed cut, by record number; undefined if damaged. */
+/**
+ * A cache of the bases of the oldest and the newest restorable cut, by the number of the backup
+ * record that holds the cut; undefined if that record is damaged.
+ */
 export type KnownBases = Map<number, readonly Base[] | undefined>;
 
 /**
@@ -56,23 +59,23 @@ async function needsOf(
   knownBases: KnownBases,
 ): Promise<VersionNeed[] | undefined> {
   const { head } = chain;
-  const [first, last] = [head?.spans[0]?.fromSequence, head?.spans.at(-1)?.throughSequence];
-  if (head === undefined || first === undefined || last === undefined) return undefined;
+  const [firstSequence, lastSequence] = [head?.spans[0]?.fromSequence, head?.spans.at(-1)?.throughSequence];
+  if (head === undefined || firstSequence === undefined || lastSequence === undefined) return undefined;
   if (services.size === 0) return [];
   for (const sequence of knownBases.keys())
-    if (sequence !== first && sequence !== last) knownBases.delete(sequence);
-  const newest = await basesAt(chain, { head, sequence: last, known: knownBases });
+    if (sequence !== firstSequence && sequence !== lastSequence) knownBases.delete(sequence);
+  const newestBases = await basesAt(chain, { head, sequence: lastSequence, known: knownBases });
   // Versions only rise, so the bases of the first cut have the oldest that any cut needs.
-  const oldest = await basesAt(chain, { head, sequence: first, known: knownBases });
-  if (newest === undefined) return undefined;
+  const oldestBases = await basesAt(chain, { head, sequence: firstSequence, known: knownBases });
+  if (newestBases === undefined) return undefined;
   const byMachine = Map.groupBy(services, ([, { machine }]) => machine);
   return [...byMachine].map(([machine, partitions]) => {
     const servicePartitions = new Map(partitions);
-    const ofNewestCut = oldestVersion(newest, servicePartitions);
+    const ofNewestCut = oldestVersion(newestBases, servicePartitions);
     return {
       machine,
       ofNewestCut,
-      ofAnyCut: Math.min(ofNewestCut, oldestVersion(oldest ?? [], servicePartitions)),
+      ofAnyCut: Math.min(ofNewestCut, oldestVersion(oldestBases ?? [], servicePartitions)),
     };
   });
 }

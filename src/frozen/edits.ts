@@ -1,5 +1,5 @@
-// Lets a node notice that it was deployed with edits that were never frozen. This is for advice
-// only: the node runs the frozen code in any case.
+// Lets a node notice that it was deployed with source edits that `kommander freeze` has never
+// bundled. This is for advice only: the node runs the frozen code in any case.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { basename, dirname, relative, resolve } from 'node:path';

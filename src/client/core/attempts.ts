@@ -64,12 +64,12 @@ export interface Request<Result> {
   /** Instead of `key`, for a call of a service: the node that is asked first. */
   readonly leader?: () => string | undefined;
   /**
-   * Only for a query of a service: tracks the servers that it may block. `brief` returns the same
-   * request with a short time limit on the server (slow-query-failover.ts).
+   * Only for a query of a service: tracks the servers that a slow query may block. `brief` returns
+   * the same request with a short time limit on the server (slow-query-failover.ts).
    */
   readonly holding?: SlowQueryState | undefined;
   brief?(): Request<Result>;
-  /** Reads a 2xx answer. @returns undefined if it is not that of a node */
+  /** Parses a 2xx response. @returns undefined if it does not come from a Kommander node */
   readonly take?:
     | ((reply: Reply, server: Server) => Promise<Result | KommanderError | undefined>)
     | undefined;
@@ -113,9 +113,9 @@ export class ServerAttempt {
   isTransferring: boolean;
   /** The attempt's age at which the next server is tried too (hedging). Set by `hedgeDelayMs`. */
   shareMs: number | undefined;
-  /** The server's `heardCount` when the call last looked at the attempt. */
+  /** The server's `heardCount` when the call last checked: if it has grown, the server is alive. */
   heardCount = 0;
-  /** Ends its present request. */
+  /** Aborts the attempt's current request. */
   hangUp: (() => void) | undefined;
 
   constructor(server: Server, isLarge: boolean) {
@@ -142,13 +142,13 @@ export function makeAttempt<Result>(
     return void attemptUnbatched(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(retryAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
-  attempt.hangUp = caller.joinBatch(caller, server, part, (joined) => {
-    if (joined === undefined || joined instanceof KommanderError)
-      void attemptUnbatched(call, attempt, joined).then(onOutcome);
-    else if ('tooLarge' in joined) {
+  attempt.hangUp = caller.joinBatch(caller, server, part, (batchResult) => {
+    if (batchResult === undefined || batchResult instanceof KommanderError)
+      void attemptUnbatched(call, attempt, batchResult).then(onOutcome);
+    else if ('tooLarge' in batchResult) {
       attempt.hasRun = true;
       void attemptUnbatched(call, attempt, undefined).then(onOutcome);
-    } else onOutcome(request.takeOutcome?.(joined) ?? unexpectedAnswerError(server.url, 200));
+    } else onOutcome(request.takeOutcome?.(batchResult) ?? unexpectedAnswerError(server.url, 200));
   });
 }
 
@@ -223,7 +223,7 @@ async function exchange<Result>(
   call: Attempts<Result>,
   attempt: ServerAttempt,
   path: string,
-  ownHeaders?: Readonly<Record<string, string>>,
+  requestHeaders?: Readonly<Record<string, string>>,
 ): Promise<Result | KommanderError> {
   const { caller, credentials, signal } = call;
   const { server } = attempt;
@@ -232,7 +232,7 @@ async function exchange<Result>(
   if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
   const { method, body, isStream, key, holding } = request;
   let limitMs = limitMsOf(call);
-  const headers = { ...ownHeaders, ...credentials };
+  const headers = { ...requestHeaders, ...credentials };
   let hasCallTimedOut = false;
   let isGivenUp = false;
   let probing: AbortController | undefined;

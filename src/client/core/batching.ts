@@ -22,12 +22,12 @@ import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import type { Server, Servers } from './servers.ts';
 
 /**
- * The next batch gathers attempts until the previous batch has its first answer, but for at most
- * this many milliseconds. Otherwise callers that go from one leader to another would break up into
- * ever smaller batches.
+ * The gate: the next batch is held back, and gathers attempts, until the previous batch has its
+ * first answer, but for at most this many milliseconds. Otherwise callers that go from one leader
+ * to another would break up into ever smaller batches.
  */
 export const gateMs = 10;
-/** Characters of a line of an answer: more than a node ever sends. */
+/** The response is JSON lines. This limit on a line is more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
 /**
  * These statuses mean that an earlier release or a proxy does not accept batches at all. Redirects
@@ -54,7 +54,10 @@ interface BatchedAttempt {
 /** The fields of a success; undefined if the attempt is to be made in a request of its own. */
 type Result = Fields | KommanderError | undefined;
 
-/** A class, so that V8 allocates it in the young generation, although it waits for an answer. */
+/**
+ * One attempt in a batch. It is a class so that V8 allocates it in the young generation, although
+ * it waits for an answer.
+ */
 class Member {
   readonly operation: Part;
   /** Undefined once it has its result. */
@@ -121,16 +124,16 @@ function batchFor(
   const count = operation.op === 'commands' ? operation.calls.length : writes.length;
   let bytes = 1_024;
   for (const each of writes) bytes += maxBytesOf(each);
-  const open = batcher.gathering?.get(server);
+  const openBatch = batcher.gathering?.get(server);
   if (
-    open !== undefined &&
-    open.credentials.authorization === credentials.authorization &&
-    open.count + count <= batchLimits.operationsMax &&
-    open.bytes + bytes <= batchLimits.bytesMax
+    openBatch !== undefined &&
+    openBatch.credentials.authorization === credentials.authorization &&
+    openBatch.count + count <= batchLimits.operationsMax &&
+    openBatch.bytes + bytes <= batchLimits.bytesMax
   ) {
-    open.count += count;
-    open.bytes += bytes;
-    return open;
+    openBatch.count += count;
+    openBatch.bytes += bytes;
+    return openBatch;
   }
   const batch: Batch = {
     server,
@@ -145,7 +148,9 @@ function batchFor(
   return batch;
 }
 
-/** JSON takes up to six bytes for a character of a string, and UTF-8 three for one of JSON. */
+/**
+ * A character takes up to six bytes once escaped as JSON, and up to three if it is JSON already.
+ */
 function maxBytesOf(operation: Exclude<Part, { op: 'group' }>): number {
   if (operation.op === 'recipe') return 3 * JSON.stringify(operation).length;
   if (operation.op === 'service') return 1_024 + maxCallBytesOf([operation.name, operation.input]);
@@ -180,7 +185,8 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   // Long polls are not answered soon, so a batch with nothing else must not delay the next one.
   if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
   const cancelGate = alarm(gateMs, undefined, openGate);
-  // Earlier releases take batches only at the path of the keys.
+  // Earlier releases accept batches only at `/v1/kv`. A server without a key-value store
+  // (`isKeyless`) lacks that route.
   const usesKvPath = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
   const message = {
     method: 'POST',
@@ -189,7 +195,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     body: JSON.stringify(members.map(({ operation }) => operation)),
     onPiece: byLine((line) => {
       openGate();
-      takeLine(batcher, batch, line);
+      handleOutcomeLine(batcher, batch, line);
     }),
   };
   const sending = send(batcher.fetch, server, message);
@@ -244,7 +250,7 @@ function byLine(onLine: (line: string) => void): (piece: Uint8Array) => void {
   };
 }
 
-function takeLine({ servers }: Batcher, { server, members }: Batch, line: string): void {
+function handleOutcomeLine({ servers }: Batcher, { server, members }: Batch, line: string): void {
   const { node, leaders = [], outcomes = [] } = fieldsIn(line) as Partial<OutcomeLine>;
   if (typeof node !== 'string') return;
   server.nodeId = node;

@@ -2,7 +2,9 @@
 // backoff between rounds (passes over all servers), and the error with which it ends. A slow
 // attempt is hedged: it keeps running beside the next one, so a silent server costs little time and
 // a slow one can still answer. An error says `mayHaveCommitted` if any attempt may have, not only
-// the last one.
+// the last one. `call.open` lists the attempts that are running or may have written. For a query of
+// a service, `request.holding` tracks the servers whose event loop it may be blocking; other
+// servers then get a "brief" attempt, with a short time limit (slow-query-failover.ts).
 
 import { must } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
@@ -47,7 +49,7 @@ class ClientCall<Result> implements Attempts<Result> {
   final: Result | KommanderError | undefined;
   /** The most informative error so far. */
   reason: KommanderError | undefined;
-  /** `reason` forbids further attempts. */
+  /** True if the error in `reason` rules out further attempts. */
   isRefused = false;
   /** An attempt of this round has failed for a reason that time or another node can remove. */
   hasTransientError = false;
@@ -121,7 +123,7 @@ export function callServers<Result>(
     const token = tokenOf(caller);
     if (typeof token === 'object')
       return resolve(
-        withToken(caller, token, options, (own, rest) => callServers(own, request, rest)),
+        withToken(caller, token, options, (callerWithToken, remainingLimits) => callServers(callerWithToken, request, remainingLimits)),
       );
     const call = new ClientCall(caller, request, options, token);
     call.resolve = resolve;
@@ -176,7 +178,7 @@ function errorOf<Result>({
 }
 
 /**
- * Turns to the next server, or ends the round.
+ * Starts an attempt at the next server, or ends the round.
  * @returns the milliseconds to wait, unless an attempt ends sooner
  */
 function tryNextServer<Result>(call: ClientCall<Result>): number {
@@ -244,7 +246,7 @@ function mayBeBlockedByQuery(attempt: ServerAttempt): boolean {
 
 function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt {
   const { request } = call;
-  // What fits into a batch is small, and may never need its body.
+  // A request that fits into a batch is small, so its lazily built `body` is not read here.
   const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
   const attempt = new ServerAttempt(server, isLarge);
   attempt.isBrief = request.holding?.needsBrief(server) ?? false;
@@ -377,6 +379,8 @@ function takeOutcome<Result>(
     return;
   const mayAskOthers =
     isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
+  // Stop after a permanent error, after a write without an idempotency key that may have committed,
+  // and when a group of writes (which has no `path`) has failed without effect.
   call.isRefused =
     (!isServerFault && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||
@@ -430,7 +434,8 @@ function isTransient({ code, details: { status }, retryable }: KommanderError): 
 
 function finalErrorOf(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
   if (!mayHaveCommitted) {
-    // A copy would lack the field by which a framework knows its error: see `noAnswer`.
+    // A web framework recognises its own errors by the field `digest`, which a copy would lack: see
+    // `noAnswer`.
     if ('digest' in cause) return cause;
     if (cause.code !== 'OUTCOME_UNKNOWN') return withoutEffect(cause);
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });

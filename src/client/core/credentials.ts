@@ -21,8 +21,8 @@ export type RenewToken = (refused: string, limits: Limits) => Promise<string | u
 /** @throws INVALID_OPTION */
 export function tokenOf({ token }: Bearer): string | PromiseLike<string> | undefined {
   if (typeof token !== 'function') return token;
-  const present = token();
-  return isThenable(present) ? present : checkedToken(present);
+  const currentToken = token();
+  return isThenable(currentToken) ? currentToken : checkedToken(currentToken);
 }
 
 /**
@@ -72,9 +72,10 @@ export function renewalOf(bearer: Bearer): RenewToken | undefined {
 
 /**
  * Whether a call that began with one token may go on with another. A command must not run for
- * another user, who has logged in meanwhile. Also, each signed caller has idempotency keys of its
- * own, so under another caller a write that may have taken effect would be repeated. A token
- * without a caller's id is identified by the keys that it may write.
+ * another user, who has logged in meanwhile. Also, idempotency keys are scoped to the caller that a
+ * signed token (a JWT) names, so under another caller a write that may have taken effect would be
+ * repeated. A token without the claim `sub` is identified by its claim `write`, the keys that it
+ * may write.
  */
 export function isSameCaller(tokens: readonly [string, string], mayHaveWritten: boolean): boolean {
   const [first, second] = tokens.map((token) => {

@@ -1,5 +1,7 @@
 // The client's cache of leaders, filled from earlier answers: which node leads which keys of the
-// key-value server, and which node leads the partition of the recipes.
+// key-value server, and which node leads the partition of the recipes (coordination primitives such
+// as locks). A group is several concurrent writes for one partition that are sent as one
+// (write-groups.ts).
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
@@ -9,6 +11,7 @@ import type { LeaderHint } from '../protocol/batch.ts';
  * share a slot, some requests are forwarded.
  */
 const slotCount = 16_384;
+/** A range as a node reports it: what is hashed, the first hash, and the end (exclusive). */
 export const rangePattern: RegExp = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
 
 /** Stands for the partition of the recipes. It cannot clash with a key, because no key is empty. */
@@ -28,7 +31,10 @@ export class KeyLeaders {
   groupRefusalAgeMs: (() => number) | undefined;
   /** Node ids by slot. */
   readonly #leaders = Array<string | undefined>(slotCount);
-  /** Leaders by range: hints that `#leaders` already has, and can skip. At most `slotCount`. */
+  /**
+   * The hints (range to leader) already applied to `#leaders`, so that repeats can be skipped. At
+   * most `slotCount`.
+   */
   readonly #hints = new Map<string, string>();
   /** By slot, as the last answer to a batch has told. */
   readonly #ranges = Array<KnownRange | undefined>(slotCount);

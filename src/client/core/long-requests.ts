@@ -13,15 +13,19 @@ const pollingMs = { visible: 1_000, hidden: 3_000 } as const;
 
 const channelName = 'kommander long requests';
 
+/** A long request's bid for one of the shared connections, which is broadcast to all tabs. */
 interface ConnectionClaim {
   readonly id: string;
-  /** Of the server. Undefined: the request takes no connection, or has ended. */
+  /** The server's origin. Undefined: the request takes no connection, or has ended. */
   readonly origin: string | undefined;
   /** The requests with the highest ranks stay open. */
   readonly rank: number;
 }
 
-/** A stream or a wait, through all the requests that it makes. It does nothing outside browsers. */
+/**
+ * A stream or a long poll, through all the requests that it makes. It does nothing outside
+ * browsers.
+ */
 export class LongRequest {
   #ownClaim: ConnectionClaim = { id: randomId(), origin: undefined, rank: 0 };
   readonly #otherClaims = new Map<string, ConnectionClaim>();

@@ -1,7 +1,7 @@
-// Client sessions, which deduplicate retried writes (Raft thesis 6.3). Each write or group uses a
-// session of the client, which is an idempotency key with a rising sequence. So a partition
-// remembers only as many keys as the client has writes under way at once, and not one key for each
-// write.
+// Client sessions, which deduplicate retried writes (Raft thesis 6.3). Each write, or group of
+// writes, uses a session of the client, which is an idempotency key with a rising sequence. So a
+// partition remembers only as many keys as the client has writes under way at once, and not one key
+// for each write.
 
 import { must } from '../../base/assert.ts';
 import { clientKeyPrefix } from '../../base/client-keys.ts';
@@ -14,6 +14,7 @@ import { callServers } from './call-attempts.ts';
 import type { Reply } from './request-transport.ts';
 import { randomId } from './runtime.ts';
 
+/** The state that a client's calls share, with its pool of sessions. */
 export interface Writer extends Caller {
   /**
    * There are as many sessions as there were writes under way at once. None is dropped, because the
@@ -84,7 +85,7 @@ export function requestOf(
   sequence: number | undefined,
 ): Request<Written> {
   const { key, body, ifIndex, ttlMs, lease } = write;
-  const terms = (): Query => ({ 'if-index': ifIndex, 'ttl-ms': ttlMs, lease });
+  const queryParameters = (): Query => ({ 'if-index': ifIndex, 'ttl-ms': ttlMs, lease });
   const operation = (ageMs: number): Operation =>
     Object.assign(must(operationOf(write), 'it fits'), { idempotencyKey, sequence, ageMs });
   return {
@@ -93,9 +94,9 @@ export function requestOf(
     body,
     // An earlier release would silently ignore the idempotency headers. So always send
     // `idempotency-age-ms`, which such a release rejects.
-    path: (ageMs) => keyPath(key, { ...terms(), 'idempotency-age-ms': ageMs }),
+    path: (ageMs) => keyPath(key, { ...queryParameters(), 'idempotency-age-ms': ageMs }),
     headers: () => idempotencyHeaders(idempotencyKey, sequence),
-    plainPath: sequence === undefined ? undefined : () => keyPath(key, terms()),
+    plainPath: sequence === undefined ? undefined : () => keyPath(key, queryParameters()),
     take: writtenIn,
     operation: fitsBatch(write) ? operation : undefined,
     takeOutcome: writtenOf,

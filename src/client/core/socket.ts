@@ -1,5 +1,8 @@
 // One WebSocket to a node, and the requests that are under way on it. It is never opened again:
-// when to have one is decided in socket-offers.ts.
+// when to have one is decided in socket-offers.ts. The node first sends `hello`. It then replies to
+// each request either with one `answer`, or with a `head`, body chunks (`piece`) and an `end`.
+// `abort` breaks off a reply, and `unbegun` says that the node has not started the request, which
+// is then resent over HTTP.
 
 import {
   type ClientLine,

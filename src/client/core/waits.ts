@@ -16,7 +16,7 @@ const lingerMs = 1_000;
 export class Waits {
   readonly #caller: Caller;
   readonly #request = new LongRequest();
-  #count = 0;
+  #pollCount = 0;
   #heldCount = 0;
   #cancelEnd: (() => void) | undefined;
 
@@ -24,6 +24,7 @@ export class Waits {
     this.#caller = caller;
   }
 
+  /** Makes one poll. `ask` sends the query, and is told whether the node may hold it open. */
   async run<Answer>(
     signal: AbortSignal,
     ask: (mayBeHeld: boolean) => Promise<Answer>,
@@ -35,15 +36,15 @@ export class Waits {
     if (!request.isLimited) return await ask(true);
     const mayBeHeld = this.#heldCount === 0 && request.mayStayOpen;
     this.#cancelEnd?.();
-    this.#count += 1;
+    this.#pollCount += 1;
     this.#heldCount += Number(mayBeHeld);
     try {
       if (!mayBeHeld) await pause(request.pauseMs, signal);
       return await ask(mayBeHeld);
     } finally {
-      this.#count -= 1;
+      this.#pollCount -= 1;
       this.#heldCount -= Number(mayBeHeld);
-      if (this.#count === 0) this.#cancelEnd = alarm(lingerMs, undefined, () => request.end());
+      if (this.#pollCount === 0) this.#cancelEnd = alarm(lingerMs, undefined, () => request.end());
     }
   }
 }

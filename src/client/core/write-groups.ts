@@ -28,7 +28,10 @@ export type Limits = CallOptions & { readonly timeoutMs: number };
  */
 export type Outcomes<Result> = readonly (Result | KommanderError | null)[];
 
-/** A range in which calls gather into groups. It belongs to one client, and to one kind of call. */
+/**
+ * A partition's hash range, whose calls are grouped. It belongs to one client, and to one kind of
+ * call.
+ */
 export interface Gathering {
   /** Its group that still takes calls. Only this file writes it. */
   openGroup?: object | undefined;
@@ -49,14 +52,14 @@ export interface GroupKind<Range, Call, Result> {
 interface Joining<Range, Call> {
   readonly range: Range;
   readonly call: Call;
-  /** What the call takes of `groupCharsMax`. */
+  /** The call's size, counted against `groupCharsMax`. */
   readonly chars: number;
   readonly limits: Limits;
 }
 
 interface Group<Range, Call, Result> {
   readonly range: Range;
-  /** Those of the first call. The others have the same signal and token. */
+  /** The limits of the first call. The other calls have the same signal and token. */
   readonly limits: Limits;
   readonly token: string | undefined;
   chars: number;
@@ -79,20 +82,20 @@ export function joinGroup<Range extends Gathering, Call, Result>(
   const { range, call, chars, limits } = joining;
   const token = tokenOf(writer);
   if (typeof token === 'object')
-    return withToken(writer, token, limits, (own, rest) =>
-      joinGroup(kind, own, { ...joining, limits: rest }),
+    return withToken(writer, token, limits, (writerWithToken, remainingLimits) =>
+      joinGroup(kind, writerWithToken, { ...joining, limits: remainingLimits }),
     );
-  const open = range.openGroup as Group<Range, Call, Result> | undefined;
-  const hasRoom =
-    open !== undefined &&
-    open.token === token &&
-    open.limits.signal === limits.signal &&
-    Math.abs(open.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
-    open.calls.length < batchLimits.operationsMax &&
-    open.chars + chars <= groupCharsMax;
+  const currentGroup = range.openGroup as Group<Range, Call, Result> | undefined;
+  const fitsCurrentGroup =
+    currentGroup !== undefined &&
+    currentGroup.token === token &&
+    currentGroup.limits.signal === limits.signal &&
+    Math.abs(currentGroup.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
+    currentGroup.calls.length < batchLimits.operationsMax &&
+    currentGroup.chars + chars <= groupCharsMax;
   // The group keeps this token, because it says who the caller is. If the option is a function, it
   // may give another token by the time the group is sent.
-  const group = hasRoom ? open : openGroup(kind, { ...writer, token }, joining);
+  const group = fitsCurrentGroup ? currentGroup : openGroup(kind, { ...writer, token }, joining);
   group.chars += chars;
   group.calls.push(call);
   return new Promise((resolve) => group.resolvers.push(resolve));
@@ -132,10 +135,10 @@ async function sendGroup<Range, Call, Result>(
     }
     kind.forget(writer, range);
   }
-  const rest = { ...limits, timeoutMs: Math.max(1, limits.timeoutMs - elapsedMs()) };
+  const remainingLimits = { ...limits, timeoutMs: Math.max(1, limits.timeoutMs - elapsedMs()) };
   for (const [at, resolve] of resolvers.entries()) {
     const outcome = outcomes[at];
     if (outcome instanceof KommanderError) resolve(Promise.reject(outcome));
-    else resolve(outcome ?? kind.alone(writer, calls[at] as Call, rest));
+    else resolve(outcome ?? kind.alone(writer, calls[at] as Call, remainingLimits));
   }
 }

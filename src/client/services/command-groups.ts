@@ -1,6 +1,6 @@
-// Sends the commands of a service in groups (core/write-groups.ts). The client only guesses the
-// range of a command, so the node leaves out those that it cannot write there, and they are sent
-// alone.
+// Sends the commands of a service in groups (core/write-groups.ts). The client only guesses which
+// partition's hash range a command belongs to. The node returns `null` for the commands that it
+// cannot write in that partition, and the client resends them one by one.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { callServers } from '../core/call-attempts.ts';
@@ -24,7 +24,7 @@ import {
 } from './calls.ts';
 import { type ServiceRange, ServiceRanges } from './ranges.ts';
 
-/** The same service, whose calls go to their leaders, and together if they can. */
+/** Adds leader routing and the grouping of commands to a client's state for a service. */
 export function withGroups(plain: Remote): Remote {
   const ranges = new ServiceRanges();
   const commands: GroupKind<ServiceRange, ServiceCall, FinalResult> = {
@@ -72,8 +72,8 @@ async function callTogether(
       );
     });
   } catch (error) {
-    // All calls fail, and none is sent again: the command that an operator had to skip would stop
-    // the partition once more.
+    // All calls fail, and none is sent again: the command that an administrator had to skip would
+    // stop the partition once more.
     if (isKommanderError(error, 'COMMAND_SKIPPED')) return calls.map(() => error);
     throw error;
   }

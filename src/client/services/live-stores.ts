@@ -1,6 +1,8 @@
 // `follow`: a live query as a store from which a web page renders. Unlike an iterator, it can say
 // that its answer is out of date, and so it need never give up. Components ask for a store whenever
-// they render, so that must cost nothing, and all stores of one query and input share one reader.
+// they render, so that must cost nothing, and all stores of one query and input share one reader (a
+// consumer of the client's event stream, see stream.ts). A notice is a message from the node for a
+// reader, and a gap is a period in which the reader is disconnected.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -38,8 +40,8 @@ const unanswered: State = {
 export class LiveStores {
   readonly #stream: ClientStream;
   /**
-   * Absent in server-side rendering, where a store keeps the initial state, as a browser first
-   * does.
+   * Absent in server-side rendering. A store then keeps its initial state, which matches the
+   * browser's first render.
    */
   readonly #registerReader: RegisterReader | undefined;
   /** The stores that have subscribers, by the JSON of their requests. */
@@ -102,7 +104,7 @@ class StoreReader implements Reader {
     this.#request = request;
   }
 
-  /** Joins the stream, unless it is there. */
+  /** Joins the stream, unless it has already joined. */
   begin(registerReader: RegisterReader): void {
     if (this.#release !== undefined) return;
     try {

@@ -1,5 +1,7 @@
 // The live queries and subscriptions of a client. A slow reader does not hold up the others: a live
 // query keeps only its latest answer, and a subscription leaves the stream until it has caught up.
+// All readers share one event stream (stream.ts). A notice is a message from the node for one
+// reader, and a gap is a period in which that reader is disconnected.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -159,7 +161,7 @@ export class StreamReaders {
   }
 }
 
-/** One live query or subscription, with what it has got and its reader has not taken. */
+/** One live query or subscription, with a buffer of the items that the application has not read. */
 class BufferedReader implements Reader {
   /** Whether it waits out a refused token or a full node. True from its first notice on. */
   isPatient = false;
@@ -173,8 +175,8 @@ class BufferedReader implements Reader {
   #cursor: string | undefined;
   #lastTaken: string | undefined;
   #isPaused = false;
-  #end: KommanderError | undefined;
-  #reason: KommanderError | undefined;
+  #endError: KommanderError | undefined;
+  #disconnectReason: KommanderError | undefined;
   #cancelAlarm: (() => void) | undefined;
   #wake = (): void => {};
 
@@ -206,19 +208,19 @@ class BufferedReader implements Reader {
   }
 
   onGap(reason: KommanderError | undefined): void {
-    this.#reason = reason ?? this.#reason;
+    this.#disconnectReason = reason ?? this.#disconnectReason;
     this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
       // Nodes were reached but refused the token, so the caller gets that error instead.
-      if (this.#reason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#reason);
+      if (this.#disconnectReason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#disconnectReason);
       const what = this.#request.kind === 'live' ? 'live query' : 'subscription';
-      const why = this.#reason?.message ?? 'check the URLs, and that any proxy passes streams on';
+      const why = this.#disconnectReason?.message ?? 'check the URLs, and that any proxy passes streams on';
       const message = `no node has served the ${what} for ${this.#timeoutMs} ms: ${why}`;
-      this.onEnd(new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#reason }));
+      this.onEnd(new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#disconnectReason }));
     });
   }
 
   onEnd(error: KommanderError): void {
-    this.#end ??= error;
+    this.#endError ??= error;
     this.#stopAlarm();
     this.#stream.remove(this);
     this.onRelease();
@@ -226,20 +228,20 @@ class BufferedReader implements Reader {
   }
 
   async untilNews(): Promise<void> {
-    if (this.#isPaused && this.#unread.length === 0 && this.#end === undefined) {
+    if (this.#isPaused && this.#unread.length === 0 && this.#endError === undefined) {
       this.#isPaused = false;
       this.#stream.add(this);
     }
-    while (this.#unread.length === 0 && this.#end === undefined)
+    while (this.#unread.length === 0 && this.#endError === undefined)
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
   }
 
-  /** @throws what has ended it, once all is taken */
+  /** @throws the error that has ended the reader, once the buffer is empty */
   take(): unknown {
     const { value, cursor } = this.#unread.shift() ?? { value: undefined };
-    if (value === undefined) throw must(this.#end, 'without a value, the news is the end');
+    if (value === undefined) throw must(this.#endError, 'without a value, the news is the end');
     this.#lastTaken = value;
     this.#unreadChars -= value.length + 256;
     try {
@@ -252,6 +254,6 @@ class BufferedReader implements Reader {
 
   #stopAlarm(): void {
     this.#cancelAlarm?.();
-    [this.#cancelAlarm, this.#reason] = [undefined, undefined];
+    [this.#cancelAlarm, this.#disconnectReason] = [undefined, undefined];
   }
 }

@@ -2,7 +2,7 @@
 // server-sent events, and reconnects after failures. When readers are added or removed, the node
 // that has the stream is told. If that request or the node fails, another connection begins with
 // all readers. During a deployment, the readers whose services or queries that node lacks share a
-// further stream.
+// second, fallback stream.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
@@ -78,14 +78,14 @@ interface Connection {
   readonly unserved: Set<Reader>;
   /** It has ended so that other tabs can use the browser's connection. */
   hasMadeRoom: boolean;
-  /** What the node is yet to be told. */
+  /** The additions and removals that have not been sent to the node yet. */
   readonly added: Set<Reader>;
   removed: number[];
   isChanging: boolean;
   /** The kind, service and query of its first reader, which a node must have to open it. */
   firstNames?: string;
   server?: Server;
-  /** Its id on the node. */
+  /** The stream's id on the node. */
   stream?: string;
   cancelMove?: () => void;
 }
@@ -96,7 +96,7 @@ export class ClientStream {
   #connection: Connection | undefined;
   #fallbackStream: ClientStream | undefined;
   #isRunning = false;
-  readonly #request = new LongRequest();
+  readonly #longRequest = new LongRequest();
   /** Ends the pause between two connections. */
   #pausing = new AbortController();
   #isPolling = false;
@@ -164,13 +164,13 @@ export class ClientStream {
     }
     stopWaking();
     stopListening();
-    this.#request.end();
+    this.#longRequest.end();
     this.#isRunning = false;
   }
 
   async #pauseForOtherTabs(): Promise<void> {
     this.#isPolling = true;
-    await pause(this.#request.pauseMs, this.#pausing.signal);
+    await pause(this.#longRequest.pauseMs, this.#pausing.signal);
     this.#isPolling = false;
   }
 
@@ -217,12 +217,12 @@ export class ClientStream {
     connection.server = server;
     if (signal.aborted) await body.cancel();
     signal.throwIfAborted();
-    this.#request.noteServer(server.origin, isOnSocket);
-    const mayEnd = (): boolean => unserved.size === 0 && !this.#request.mayStayOpen;
+    this.#longRequest.noteServer(server.origin, isOnSocket);
+    const mayEnd = (): boolean => unserved.size === 0 && !this.#longRequest.mayStayOpen;
     const onEnded = (): void => {
       connection.hasMadeRoom = true;
     };
-    const reading = this.#request.isLimited ? { silenceMs, mayEnd, onEnded } : { silenceMs };
+    const reading = this.#longRequest.isLimited ? { silenceMs, mayEnd, onEnded } : { silenceMs };
     for await (const event of sentEvents(server.url, body, signal, reading)) {
       if (signal.aborted) break;
       if (event.event === 'failure') throw errorIn(server.url, 200, event.data ?? '');
@@ -280,6 +280,7 @@ export class ClientStream {
         cancel();
         cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timeoutReason(changeMsMax)));
         const { isChanged } = fieldsIn(await (await sending.reply).text());
+        // `false` means that the request has reached another node than the stream's, so try again.
         if (isChanged !== false) return isChanged === true;
       }
     } catch {
@@ -340,7 +341,7 @@ function takeNotice(
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
   const error =
     decodeFinalResult(Object(fields))?.error ?? malformedStream('an error that cannot be read');
-  // A reader whose service or query this node lacks moves to a further stream. The first reader
+  // A reader whose service or query this node lacks moves to the fallback stream. The first reader
   // never does, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return moveToFallback(reader);
   const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';

@@ -16,7 +16,10 @@ import {
 
 /** The argument of `createToken`: what the token's holder may call, and for how long. */
 export interface TokenOptions {
-  /** A token of the port that has at least 32 characters and may write all keys. */
+  /**
+   * The signing secret: an access token of the nodes' HTTP port that has at least 32 characters and
+   * may write all keys.
+   */
   readonly signWith: string;
   /** The name of the only service that the new token reaches. */
   readonly service: string;

@@ -1,6 +1,8 @@
 // Turns builds (a service's bundled code with its migrations) into service definitions. One kind is
 // the definition of a version, with the tables that all its migrations lead to. The other is that
-// of an upgrade step, which migrates the state from one version to another.
+// of an upgrade step, which migrates the state from one version to another. A version is a build
+// that the cluster has numbered. A build's `written` is its definition as the application wrote it,
+// and `hasFolder` says that its tables come from a folder of SQL files.
 
 import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
@@ -155,15 +157,15 @@ export function stepOf(
   }: { readonly from: AnyDefinition; readonly to: AnyDefinition; readonly own: LoadedBuild },
   due: readonly DueMigration[],
 ): AnyDefinition {
-  const lost = lostOptionOf(from, to);
-  if (lost !== undefined)
+  const lostOption = lostOptionOf(from, to);
+  if (lostOption !== undefined)
     throw new Error(
-      `it lacks the option ${lost}, which the service must keep once it has had it. Add that option, and freeze`,
+      `it lacks the option ${lostOption}, which the service must keep once it has had it. Add that option, and freeze`,
     );
-  const alone = { previous: undefined, migrate: undefined, migrateTimer: undefined };
+  const withoutHistory = { previous: undefined, migrate: undefined, migrateTimer: undefined };
   const previous = define({
     ...withCodecs(from, codecs),
-    ...alone,
+    ...withoutHistory,
     version: Number(to.version) - 1,
   });
   const migrate =
@@ -178,8 +180,8 @@ export function stepOf(
 }
 
 /**
- * `defineMachine` refuses these too, but its message is written for hand-written versions, not for
- * builds.
+ * An option that `from` has and `to` must not drop. `defineMachine` checks this too, but its
+ * message is written for hand-written versions, not for builds.
  */
 function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefined {
   if (canSplit(from) && !canSplit(to)) return storageOf(to) ? 'keys' : 'keyed or split';
@@ -226,8 +228,8 @@ function memoryMigration(
     .slice(1)
     .flatMap((each, at) => addingFields(each, definitions[at] as AnyDefinition) ?? []);
   if (steps.length === 0) return undefined;
-  return (first) =>
-    (steps as Migrate[]).reduce<object>((state, step) => step(state) ?? state, first);
+  return (initialState) =>
+    (steps as Migrate[]).reduce<object>((state, step) => step(state) ?? state, initialState);
 }
 
 function migrateOf({ written: { migrate }, locate }: LoadedBuild): AnyDefinition['migrate'] {
@@ -245,13 +247,13 @@ function migrateOf({ written: { migrate }, locate }: LoadedBuild): AnyDefinition
 type MigrateTimer = NonNullable<AnyDefinition['migrateTimer']>;
 
 function chainTimerMigrations(steps: readonly MigrateTimer[]): MigrateTimer {
-  return (first) => {
-    let changed: Exclude<ReturnType<MigrateTimer>, 'cancel'>;
+  return (originalTimer) => {
+    let changedTimer: Exclude<ReturnType<MigrateTimer>, 'cancel'>;
     for (const step of steps) {
-      const next = step(changed ? { ...first, input: undefined, ...changed } : first);
+      const next = step(changedTimer ? { ...originalTimer, input: undefined, ...changedTimer } : originalTimer);
       if (next === 'cancel') return next;
-      changed = next ?? changed;
+      changedTimer = next ?? changedTimer;
     }
-    return changed;
+    return changedTimer;
   };
 }

@@ -50,11 +50,17 @@ export interface BuildMigration {
 /** A reduced source map: the origin of each line of a bundle that does not come from a package. */
 export interface SourceLines {
   readonly files: readonly string[];
-  /** Three numbers for each: its line in the bundle, the index of its file, and its line there. */
+  /**
+   * Three numbers for each line: its number in the bundle, the index of its file, and its line
+   * there.
+   */
   readonly lines: readonly number[];
 }
 
-/** Says which build is the source as it was last frozen. A merge of two branches leaves two. */
+/**
+ * The index item of the file. `current` is the id of the build that was frozen last. A Git merge of
+ * two branches leaves two heads.
+ */
 export interface Head extends Origin {
   readonly current: string;
   /** Counts the builds of this folder. A cluster has numbers of its own. */

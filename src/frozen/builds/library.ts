@@ -10,11 +10,11 @@ import type { BuildStore } from './store.ts';
 
 /** What a folder of builds gives every node. */
 export interface Image {
-  /** The build that the folder's head calls current. */
+  /** The build that this node was deployed to run: the folder's current one. */
   readonly own: LoadedBuild;
   readonly builds: ReadonlyMap<string, Build>;
   readonly require: Require;
-  /** See `Head`. */
+  /** The id of the build that a cluster is assumed to run if it has recorded none. */
   readonly first: string | undefined;
   /** The numbered versions that release 0.5.0 has frozen, instead of a first build. */
   readonly numbered?: {
@@ -46,9 +46,9 @@ export class Library {
 
   /** Undefined if the build is missing or damaged. */
   find(id: string): Build | undefined {
-    const carried = this.#image.builds.get(id);
-    const isIntact = carried !== undefined && carried.checksum === checksumOf(carried);
-    return isIntact ? carried : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
+    const imageBuild = this.#image.builds.get(id);
+    const isIntact = imageBuild !== undefined && imageBuild.checksum === checksumOf(imageBuild);
+    return isIntact ? imageBuild : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
   }
 
   /** Runs a build's bundle, and stores the build, because the next image may not contain it. */
@@ -85,7 +85,7 @@ export class Library {
     try {
       this.#store?.keepOnly(new Set([...ids, ...pinned]));
     } catch {
-      // A file too many does no harm.
+      // A leftover file does no harm.
     }
   }
 }

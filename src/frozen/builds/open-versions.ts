@@ -1,4 +1,7 @@
-// Makes the exports of the file `index.js` in a folder with builds.
+// Makes the exports of `index.js` in the folder where `kommander freeze` keeps a service's builds
+// (its bundled code with its migrations). The head is the item of `builds.json` that names the
+// current build and the earlier ones. An image is the folder's builds as a node uses them, with the
+// current one loaded.
 
 import { invalidOption } from '../../base/errors.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -85,7 +88,10 @@ function machineOf(image: Image, source?: AnyDefinition): Defined {
   return define({ ...definition, _code: { ...definition._code, versions } });
 }
 
-/** A build that a node has kept may need an entry point that none in this folder does. */
+/**
+ * Falls back to a real `require`, because a build on the node's disk may need an entry point of
+ * Kommander that no build in this folder imports.
+ */
 function requireOf(modules: BuildsFolder['modules']): Require {
   return (name) =>
     modules[name] ??

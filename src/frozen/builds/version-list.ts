@@ -1,7 +1,10 @@
 // Maps the version numbers of a service to its builds (bundled code) on one node, for one state of
 // the cluster's build history. It covers the versions that the cluster has numbered, the "base"
 // versions from before its first recorded number, and the "candidate": the version that this node's
-// build would become. A `Numbering` is immutable; a new history makes a new one.
+// build would become. A `Numbering` is immutable; a new history makes a new one. The `image` is the
+// folder of builds that the node was deployed with, and `image.own` its current build. The
+// `library` finds builds there or on the node's disk. A version's `meaning` is what defines it: its
+// entry in the history, and all migrations applied up to it.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -165,6 +168,7 @@ export class Numbering {
   /** The first build that the cluster has recorded takes precedence over the one in the folder. */
   #baseOf(recorded: NumberedBuild | undefined): BaseVersions | undefined {
     const { image, library } = this.#setting;
+    // Whether the recorded history begins with this version (if `isFirst`), or directly after it.
     const leadsTo = (number: number): boolean =>
       recorded === undefined || recorded.number === number + Number(!recorded.isFirst);
     if (image.numbered !== undefined && recorded?.isFirst !== true) {
@@ -259,10 +263,10 @@ export class Numbering {
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
     const ownBuild = this.#loaded(meaning.version.build);
-    const dueMigrations = meaning.migrations.flatMap(({ name, sql: known }): DueMigration[] => {
+    const dueMigrations = meaning.migrations.flatMap(({ name, sql: recordedSql }): DueMigration[] => {
       if (appliedNames.has(name)) return [];
       const {
-        sql = known,
+        sql = recordedSql,
         build,
         before,
       } = ownBuild.build.migrations.find((it) => it.name === name) ?? {};

@@ -1,6 +1,9 @@
 // The `Versions` of a service with builds on one node (docs/internals/builds.md). A build is the
 // service's bundled code with its migrations. The versions follow the cluster's build history,
-// which the node passes to `hear`, and store the builds that the node needs.
+// which the node passes to `hear`, and store the builds that the node needs. The `image` is the
+// folder of builds that the node was deployed with. `home` is what the node provides, such as the
+// place to store builds. The `Numbering` maps version numbers to builds, and its `candidate` is the
+// node's own build while that has no number.
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
@@ -30,7 +33,7 @@ export class BuildVersions implements Versions, Builds {
 
   /**
    * @param source the definition as it is now, if there is one
-   * @param home without a node, the build is assumed to be numbered already
+   * @param home absent outside a node, where the build is assumed to be numbered already
    * @throws INVALID_OPTION
    */
   constructor(image: Image, source?: AnyDefinition, home?: BuildsHome) {
@@ -150,20 +153,20 @@ export class BuildVersions implements Versions, Builds {
     if (!this.#isOwnBuildStored) this.#storeOwnBuild();
     if (neededVersion === undefined) return;
     const from = Math.min(neededVersion, this.#since);
-    const needed = history?.versions.filter(({ number }) => number >= from) ?? [];
-    const first =
+    const neededVersions = history?.versions.filter(({ number }) => number >= from) ?? [];
+    const baseBuild =
       from <= (this.#numbering.base?.number ?? 0) ? (this.#numbering.base?.build ?? []) : [];
-    library.keepOnly([image.own.build.id, ...needed.map(({ build }) => build)].concat(first));
+    library.keepOnly([image.own.build.id, ...neededVersions.map(({ build }) => build)].concat(baseBuild));
     this.#derived = {};
   }
 
   #adopt(history: BuildHistory): void {
-    const known = this.#numbering.history;
-    if (isDeepStrictEqual(history, known)) return;
-    const last = known?.versions.at(-1);
-    const same = history.versions.find(({ number }) => number === last?.number) ?? last;
-    assert(same?.build === last?.build, 'Invariant: a number never goes to another build');
-    assert((history.versions.at(-1)?.number ?? 0) >= (last?.number ?? 0), 'a history only grows');
+    const previousHistory = this.#numbering.history;
+    if (isDeepStrictEqual(history, previousHistory)) return;
+    const previousLast = previousHistory?.versions.at(-1);
+    const sameNumbered = history.versions.find(({ number }) => number === previousLast?.number) ?? previousLast;
+    assert(sameNumbered?.build === previousLast?.build, 'Invariant: a number never goes to another build');
+    assert((history.versions.at(-1)?.number ?? 0) >= (previousLast?.number ?? 0), 'a history only grows');
     this.#numbering = new Numbering(this.#setting, history);
     this.#derived = {};
     for (const { number, build } of history.versions)

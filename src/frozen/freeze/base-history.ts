@@ -1,6 +1,9 @@
 // The first step of `kommander freeze` for a service, before its code is bundled: reads what its
 // folder has frozen so far, drops what `--replace` withdraws, and adds the SQL files as they are
-// now.
+// now. A build is the service's bundled code with its migrations, and a `serial` counts the builds
+// of a folder. A head is the item of `builds.json` that names the current build; after a Git merge
+// there may be several. `record` lists the numbered versions that release 0.5.0 has frozen instead
+// of builds.
 
 import { resolve } from 'node:path';
 import type { Build, BuildMigration } from '../builds/format.ts';
@@ -39,29 +42,29 @@ export interface FreezeBaseline extends Inheritance {
 /** @throws INVALID_ARGUMENT */
 export function freezeBaselineOf(order: Order): FreezeBaseline {
   const { name, folder } = order;
-  const found = storedIn(folder);
-  const frozen = inheritanceOf(found);
-  const { heads } = found;
+  const folderContents = storedIn(folder);
+  const frozen = inheritanceOf(folderContents);
+  const { heads } = folderContents;
   const lastSerial = Math.max(
-    found.record?.versions.at(-1)?.number ?? 0,
+    folderContents.record?.versions.at(-1)?.number ?? 0,
     ...heads.map((it) => it.serial),
   );
   const replaced = replacedOf(order, { frozen, lastSerial, isNumbered: heads.length === 0 });
   const isReplaced = (each: BuildMigration): boolean =>
     typeof replaced === 'number' ? each.serial >= replaced : each.name === replaced;
   const serial = typeof replaced === 'number' ? replaced : lastSerial + 1;
-  const stored = { ...found, record: found.record && recordBefore(order, found.record, serial) };
-  const firsts = new Set(heads.flatMap(({ first }) => first ?? []));
-  if (firsts.size > 1)
+  const stored = { ...folderContents, record: folderContents.record && recordBefore(order, folderContents.record, serial) };
+  const firstBuildIds = new Set(heads.flatMap(({ first }) => first ?? []));
+  if (firstBuildIds.size > 1)
     throw refusal(
       `two branches have begun to freeze "${name}"; take ${shown(folder)} from the one that is deployed, and freeze again`,
     );
-  const firstSerial = [...firsts].map((id) => found.builds.get(id)?.version ?? 1)[0] ?? 0;
+  const firstSerial = [...firstBuildIds].map((id) => folderContents.builds.get(id)?.version ?? 1)[0] ?? 0;
   const isFirst = heads.length === 0 ? stored.record === undefined : serial <= firstSerial;
-  const known =
-    heads.find((each) => each.migrationsFolder)?.migrationsFolder ?? found.record?.migrationsFolder;
-  const sqlFolder = order.migrationsFolder ?? (known && resolve(folder, known));
-  if (sqlFolder !== undefined && known === undefined && !isFirst)
+  const knownSqlFolder =
+    heads.find((each) => each.migrationsFolder)?.migrationsFolder ?? folderContents.record?.migrationsFolder;
+  const sqlFolder = order.migrationsFolder ?? (knownSqlFolder && resolve(folder, knownSqlFolder));
+  if (sqlFolder !== undefined && knownSqlFolder === undefined && !isFirst)
     throw refusal(
       `"${name}" was frozen without a folder of migrations, so it cannot be told which of those files its cluster has run. Go on with schema and migrate in its definition`,
     );
@@ -70,7 +73,7 @@ export function freezeBaselineOf(order: Order): FreezeBaseline {
     ...inheritance,
     order,
     stored,
-    currents: currentsOf(found),
+    currents: currentsOf(folderContents),
     isFirst,
     migrationsFolder: sqlFolder && pathFrom(folder, sqlFolder),
     migrations: sqlFolder === undefined ? frozen : withFiles(inheritance, sqlFolder),

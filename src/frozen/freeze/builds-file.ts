@@ -1,4 +1,5 @@
-// Reads and writes the text of `builds.json`.
+// Reads and writes `builds.json`, in which `kommander freeze` keeps a service's builds (bundled
+// versions) and a head, the item that names the current one. See `../builds/format.ts`.
 
 import * as v from 'valibot';
 import { type Build, type BuildsFile, checksumOf, type Head } from '../builds/format.ts';
@@ -40,7 +41,7 @@ const buildSchema = v.object({
 });
 
 /**
- * Also reads what a merge leaves, with the markers of a conflict or without.
+ * Also reads the result of a Git merge, with or without conflict markers.
  * @returns undefined if the text is not as it was written
  */
 export function parseBuilds(text: string): BuildsFile | undefined {

@@ -1,6 +1,9 @@
 // Retention for `kommander freeze`: decides which builds (bundled versions of a service) stay in
 // its folder. A node keeps the builds that it was deployed with, so the earlier ones serve only a
-// node with an empty disk, and a restore.
+// node with an empty disk, and a restore. The head is the item of `builds.json` that names the
+// `current` build, the `earlier` ones, and the `first` (which a cluster is assumed to run if it has
+// recorded none). `heads` are those found in the file: several after a Git merge. `record` lists
+// the numbered versions that release 0.5.0 has frozen instead of builds.
 
 import { type Build, type Head, pinnedBy } from '../builds/format.ts';
 import type { Contents, FolderContents } from './folder.ts';
@@ -27,16 +30,16 @@ export function carried(
     heads,
   }: FolderContents & { readonly head: Head; readonly build: Build },
 ): Contents {
-  const present = new Map(builds).set(build.id, build);
-  const others = head.earlier.filter((id) => id !== build.id && present.has(id));
+  const availableBuilds = new Map(builds).set(build.id, build);
+  const earlierIds = head.earlier.filter((id) => id !== build.id && availableBuilds.has(id));
   // Trim the list only for a new build, so that one added with `--keep` stays until the next edit.
   const isNew = heads.length !== 1 || heads[0]?.current !== build.id;
-  const earlier = [...new Set(others)].slice(0, isNew ? earlierMax : undefined);
-  return withBuilds(service, { record, head: { ...head, earlier }, builds: present });
+  const earlier = [...new Set(earlierIds)].slice(0, isNew ? earlierMax : undefined);
+  return withBuilds(service, { record, head: { ...head, earlier }, builds: availableBuilds });
 }
 
 /**
- * The folder with this build as the latest of its earlier ones.
+ * For `--keep`: the folder's contents with this build as the latest of its earlier ones.
  *
  * @returns undefined if the folder has never had the build
  * @throws INVALID_ARGUMENT
@@ -63,21 +66,21 @@ export interface Needs {
 export function pruned(service: Service, contents: Contents, needs: Needs): Contents {
   const { record, head, builds } = contents;
   const versions = record?.versions.filter(
-    ({ number }, at, all) =>
-      number >= needs.version || (head === undefined && at === all.length - 1),
+    ({ number }, at, availableBuilds) =>
+      number >= needs.version || (head === undefined && at === availableBuilds.length - 1),
   );
-  const rest = record && versions?.length ? { ...record, versions } : undefined;
-  if (head === undefined) return { ...contents, record: rest };
+  const prunedRecord = record && versions?.length ? { ...record, versions } : undefined;
+  if (head === undefined) return { ...contents, record: prunedRecord };
   const firstNumber = builds.get(head.first ?? '')?.version ?? 1;
-  const first = needs.version <= firstNumber ? head.first : undefined;
-  const found = needs.builds.flatMap(
+  const neededFirstId = needs.version <= firstNumber ? head.first : undefined;
+  const neededBuilds = needs.builds.flatMap(
     (id) => builds.get(id) ?? committedBuild(service.folder, id) ?? [],
   );
-  const earlier = [...new Set(found.map(({ id }) => id).reverse())].filter(
+  const earlier = [...new Set(neededBuilds.map(({ id }) => id).reverse())].filter(
     (id) => id !== head.current,
   );
-  const all = new Map([...builds, ...found.map((build) => [build.id, build] as const)]);
-  return withBuilds(service, { record: rest, head: { ...head, earlier, first }, builds: all });
+  const availableBuilds = new Map([...builds, ...neededBuilds.map((build) => [build.id, build] as const)]);
+  return withBuilds(service, { record: prunedRecord, head: { ...head, earlier, first: neededFirstId }, builds: availableBuilds });
 }
 
 /** Leaves only the builds that the head names, and those that their migrations need. */
@@ -85,7 +88,7 @@ function withBuilds(service: Service, contents: Contents & { readonly head: Head
   const { current, earlier, first } = contents.head;
   const builds = new Map<string, Build>();
   const take = (id: string): Build => {
-    // After a merge, one branch may have dropped what the other needs.
+    // After a Git merge, one branch may have dropped what the other needs.
     const build = contents.builds.get(id) ?? committedBuild(service.folder, id);
     if (build === undefined)
       throw refusal(
