@@ -42,11 +42,14 @@ export function openVersions(
   if ('builds' in folder && folder.record.format === buildsFormat) return openBuilds(folder);
   if ('builds' in folder || folder.record.format !== recordFormat)
     throw invalidOption('version', 'was frozen by a later release of Kommander; upgrade it');
+  // The format of release 0.5.0: numbered versions, which `record` (`versions.json`) lists.
   const { record, url } = folder;
   const frozen = chainOf(folder).definition;
   const { version, previous, migrate, initial } = frozen;
-  const _define = (written: AnyDefinition): object => {
-    const machine = define(draftOf(written, frozen));
+  // `defineMachine` calls this hook for a definition that spreads `...versions`. The result is the
+  // draft (the source as it is now), with the frozen machine attached under `deployedKey`.
+  const _define = (sourceDefinition: AnyDefinition): object => {
+    const machine = define(draftOf(sourceDefinition, frozen));
     const deployed = deployedOf(machine, frozen, () => editedFiles(url, record));
     return Object.assign(machine, { [deployedKey]: deployed });
   };

@@ -1,5 +1,5 @@
-// Takes the sections that undo a migration out of its file. Many tools keep both directions in one
-// file, divided by comments, which SQLite would pass over.
+// Strips the "down" sections, which undo a migration, from its SQL file. Many tools keep both
+// directions in one file, divided by comments, which SQLite would ignore, and so run both.
 
 /** What a file leaves to run. */
 export interface UpSection {
@@ -9,7 +9,10 @@ export interface UpSection {
   readonly problem?: string;
 }
 
-/** A line comment; or a block comment or quoted text, in which `--` is none; or one character. */
+/**
+ * A line comment; or a block comment or quoted text, in which `--` starts no comment; or one
+ * character.
+ */
 const sqlToken = /(--[^\n]*)|\/\*.*?(?:\*\/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\S/gs;
 
 /** dbmate, goose and sql-migrate, which allow options after the word, and then Play. */
@@ -19,34 +22,34 @@ const plainMarker = /^(up|down)(?: migration)?$/;
 /** tern and MyBatis. */
 const otherDownMarkers = ['create above / drop below', '@undo'];
 /** A heading that people write above statements that undo, but also above others. */
-const doubtfulMarker =
+const ambiguousMarker =
   /^(?:(?:down|downgrade|undo|rollback|revert)(?: migration| script| section| sql)?(?:$| ?[:(-])|\S+[:.]down$)/;
 
 export function upSectionOf(text: string): UpSection {
   const sections: string[] = [];
   /** Where the current up section begins; undefined within a down section. */
   let start: number | undefined = 0;
-  let depth = 0;
-  let doubtful: string | undefined;
-  for (const { 0: found, 1: comment, index } of text.matchAll(sqlToken)) {
+  let parenthesisDepth = 0;
+  let ambiguousHeading: string | undefined;
+  for (const { 0: token, 1: comment, index } of text.matchAll(sqlToken)) {
     if (comment === undefined) {
-      if (doubtful !== undefined && !found.startsWith('/*'))
-        return ambiguousSection(text, doubtful);
-      if (found === '(') depth++;
-      if (found === ')' || found === ';') depth = found === ';' ? 0 : depth - 1;
+      if (ambiguousHeading !== undefined && !token.startsWith('/*'))
+        return ambiguousSection(text, ambiguousHeading);
+      if (token === '(') parenthesisDepth++;
+      if (token === ')' || token === ';') parenthesisDepth = token === ';' ? 0 : parenthesisDepth - 1;
       continue;
     }
     const words = wordsOf(comment);
     // A comment on a column, or at the end of a line of SQL, is no heading.
-    const isHeading = depth === 0 && /^\s*$/.test(text.slice(lineStart(text, index), index));
+    const isHeading = parenthesisDepth === 0 && /^\s*$/.test(text.slice(lineStart(text, index), index));
     const direction = toolMarker.exec(words)?.[1] ?? (isHeading ? directionOf(words) : undefined);
-    if (direction !== undefined) doubtful = undefined;
+    if (direction !== undefined) ambiguousHeading = undefined;
     if (direction === 'up') start ??= index;
     else if (start === undefined) continue;
     else if (direction === 'down') {
       sections.push(text.slice(start, index));
       start = undefined;
-    } else if (isHeading && doubtfulMarker.test(words)) doubtful = comment.trim();
+    } else if (isHeading && ambiguousMarker.test(words)) ambiguousHeading = comment.trim();
   }
   if (start !== undefined) sections.push(text.slice(start));
   return { sql: sections.join(';\n') };

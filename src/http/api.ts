@@ -35,7 +35,9 @@ import { certificateCheck, createTlsServer, type HttpTlsOptions } from './tls.ts
 import type { TokenSource } from './tokens.ts';
 
 export interface HttpApiOptions<Given = unknown> {
-  /** `host:port`; port 0 takes a free one. Absent: only `take` gets requests. */
+  /**
+   * `host:port`; port 0 takes a free one. Absent: requests come only through `take` and `fetch`.
+   */
   readonly listen?: Endpoint | undefined;
   /** The groups that the port has besides the operators' routes. */
   readonly groups: readonly RouteGroup<unknown, Given>[];
@@ -57,7 +59,7 @@ export interface HttpApiOptions<Given = unknown> {
    * be authenticating the callers, since it does not see the requests inside a socket.
    */
   readonly webSocket?: SocketMode | undefined;
-  /** Read at every request until a node is attached. */
+  /** The progress of the node's start. It is read at every request until a node is attached. */
   readonly start?: ServerStart;
   /** The clock for the reports of refusals, and the reading of the token file. */
   readonly clock?: Clock | undefined;
@@ -87,7 +89,7 @@ export interface HttpApi<Given = unknown> {
   /** Answers a standard request, whose URL may begin with `path`. Never rejects. */
   readonly fetch: (request: Request, path?: string) => Promise<Response>;
   /**
-   * Reads other credentials of the same kinds, and returns the function that puts them to use.
+   * Loads replacement tokens and certificates, and returns the function that activates them.
    * @throws INVALID_OPTION
    */
   prepare(credentials: Pick<HttpApiOptions, 'tokens' | 'tls'>): Promise<() => void>;
@@ -140,6 +142,7 @@ async function openApi<Given>(
   const limits = { ...defaultHttpLimits, ...options.limits };
   const mounts = new Mounts(options);
   const { router } = mounts;
+  // The CORS settings.
   const sharing = {
     origins,
     optionName: options.optionNames.origins,

@@ -54,7 +54,7 @@ export const fullCaller: Caller = {
   scoped: (id) => id,
 };
 
-/** @param refusal makes the error for a sentence, and reports it */
+/** @param refusal makes the error from a description of the problem, and logs the refusal */
 export function limitedCaller(
   access: Exclude<Access, 'full'>,
   refusal: (problem: string) => KommanderError,
@@ -76,7 +76,7 @@ export function limitedCaller(
     },
     scoped(id, key) {
       const prefix = prefixes.write.find((each) => key.startsWith(each));
-      // A transaction that only reads has the ids of a prefix that may be read.
+      // No writable prefix matches, as in a read-only transaction: scope the id to a readable one.
       if (prefix === undefined)
         return digestOf([prefixes.read.find((each) => key.startsWith(each)), id, 'read']);
       // Whoever may write all keys shares the ids of full tokens.
@@ -89,7 +89,7 @@ export function limitedCaller(
 /** Gives the caller an id, and scopes its idempotency keys to that id. */
 export function namedCaller(caller: Caller, id: string | undefined): Caller {
   if (id === undefined) return caller;
-  return { ...caller, id, scoped: (own, key) => digestOf([['id', id], caller.scoped(own, key)]) };
+  return { ...caller, id, scoped: (chosenId, key) => digestOf([['id', id], caller.scoped(chosenId, key)]) };
 }
 
 /**

@@ -28,7 +28,7 @@ interface FetchHandlerOptions {
 
 /** One request and what is known of its answer. */
 interface FetchRequest {
-  /** It is kept, because its signal no longer fires once it has been collected. */
+  /** Referenced here, because a request's signal no longer fires after garbage collection. */
   readonly request: Request;
   readonly headers: Headers;
   readonly clientGone: AbortController;
@@ -36,8 +36,8 @@ interface FetchRequest {
 }
 
 /**
- * The dashboard names its files relative to its own address, which therefore must lie below the
- * path. Frameworks redirect from a path with a slash at its end to the one without.
+ * The dashboard uses relative URLs, so its page must be below the mount path. A trailing slash
+ * would not do, because frameworks redirect to the path without it.
  */
 const dashboardPath = '/index.html';
 const noBytes = new Uint8Array();
@@ -136,9 +136,9 @@ function respondingOf({ headers, respond }: FetchRequest): Responding {
   let status = 200;
   const responding: Responding = {
     setHeader: (name, value) => headers.set(name, value),
-    writeHead(given, more) {
-      status = given;
-      for (const [name, value] of Object.entries(more)) headers.set(name, value);
+    writeHead(statusCode, extraHeaders) {
+      status = statusCode;
+      for (const [name, value] of Object.entries(extraHeaders)) headers.set(name, value);
       return responding;
     },
     end: (body) => respond(new Response(body ?? null, { status, headers })),

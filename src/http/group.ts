@@ -1,6 +1,6 @@
-// What a group of routes is, and what it works with. The port has the operators' group; the
-// key-value store, the recipes and the application's services each add one, with a state of its
-// own.
+// The interfaces for route groups, the modules of the HTTP API. Every port has the group of
+// administration routes; the key-value store, the recipes and the application's services each add
+// one, with a state of its own.
 
 import type { LeaderHint, OperationOutcome } from '../client/protocol/batch.ts';
 import type { BoundedRoute, HttpAnswer, RouteContext, RouteTable } from '../net/index.ts';
@@ -71,7 +71,7 @@ export interface RouteGroup<State = unknown, Given = unknown> {
   close?(state: State): Promise<void> | void;
 }
 
-/** How far the start of a node is. */
+/** The progress of a node's start. */
 export interface ServerStart {
   readonly nodeId: string;
   /** Why the node has no cluster yet; undefined when it does not wait for one. */

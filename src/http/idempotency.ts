@@ -18,8 +18,8 @@ import { type Caller, fullCaller } from './caller.ts';
  */
 export const writeTimeoutMs = 5_000;
 /**
- * The shortest session: half of it is for the client, and half for the network and the node's own
- * attempts.
+ * The minimum of `sessionMs`, the time for which a node remembers an idempotency key. Half of it is
+ * for the client, and half for the network and the node's own attempts.
  */
 export const sessionMsMin: number = 4 * writeTimeoutMs;
 
@@ -50,17 +50,17 @@ export function parseIdempotency(
   age: string | undefined,
   served: SessionSettings,
 ): WriteOptions {
-  const given = headers['idempotency-key']?.toString();
+  const keyHeader = headers['idempotency-key']?.toString();
   const name = 'idempotency-sequence';
   const sequence = parseInteger(name, headers[name]?.toString(), wholeNumbers);
   const ageMs = parseInteger('idempotency-age-ms', age, wholeNumbers);
-  if (given === undefined) {
+  if (keyHeader === undefined) {
     if (sequence === undefined && ageMs === undefined) return {};
     const message =
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
     throw invalidArgument('idempotency-key', message);
   }
-  return idempotentWriteOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, served);
+  return idempotentWriteOptions({ idempotencyKey: keyIn(keyHeader), sequence, ageMs }, served);
 }
 
 /**

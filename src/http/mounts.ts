@@ -69,7 +69,7 @@ export class Mounts<Given> {
     }
     const router = openRouter(table, parameters);
     const { routeAdvice } = options;
-    this.router = routeAdvice === undefined ? router : advising(router, routeAdvice);
+    this.router = routeAdvice === undefined ? router : withRouteAdvice(router, routeAdvice);
     // Every long-lasting answer listens to this signal.
     setMaxListeners(0, this.#closing.signal);
   }
@@ -85,8 +85,8 @@ export class Mounts<Given> {
     const served = { ...attached, clock, observer, closing, operations, waits: new Map() };
     for (const mount of this.#mounts) {
       mount.state = mount.group.open(served);
-      const own = mount.group.operationsOf?.(mount.state);
-      if (own !== undefined) for (const name of own.names) operations.set(name, own);
+      const groupOperations = mount.group.operationsOf?.(mount.state);
+      if (groupOperations !== undefined) for (const name of groupOperations.names) operations.set(name, groupOperations);
     }
     this.#isAttached = true;
   }
@@ -121,7 +121,7 @@ export class Mounts<Given> {
   }
 }
 
-function advising(router: Router<MountedRoute>, advice: string): Router<MountedRoute> {
+function withRouteAdvice(router: Router<MountedRoute>, advice: string): Router<MountedRoute> {
   return (method, path) => {
     try {
       return router(method, path);

@@ -22,7 +22,7 @@ export class ResponseStreams {
   #isListening = false;
   #isStopping = false;
 
-  /** @param stalledMs a stream of which nothing is taken for so long is broken off */
+  /** @param stalledMs a stream is aborted when its caller has read nothing for this long */
   constructor(clock: Clock, stalledMs: number) {
     this.#clock = clock;
     this.#stalledMs = stalledMs;
@@ -36,9 +36,9 @@ export class ResponseStreams {
   /** @returns the body, and a promise of its end, which rejects with what the source throws */
   begin(
     source: AsyncIterable<Uint8Array>,
-    sending: ActiveStream,
+    activeStream: ActiveStream,
   ): { readonly body: ReadableStream<Uint8Array>; readonly sent: Promise<void> } {
-    const { clientGone, isEndless } = sending;
+    const { clientGone, isEndless } = activeStream;
     const body = new Body(clientGone);
     const endEarly = (): void =>
       body.end(isEndless ? undefined : new Error('the answer is not whole'));
@@ -55,14 +55,14 @@ export class ResponseStreams {
       body.end();
     };
     if (isEndless) this.#listen();
-    this.#open.add(sending);
+    this.#open.add(activeStream);
     clientGone.signal.addEventListener('abort', endEarly);
     const sent = pump()
       .catch((error: unknown) => {
         body.end(new Error('the answer is not whole'));
         if (!clientGone.signal.aborted) throw error;
       })
-      .finally(() => this.#open.delete(sending));
+      .finally(() => this.#open.delete(activeStream));
     return { body: body.stream, sent };
   }
 

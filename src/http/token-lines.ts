@@ -24,7 +24,9 @@ export const prefixesMax = 64;
 /** What a caller may do. `read-only` shows the state of the cluster, but not its data. */
 export type Access = 'full' | 'read-only' | Prefixes;
 
-/** The keys of a token, shortest prefix first. What it may write, it may also read. */
+/**
+ * The key prefixes that a token may access, shortest first. What it may write, it may also read.
+ */
 export interface Prefixes {
   readonly read: readonly string[];
   readonly write: readonly string[];
@@ -61,9 +63,9 @@ export function parseTokens(text: string, origin: string): TokenLines {
   const probablyMeant: Grant[] = [];
   const warnings: string[] = [];
   for (const [at, line] of text.split(/\r\n?|\n/).entries()) {
-    const whole = line.replace(/(?:^|\s)#.*/s, '').trim();
-    if (whole === '') continue;
-    const grant = grantOf(whole, (problem) => badTokens(origin, `line ${at + 1} ${problem}`));
+    const content = line.replace(/(?:^|\s)#.*/s, '').trim();
+    if (content === '') continue;
+    const grant = grantOf(content, (problem) => badTokens(origin, `line ${at + 1} ${problem}`));
     if (written.push(grant) > tokensMax)
       throw badTokens(origin, `it has more than ${tokensMax} tokens`);
     const mistake = likelyMistakeIn(grant.token);
@@ -73,8 +75,8 @@ export function parseTokens(text: string, origin: string): TokenLines {
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   checkPrefixedTokens([...written, ...probablyMeant], origin);
-  const others = probablyMeant.filter(({ token }) => written.every((each) => each.token !== token));
-  return { grants: [...written, ...others], warnings };
+  const extraGrants = probablyMeant.filter(({ token }) => written.every((each) => each.token !== token));
+  return { grants: [...written, ...extraGrants], warnings };
 }
 
 function grantOf(line: string, refusal: (problem: string) => Error): Grant {

@@ -68,10 +68,10 @@ export function openTokens(
     if (nowMs - readMs < freshMs) return;
     readMs = nowMs;
     try {
-      const now = readTokenFile(file);
-      if (now !== text) digests = digestsIn(now, file);
-      if (now !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
-      text = now;
+      const currentText = readTokenFile(file);
+      if (currentText !== text) digests = digestsIn(currentText, file);
+      if (currentText !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
+      text = currentText;
       isReadable = true;
     } catch (error) {
       if (isReadable) observer({ level: 'error', name: 'http-tokens-not-read', fields: { error } });
@@ -90,18 +90,18 @@ interface Digests {
   readonly signingKeys: readonly string[];
 }
 
-function tokensOf(present: () => Digests, clock: Clock): Tokens {
+function tokensOf(currentDigests: () => Digests, clock: Clock): Tokens {
   // A digest costs as much as the rest of a request's checks, and most requests repeat a token.
   let last: { readonly grant: Grant; readonly digests: Digests } | undefined;
   return {
     grantOf(token) {
-      const digests = present();
+      const digests = currentDigests();
       if (last?.digests === digests && isSameToken(token, last.grant.token)) return last.grant;
       const grant = grantAmong(digests.byDigest, token);
       if (grant !== undefined) last = { grant, digests };
       return grant;
     },
-    claimsOf: (token) => claimsOf(token, present().signingKeys, clock.wallMs()),
+    claimsOf: (token) => claimsOf(token, currentDigests().signingKeys, clock.wallMs()),
   };
 }
 

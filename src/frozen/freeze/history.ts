@@ -1,4 +1,4 @@
-// Finds a build that the folder no longer carries in the history of its Git repository.
+// Searches the Git history for a build that has been dropped from a service's `builds.json`.
 
 import { execFileSync } from 'node:child_process';
 import { type Build, buildsIn } from '../builds/format.ts';
@@ -9,10 +9,10 @@ const commitsMax = 64;
 
 /** Undefined if Git or the repository is missing, or no commit has the build. */
 export function committedBuild(folder: string, id: string): Build | undefined {
-  const git = (...given: string[]): string => {
+  const git = (...gitArguments: string[]): string => {
     try {
       const stdio = ['ignore', 'pipe', 'ignore'] as const;
-      return execFileSync('git', given, {
+      return execFileSync('git', gitArguments, {
         cwd: folder,
         encoding: 'utf8',
         maxBuffer: 2 ** 29,

@@ -1,4 +1,8 @@
-// Loads a new bundle as a node would, so that what a node would refuse is never frozen.
+// Validates a new build for `kommander freeze`: loads its bundle as a node would, so that code
+// which a node would refuse is never frozen. A `FreezeBaseline` is the state before this freeze:
+// `order` is the service with its command-line options, `stored` its folder, and `currents` the
+// last frozen build (several after a Git merge). The folder's `record` lists the numbered versions
+// that release 0.5.0 froze.
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -74,10 +78,10 @@ async function bundlesOf(
 
 /** Checks what only the source's definition shows. @throws INVALID_ARGUMENT */
 export async function checkDefinition(
-  start: FreezeBaseline,
+  baseline: FreezeBaseline,
   next: Partial<AnyDefinition>,
 ): Promise<void> {
-  const { order, stored, isFirst, migrationsFolder } = start;
+  const { order, stored, isFirst, migrationsFolder } = baseline;
   const versions = stored.record?.versions.slice(-1) ?? [];
   const [last] = Object.values(await bundlesOf(order, versions));
   const problem =
@@ -92,15 +96,16 @@ export async function checkDefinition(
  * @throws INVALID_ARGUMENT
  */
 export async function tryBuild(
-  start: FreezeBaseline,
+  baseline: FreezeBaseline,
   { head, builds, record }: Contents,
 ): Promise<void> {
-  const { order, currents, isFirst } = start;
+  const { order, currents, isFirst } = baseline;
   const versions = currents.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
   const bundles = await bundlesOf(order, versions);
   const numbered = record && { record: { ...record, versions }, bundles };
   const folder = { builds: [...currents, ...builds.values()], numbered };
   const { current } = must(head, 'a folder with a new build has a head');
+  // `first` is the build that a cluster is assumed to run if it has recorded none.
   const first = isFirst ? current : undefined;
   try {
     const image = imageOf(folder, { current, first }, createRequire(order.module));
@@ -113,8 +118,9 @@ export async function tryBuild(
       opened.hear({ space: 0, history });
       opened.check();
     }
-    const alone = new BuildVersions(image);
-    if (image.numbered !== undefined) alone.between(alone.lastNumber - 1, alone.lastNumber);
+    // Also open the build without any history from a cluster.
+    const withoutHistory = new BuildVersions(image);
+    if (image.numbered !== undefined) withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
   } catch (cause) {
     throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);
   }
@@ -125,7 +131,7 @@ export async function tryBuild(
  */
 export function migrationHashOf(definition: Partial<AnyDefinition>): string | undefined {
   const steps = migrationStepsOf(definition);
-  return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(wordsOf))) : undefined;
+  return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(comparableTextOf))) : undefined;
 }
 
 export function migrationStepsOf(
@@ -150,11 +156,11 @@ function leftoverOf(
   last: Partial<AnyDefinition>,
   lastNumber: number,
 ): string | undefined {
-  const own = (['version', 'previous'] as const).filter((name) => next[name] !== undefined);
-  if (own.length > 0)
-    return `has ${own.join(' and ')}, which ...versions gives it now; delete that`;
+  const versionFields = (['version', 'previous'] as const).filter((name) => next[name] !== undefined);
+  if (versionFields.length > 0)
+    return `has ${versionFields.join(' and ')}, which ...versions gives it now; delete that`;
   const repeated = (['migrate', 'migrateTimer'] as const).find(
-    (name) => next[name] !== undefined && wordsOf(next[name]) === wordsOf(last[name]),
+    (name) => next[name] !== undefined && comparableTextOf(next[name]) === comparableTextOf(last[name]),
   );
   if (repeated === undefined || (repeated === 'migrateTimer' && keepsTimers(next)))
     return undefined;
@@ -165,7 +171,7 @@ function leftoverOf(
  * The text of a migration for comparing it: without white space, and without the numbers that
  * esbuild appends to colliding names, which change with other imports.
  */
-function wordsOf(step: unknown): string {
+function comparableTextOf(step: unknown): string {
   return typeof step === 'function'
     ? withoutNaming(String(step)).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
     : String(step);

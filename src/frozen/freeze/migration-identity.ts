@@ -11,33 +11,37 @@ import { migrationHashOf, migrationStepsOf, withoutNaming } from './load-check.t
 import { refusal } from './refusal.ts';
 
 /**
- * The hash of the source's migration; undefined if it has none. That is the hash of the last frozen
- * one if only names of variables, comments or the layout of SQL differ.
+ * The hash of the source's migration; undefined if it has none. If it differs from the last frozen
+ * migration only in variable names, comments or SQL layout, the frozen hash is returned, so that it
+ * does not run again.
  *
  * @throws INVALID_ARGUMENT a migration that has stayed in the source for a while was edited
  */
 export async function sourceMigrationOf(
   esbuild: Esbuild,
-  start: FreezeBaseline,
+  baseline: FreezeBaseline,
   next: Partial<AnyDefinition>,
 ): Promise<string | undefined> {
-  const { order, stored, currents, migrations, isReplaced } = start;
+  const { order, stored, currents, migrations, isReplaced } = baseline;
   const hash = migrationHashOf(next);
-  const last = migrations.findLast(({ sql }) => sql === undefined);
-  const pinned = stored.builds.get(last?.build ?? '');
-  if (hash === undefined || last === undefined || pinned === undefined) return hash;
-  if (isReplaced(last) || migrations.some((each) => each.hash === hash)) return hash;
+  // A migration without `sql` is code. Its `build` names the build whose definition has that code.
+  const lastCodeMigration = migrations.findLast(({ sql }) => sql === undefined);
+  const buildOfLast = stored.builds.get(lastCodeMigration?.build ?? '');
+  if (hash === undefined || lastCodeMigration === undefined || buildOfLast === undefined) return hash;
+  if (isReplaced(lastCodeMigration) || migrations.some((each) => each.hash === hash)) return hash;
   const definitionOf = (build: Build) => load(build, createRequire(order.module)).written;
   const [earlier, present] = await Promise.all(
-    [definitionOf(pinned), next].map((each) => normalizedMigrationOf(esbuild, each)),
+    [definitionOf(buildOfLast), next].map((each) => normalizedMigrationOf(esbuild, each)),
   );
-  if (earlier === present) return last.hash;
+  if (earlier === present) return lastCodeMigration.hash;
+  // If the last frozen build (`currents`) is a later one and still has a migration, the old
+  // migration was left in the source and then edited.
   const laterBuildWithMigration = currents.find(
-    (each) => each !== pinned && migrationHashOf(definitionOf(each)),
+    (each) => each !== buildOfLast && migrationHashOf(definitionOf(each)),
   );
   if (laterBuildWithMigration === undefined) return hash;
   throw refusal(
-    `the migration ${last.name} of "${order.name}" has changed, and would run again. To correct it, freeze with --replace ${last.name}. For a further migration, first delete this one and freeze`,
+    `the migration ${lastCodeMigration.name} of "${order.name}" has changed, and would run again. To correct it, freeze with --replace ${lastCodeMigration.name}. For a further migration, first delete this one and freeze`,
   );
 }
 
@@ -46,7 +50,7 @@ async function normalizedMigrationOf(
   esbuild: Esbuild,
   definition: Partial<AnyDefinition>,
 ): Promise<string> {
-  const meanings = migrationStepsOf(definition).map(async (step) => {
+  const normalizedSteps = migrationStepsOf(definition).map(async (step) => {
     if (typeof step !== 'function') return sqlWordsOf(step ?? '');
     const source = withoutNaming(String(step));
     const minified = async (text: string): Promise<string> =>
@@ -54,7 +58,7 @@ async function normalizedMigrationOf(
     // The text of a method is no expression.
     return await minified(source).catch(() => minified(`{${source}}`));
   });
-  return JSON.stringify(await Promise.all(meanings));
+  return JSON.stringify(await Promise.all(normalizedSteps));
 }
 
 const sqlToken = /'[^']*'|"[^"]*"|--.*|\/\*[\s\S]*?\*\/|\w+|\S/g;

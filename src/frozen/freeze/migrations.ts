@@ -1,5 +1,7 @@
 // Works out the migrations of a new build from those that are frozen. A cluster may have run those,
-// so they are neither changed nor removed, unless `--replace` says so.
+// so they are neither changed nor removed, unless `--replace` says so. A migration is an SQL file
+// if it has `sql`, and otherwise code: the options `migrate` and `migrateTimer`. Its `replaces`
+// lists the hashes of its earlier texts; a cluster that has run one of those skips it.
 
 import { join } from 'node:path';
 import { failedAfter, sqlOfFiles } from '../../base/migration-files.ts';
@@ -10,7 +12,9 @@ import type { Migration, VersionsRecord } from '../record.ts';
 import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
-/** The migrations of the current builds. After a merge, those of one branch follow the other's. */
+/**
+ * The migrations of the current builds. After a Git merge, those of one branch follow the other's.
+ */
 export function inheritedFrom(builds: readonly Build[]): BuildMigration[] {
   const all = new Map<string, BuildMigration>();
   for (const { id, migrations } of builds)
@@ -22,7 +26,7 @@ export function inheritedFrom(builds: readonly Build[]): BuildMigration[] {
   return [...all.values()];
 }
 
-/** The files that the numbered versions of release 0.5.0 have. */
+/** The SQL migrations in `versions.json`, where release 0.5.0 listed its numbered versions. */
 export function inheritedFromRecord({ migrations, versions }: VersionsRecord): BuildMigration[] {
   return migrations.map(({ name, sql }, at) => {
     const serial = versions.find(({ migrationCount }) => migrationCount > at)?.number ?? 0;
@@ -66,7 +70,7 @@ export function withFiles(
     if (each.sql === undefined || !isReplaced(each)) return each;
     const file = files.get(each.name);
     files.delete(each.name);
-    return file === undefined ? [] : inPlaceOf(each, file);
+    return file === undefined ? [] : replacementFor(each, file);
   });
   const all = [...inPlace, ...files.values()];
   if (filesOf(all).length > 0) return all;
@@ -78,7 +82,8 @@ export function withFiles(
  * They are identified by the hash of their text, so they run once however long they stay in the
  * source.
  *
- * @param code `hash` is undefined if the source has neither
+ * @param code `hash` is undefined if the source has neither option. For a state in memory, `before`
+ * is the previous build, whose fields `migrate` may expect.
  */
 export function withCode(
   { frozen, isReplaced, serial }: Inheritance,
@@ -89,14 +94,14 @@ export function withCode(
   const isOwn = ({ hash: known, replaces }: BuildMigration): boolean =>
     known === hash || replaces?.includes(hash ?? '') === true;
   if (hash === undefined || kept.some(isOwn)) return kept;
-  const own = { name: `migrate-${hash.slice(0, 8)}`, hash, serial, before };
+  const sourceMigration = { name: `migrate-${hash.slice(0, 8)}`, hash, serial, before };
   const last = replaced.at(-1);
-  if (last === undefined) return [...kept, own];
-  const successor = inPlaceOf(last, { ...own, name: last.name, before: last.before });
+  if (last === undefined) return [...kept, sourceMigration];
+  const successor = replacementFor(last, { ...sourceMigration, name: last.name, before: last.before });
   return frozen.flatMap((each) => (each === last ? successor : kept.includes(each) ? each : []));
 }
 
-function inPlaceOf(earlier: BuildMigration, later: BuildMigration): BuildMigration {
+function replacementFor(earlier: BuildMigration, later: BuildMigration): BuildMigration {
   const replaces = [...(earlier.replaces ?? []), earlier.hash].filter(
     (each) => each !== later.hash,
   );
@@ -113,7 +118,7 @@ export interface RebuildSearches {
 }
 
 /**
- * Refuses new migrations that rebuild a table, and lose its triggers or its counter.
+ * Refuses new migrations that rebuild a table, and lose its triggers or its AUTOINCREMENT counter.
  *
  * @param frozenCount how many of the migrations were frozen before
  * @throws INVALID_ARGUMENT

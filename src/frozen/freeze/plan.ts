@@ -1,5 +1,8 @@
 // Decides what `kommander freeze` does for each service. Nothing is written here, so that a refusal
-// for one service leaves the folders of all services unchanged.
+// for one service leaves the folders of all services unchanged. An `Order` is a service with its
+// command-line options, and a `FreezeBaseline` its state before this freeze. In a folder, a head
+// names the current build (`currents`); a Git merge leaves several heads. The `record` lists the
+// numbered versions that release 0.5.0 froze.
 
 import { resolve } from 'node:path';
 import { sqlOfFiles } from '../../base/migration-files.ts';
@@ -61,9 +64,9 @@ export async function plansFor(
   tools: Omit<Tools, 'schemaIn'>,
   orders: readonly Order[],
 ): Promise<Plan[]> {
-  const starts = orders.map(freezeBaselineOf);
+  const baselines = orders.map(freezeBaselineOf);
   const schemaIn = (folder: string): string => {
-    const start = starts.find(({ order }) => order.folder === folder);
+    const start = baselines.find(({ order }) => order.folder === folder);
     const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
     if (files.length > 0) return sqlOfFiles(files);
     throw refusal(
@@ -71,7 +74,7 @@ export async function plansFor(
     );
   };
   const plans: Plan[] = [];
-  for (const start of starts) plans.push(await planFor({ ...tools, schemaIn }, start));
+  for (const start of baselines) plans.push(await planFor({ ...tools, schemaIn }, start));
   return plans;
 }
 
@@ -80,6 +83,7 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
   const { order: service, stored, migrationsFolder } = start;
   const bundle = await bundleOf(esbuild, service);
   const code = exactHash(await withoutLayout(esbuild, bundle.text));
+  // The fingerprints by which a later freeze recognizes unchanged code.
   const made = { esbuild: esbuild.version, code, inputs: bundle.inputsHash };
   const origin = {
     module: pathFrom(service.folder, service.module),
@@ -88,19 +92,20 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
   };
   const changes = changesOf(start, bundle);
   if (await isFrozen(esbuild, start, made)) {
-    const contents = await refreshed(tools, { start, bundle, origin });
+    const contents = await withUpdatedSourceLines(tools, { start, bundle, origin });
     if (!hasIndex(service, contents)) changes.push(shown(resolve(service.folder, service.index)));
     return { service, contents, changes, isNew: false, migrations: [] };
   }
   if (bundle.refusal !== undefined) throw bundle.refusal;
   const build = await newBuild(tools, { start, bundle, made });
   const serial = start.isFirst ? (build.version ?? 1) : start.serial;
-  const earlier = [
+  const earlierBuildIds = [
     ...stored.heads.map(({ current }) => current),
     ...stored.heads.flatMap((each) => each.earlier),
   ];
+  // `first` is the build that a cluster is assumed to run if it has recorded none.
   const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
-  const head: Head = { current: build.id, serial, earlier, first, ...origin };
+  const head: Head = { current: build.id, serial, earlier: earlierBuildIds, first, ...origin };
   const contents = carried(service, { ...stored, head, build });
   await tryBuild(start, contents);
   const known = new Set(start.frozen.map(({ hash, name }) => `${hash} ${name}`));
@@ -118,7 +123,7 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
   };
 }
 
-/** Whether the folder has the source as it is now. */
+/** Whether the last frozen build already has the source's present code and migrations. */
 async function isFrozen(
   esbuild: Esbuild,
   start: FreezeBaseline,
@@ -126,8 +131,8 @@ async function isFrozen(
 ): Promise<boolean> {
   const { order, stored, currents, frozen, migrations } = start;
   const last = stored.record?.versions.at(-1);
-  const known = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
-  if (known === undefined || stored.heads.length > 1) return false;
+  const frozenHashes = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
+  if (frozenHashes === undefined || stored.heads.length > 1) return false;
   if (order.replaced !== undefined && currents.length > 0) return false;
   const hashes = (all: readonly BuildMigration[]): string => all.map(({ hash }) => hash).join();
   if (
@@ -136,9 +141,9 @@ async function isFrozen(
     return false;
   // Another release of esbuild may make a different text from the same files, so in that case the
   // inputs are compared instead.
-  if (known.code === made.code || (known.esbuild !== made.esbuild && known.inputs === made.inputs))
+  if (frozenHashes.code === made.code || (frozenHashes.esbuild !== made.esbuild && frozenHashes.inputs === made.inputs))
     return true;
-  return currents.length === 0 && known.code === (await earlierCodeHash(esbuild, order));
+  return currents.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order));
 }
 
 interface BundledSource {
@@ -150,7 +155,7 @@ interface BundledSource {
  * For unchanged code: the same folder with updated source line numbers, since edits of comments and
  * layout may have moved the code.
  */
-async function refreshed(
+async function withUpdatedSourceLines(
   { esbuild, schemaIn }: Tools,
   { start, bundle, origin }: BundledSource & { readonly origin: Origin },
 ): Promise<Contents> {
@@ -181,7 +186,7 @@ async function newBuild(
     { hash, before: isInMemory ? currents[0]?.id : undefined },
   );
   const { imports, places, text } = await scriptOf(esbuild, service, bundle);
-  const named = migrations.map((each) => [
+  const migrationIdentities = migrations.map((each) => [
     each.name,
     each.hash,
     each.build,
@@ -189,7 +194,7 @@ async function newBuild(
     each.replaces,
   ]);
   const parts = {
-    id: exactHash(JSON.stringify([made.code, named])),
+    id: exactHash(JSON.stringify([made.code, migrationIdentities])),
     version: definition.version,
     hasFolder: migrationsFolder !== undefined,
     migrations,
@@ -205,10 +210,10 @@ function changesOf(
   { order, stored, frozen, migrations, migrationsFolder }: FreezeBaseline,
   { sources }: Bundle,
 ): string[] {
-  const known = stored.heads[0]?.sources ?? stored.record?.sources;
-  if (known === undefined) return [shown(order.module)];
-  const paths = new Set([...Object.keys(sources), ...Object.keys(known)]);
-  const edited = [...paths].filter((path) => sources[path] !== known[path]);
+  const frozenSources = stored.heads[0]?.sources ?? stored.record?.sources;
+  if (frozenSources === undefined) return [shown(order.module)];
+  const paths = new Set([...Object.keys(sources), ...Object.keys(frozenSources)]);
+  const edited = [...paths].filter((path) => sources[path] !== frozenSources[path]);
   const added = migrations.filter(({ hash }) => !frozen.some((each) => each.hash === hash));
   const files = [...edited, ...added.map(({ name }) => `${migrationsFolder}/${name}`)];
   return files.map((path) => shown(resolve(order.folder, path)));

@@ -1,5 +1,7 @@
 // `GET /v1/backup/times`: the times to which the continuous backup can be restored. They are read
-// from the store as this node sees it, and not from what the cluster believes it has written.
+// from the store as this node sees it, and not from what the cluster believes it has written. The
+// store is the backup's directory or bucket. Its records are the numbered objects that list the
+// recovery points.
 
 import type { BackupSettings, Findings } from '../../backup/loaded.ts';
 import { assert } from '../../base/assert.ts';
@@ -53,25 +55,26 @@ export async function getBackupTimes(
 }
 
 async function timesInStore(served: KeepsBackupTimes): Promise<BackupTimesJson> {
-  const { node, backup, clock, closing, backupFindings: earlier } = served;
+  const { node, backup, clock, closing, backupFindings: cachedFindings } = served;
   if (backup === undefined) return { periods: [], isDamaged: false };
   const status = node.status().backup;
   assert(status !== undefined, 'a node with the option backup has its status');
-  const code = await import('../../backup/loaded.ts');
+  const backupModule = await import('../../backup/loaded.ts');
   // The absolute path of the status is used, because the process may have changed its working
   // directory.
   const to = typeof backup.to === 'string' ? status.to : backup.to;
-  served.backupSettings ??= await code.backupSettings({ ...backup, to }, clock);
+  served.backupSettings ??= await backupModule.backupSettings({ ...backup, to }, clock);
   const objects = { ...served.backupSettings, clock, signal: closing, mayRepeat: () => false };
-  const newest = await code.newestSound(objects);
+  // The newest intact record, and the damaged ones that were skipped.
+  const newest = await backupModule.newestSound(objects);
   // The store may have another cluster's backup, which this cluster refuses to continue.
   if (newest === undefined || newest.record.clusterId !== node.status().clusterId)
     return { periods: [], isDamaged: false };
   const nowMs = clock.monotonicMs();
-  const fresh = { findings: code.noFindings(), keptUntilMs: nowMs + findingsKeptMs };
-  const kept = earlier !== undefined && nowMs < earlier.keptUntilMs ? earlier : fresh;
+  const emptyFindings = { findings: backupModule.noFindings(), keptUntilMs: nowMs + findingsKeptMs };
+  const kept = cachedFindings !== undefined && nowMs < cachedFindings.keptUntilMs ? cachedFindings : emptyFindings;
   delete served.backupFindings;
-  const { periods } = await code.restorableTimes(objects, newest.record, kept.findings);
+  const { periods } = await backupModule.restorableTimes(objects, newest.record, kept.findings);
   served.backupFindings = kept;
   return { periods, isDamaged: newest.damaged.length > 0 };
 }

@@ -45,7 +45,7 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
     keyCounts?.survey(ids, context.signal),
   ]);
   const known = new Set(node.partitionIds());
-  const ownBytes = new Map(status.partitions.map((each) => [each.partitionId, each.stateBytes]));
+  const localStateBytes = new Map(status.partitions.map((each) => [each.partitionId, each.stateBytes]));
   return jsonAnswer(200, {
     version,
     keyRouting,
@@ -53,6 +53,7 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
       const id = info.partitionId;
       const partitionMembers = known.has(id) ? members.get(id) : undefined;
       const json = partitionJson(info, served);
+      // Only a key-value server has `keyCounts`. On other nodes, a range belongs to a service.
       const isOfService = keyCounts === undefined && json.range !== undefined;
       return {
         ...json,
@@ -60,7 +61,7 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
         voters: partitionMembers?.voters,
         learners: partitionMembers?.learners,
         keys: sizes?.get(id)?.keyCount,
-        bytes: isOfService ? ownBytes.get(id) : sizes?.get(id)?.stateBytes,
+        bytes: isOfService ? localStateBytes.get(id) : sizes?.get(id)?.stateBytes,
       };
     }),
     changes: changes.map(({ kind, sourceId: source, targetId: target, phase }) => ({

@@ -39,6 +39,7 @@ export interface ServedService {
 export interface ServedServices extends Served {
   /** The services that have anything public. */
   readonly services: ReadonlyMap<string, ServedService>;
+  /** The shared timer that detects queries slow enough to need keep-alives. */
   readonly firstBeats: FirstBeats;
   /** Their OpenAPI document, once it has been asked for. */
   openApi?: string;
@@ -116,15 +117,15 @@ export function authorizeCall(
     const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
     throw invalidArgument('input', problem);
   }
-  const admit = ({ value: input }: Parsed): AuthorizedCall | Promise<AuthorizedCall> => {
+  const authorizeParsed = ({ value: input }: Parsed): AuthorizedCall | Promise<AuthorizedCall> => {
     const key = validKey(method.operation, input);
     const { id } = caller;
     const callerMethod = id === undefined ? method : { ...method, caller: id };
-    const admitted = { service, caller, method: callerMethod, given, input, key };
-    return checkAuthorized(admitted)?.then(() => admitted) ?? admitted;
+    const authorized = { service, caller, method: callerMethod, given, input, key };
+    return checkAuthorized(authorized)?.then(() => authorized) ?? authorized;
   };
   const parsing = parsedInput(method.operation, given);
-  return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
+  return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(authorizeParsed) : authorizeParsed(parsing);
 }
 
 /** This symbol is on the commands of the workflows' workers, and on the calls of the SQL driver. */
@@ -151,8 +152,8 @@ function tokenKeyOf({ method, input, key }: AuthorizedCall): string | undefined 
 }
 
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */
-export function checkAuthorized(admitted: AuthorizedCall): Promise<void> | undefined {
-  const { service, caller, method, input } = admitted;
+export function checkAuthorized(authorized: AuthorizedCall): Promise<void> | undefined {
+  const { service, caller, method, input } = authorized;
   const kind = method.kind === 'commands' ? 'command' : 'query';
   // A stream re-authenticates, and its token may map to another caller id by then. A personal
   // query, whose answer depends on the caller, must not continue in that case.
@@ -161,7 +162,7 @@ export function checkAuthorized(admitted: AuthorizedCall): Promise<void> | undef
     const details = { reason: 'not-authorized' };
     throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
   }
-  const key = tokenKeyOf(admitted);
+  const key = tokenKeyOf(authorized);
   return checkAllowed(service, caller, { kind, name: method.name, input, key });
 }
 

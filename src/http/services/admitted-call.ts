@@ -21,14 +21,16 @@ export function decodeInput(text: string): unknown {
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
 export function runCommand(
-  admitted: AuthorizedCall,
+  authorized: AuthorizedCall,
   idempotency: WriteOptions,
   waitForMessages: boolean | undefined,
 ): Promise<RoutedCommit> {
-  const { caller, given, input, key } = admitted;
+  const { caller, given, input, key } = authorized;
+  // If the input's schema generates a new key (a "draw"), the call is authorized again for that
+  // key.
   const method: AuthorizedCall['method'] = {
-    ...admitted.method,
-    checkDraw: (draw) => checkAuthorized({ ...admitted, input: draw.input, key: draw.key }),
+    ...authorized.method,
+    checkDraw: (draw) => checkAuthorized({ ...authorized, input: draw.input, key: draw.key }),
   };
   const options = {
     timeoutMs: writeTimeoutMs,
@@ -51,14 +53,14 @@ export function countOutcome(
 }
 
 /**
- * @param isRepeated whether the client retries the call after this error; only the retry is then
+ * @param willBeRetried whether the client retries the call after this error; only the retry is then
  * counted
  * @throws REQUEST_REFUSED, and as `askQuery`
  */
 export async function runQuery(
   { method, given, input }: AuthorizedCall,
   options: WorkOptions,
-  isRepeated?: (error: unknown) => boolean,
+  willBeRetried?: (error: unknown) => boolean,
 ): Promise<unknown> {
   const { counter, operation } = method;
   const startMs = counter.begin();
@@ -67,7 +69,7 @@ export async function runQuery(
     counter.end(startMs);
     return answer;
   } catch (error) {
-    if (isRepeated?.(error) !== true) counter.noteFailure(error, startMs);
+    if (willBeRetried?.(error) !== true) counter.noteFailure(error, startMs);
     if (isKommanderError(error) || operation.options?.combine === undefined) throw error;
     throw queryFailed(`combine has thrown: ${reasonOf(error)}`);
   }

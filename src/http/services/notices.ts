@@ -1,6 +1,6 @@
 // Encodes notices: the server-sent events of live queries and subscriptions. The answer of a live
-// query is encoded once for all its viewers, and one that is far too large is refused before
-// anything has been made of it.
+// query is encoded once for all its viewers, and one that is far too large is refused before it is
+// serialized.
 
 import { hash } from 'node:crypto';
 import { isJson } from '../../base/json-flaws.ts';
@@ -44,11 +44,11 @@ export class Encodings {
    * function throws REQUEST_REFUSED.
    */
   noticesOf({ id, after }: StreamSource): (answer: SharedAnswer) => EventChunks {
-    let known = after;
+    let clientDigest = after;
     return (answer) => {
       const { json, digest } = this.#packed.get(answer) ?? this.#pack(answer);
-      const isKnown = digest !== '' && digest === known;
-      known = undefined;
+      const isKnown = digest !== '' && digest === clientDigest;
+      clientDigest = undefined;
       if (isKnown) return [noticeText({ id, cursor: digest })];
       // A client of release 0.4.0 gives no `after`, and gets no cursor, because it would keep the
       // cursor after the answer has changed.
@@ -59,15 +59,15 @@ export class Encodings {
 
   /** @throws REQUEST_REFUSED */
   plainEventOf(answer: SharedAnswer): EventChunks {
-    const json = this.#plain.get(answer) ?? shared(answerText(valueIn(answer), plainJson));
+    const json = this.#plain.get(answer) ?? asSharedBytesIfLong(answerText(valueIn(answer), plainJson));
     this.#plain.set(answer, json);
     return ['data: ', json, '\n\n'];
   }
 
   #pack(answer: SharedAnswer): Encoded {
-    const text = checked(answerText(valueIn(answer), packValue));
+    const text = withinSizeLimit(answerText(valueIn(answer), packValue));
     const digest = text.length < digestedCharsMin ? '' : hash('sha256', text, 'base64url');
-    const encoded = { json: shared(escapeControlCharacters(JSON.stringify(text))), digest };
+    const encoded = { json: asSharedBytesIfLong(escapeControlCharacters(JSON.stringify(text))), digest };
     this.#packed.set(answer, encoded);
     return encoded;
   }
@@ -75,7 +75,7 @@ export class Encodings {
 
 /** @throws REQUEST_REFUSED */
 export function noticeText(notice: Notice): string {
-  return `data: ${checked(escapeControlCharacters(JSON.stringify(notice)))}\n\n`;
+  return `data: ${withinSizeLimit(escapeControlCharacters(JSON.stringify(notice)))}\n\n`;
 }
 
 /** Refuses what would certainly be too long as text, and allocates nothing for it. */
@@ -112,11 +112,11 @@ function charsLeftAfter(value: unknown, budget: number, ancestors: Set<object>):
   return rest;
 }
 
-function shared(json: string): Encoded['json'] {
-  return checked(json).length < sharedCharsMin ? json : Buffer.from(json);
+function asSharedBytesIfLong(json: string): Encoded['json'] {
+  return withinSizeLimit(json).length < sharedCharsMin ? json : Buffer.from(json);
 }
 
-function checked(json: string): string {
+function withinSizeLimit(json: string): string {
   if (json.length <= noticeCharsMax) return json;
   throw tooLarge();
 }

@@ -1,6 +1,6 @@
-// `GET /v1/openapi.json`: the plain routes of the public commands and queries, as OpenAPI 3.1. The
-// schemas describe themselves (https://standardschema.dev/json-schema); a schema that cannot do so
-// is shown as allowing any value, and the document says why.
+// `GET /v1/openapi.json`: the plain JSON routes of the public commands and queries, as OpenAPI 3.1.
+// The schemas describe themselves (https://standardschema.dev/json-schema); a schema that cannot do
+// so is shown as allowing any value, and the document says why.
 
 import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
@@ -102,17 +102,17 @@ function operationOf(schemas: Json, id: string, { kind, name, operation }: Metho
       ...errorSchema.properties,
       code: { const: 'COMMAND_REFUSED' },
       details: { type: 'object', required: ['refusal'], properties: { refusal: { const: code } } },
-      cause: add(schemas, `${id}.refusal.${identifierOf(code)}`, described(details, 'output')),
+      cause: addComponent(schemas, `${id}.refusal.${identifierOf(code)}`, jsonSchemaOf(details, 'output')),
     },
   }));
-  const resultSchema = add(schemas, `${id}.result`, described(result, 'output'));
+  const resultSchema = addComponent(schemas, `${id}.result`, jsonSchemaOf(result, 'output'));
   return {
     operationId: id,
     summary: `The ${isCommand ? 'command' : 'query'} ${name}`,
     parameters: isCommand ? commandParameters : queryParameters,
     requestBody: input && {
       required: true,
-      ...json(add(schemas, `${id}.input`, described(input, 'input'))),
+      ...json(addComponent(schemas, `${id}.input`, jsonSchemaOf(input, 'input'))),
     },
     responses: {
       200: { description: 'The result.', ...json(resultSchema) },
@@ -132,7 +132,7 @@ function json(schema: Json): Json {
   return { content: { 'application/json': { schema } } };
 }
 
-function described(schema: Described | undefined, side: 'input' | 'output'): Json {
+function jsonSchemaOf(schema: Described | undefined, side: 'input' | 'output'): Json {
   const { vendor = 'kommander', jsonSchema } = schema?.['~standard'] ?? {};
   if (vendor === 'kommander') return {};
   if (jsonSchema === undefined) {
@@ -164,13 +164,13 @@ function describeText(part: {
  * were relative to the schema's own root.
  * @returns a reference to it
  */
-function add(schemas: Json, id: string, schema: Json): Json {
-  const moved = (reference: string): string => {
+function addComponent(schemas: Json, id: string, schema: Json): Json {
+  const rebasedReference = (reference: string): string => {
     const [, name, rest = ''] = /^#(?:\/\$defs\/([^/]+))?(.*)$/.exec(reference) ?? [];
     return `${components}${id}${name === undefined ? '' : `.${identifierOf(name)}`}${rest}`;
   };
   const text = JSON.stringify(schema, (name, value: unknown) =>
-    name === '$ref' && typeof value === 'string' && value.startsWith('#') ? moved(value) : value,
+    name === '$ref' && typeof value === 'string' && value.startsWith('#') ? rebasedReference(value) : value,
   );
   const { $schema: _, $defs = {}, ...root } = JSON.parse(text) as Json;
   schemas[id] = root;

@@ -11,7 +11,7 @@ import { isQueryError } from '../../services/service/query-errors.ts';
 import type { AuthorizedCall, ServedServices } from './access.ts';
 
 export const slowQueryLimits = {
-  /** One beat: the time between two signs of life, and before the first. */
+  /** One beat: the time between two keep-alives, and before the first. */
   beatMs: 250,
   /**
    * The time limit of a query in a batch. A batch cannot tell which callers have given up, so a
@@ -34,8 +34,8 @@ async function settlesSoon({ clock }: ServedServices, promise: Promise<unknown>)
 }
 
 /**
- * Whether a query that has no answer yet is running, and not just waiting for a quorum. That is so
- * if a later read succeeds. Otherwise, the client does well to ask another node.
+ * Whether a query that has no answer yet is running, and not just waiting for a quorum. It counts
+ * as running if a later read succeeds. Otherwise, the client should ask another node.
  */
 export async function isRunning(
   { method, key }: AuthorizedCall,

@@ -45,8 +45,8 @@ export class StreamBudget {
   /** @throws QUEUE_FULL */
   take(resource: StreamResource, holder: string, amount: number): void {
     const max = portLimits[resource];
-    const isModest = (this.#used.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
-    const allowed = isModest ? max : (max * 3) / 4;
+    const isSmallConsumer = (this.#used.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
+    const allowed = isSmallConsumer ? max : (max * 3) / 4;
     if ((this.#used.get(resource) ?? 0) + amount > allowed) {
       const message = `this node has no room beyond ${allowed} ${resource}; end some, or use another node`;
       throw new KommanderError(message, { code: 'QUEUE_FULL' });

@@ -41,7 +41,7 @@ export interface Feeder {
   isRefused?: true;
 }
 
-/** Who sends a notice. */
+/** The source of a notice, with the authorization check that the notice must pass. */
 export interface Sender {
   readonly feeder: Feeder;
   /** Fails if the caller may no longer read this sender's notices. */
@@ -110,7 +110,7 @@ export class Stream {
     if (this.#port.closing.aborted || this.#context.signal.aborted) this.#onClosing();
     // `x-accel-buffering` keeps nginx from collecting the events.
     const headers = { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' };
-    return { status: 200, headers, stream: this.#pieces() };
+    return { status: 200, headers, stream: this.#chunks() };
   }
 
   /** Replaces the feeder of this id. @throws QUEUE_FULL, and what has ended the stream */
@@ -168,7 +168,7 @@ export class Stream {
     const queue = (): undefined => {
       if (this.has(feeder)) this.#push({ parts: make(), sender });
     };
-    if (!this.has(feeder) || (this.#hasRoom() && this.#waiting.size === 0)) return queue();
+    if (!this.has(feeder) || (this.#hasCapacity() && this.#waiting.size === 0)) return queue();
     return new Promise((resolve, reject) => {
       this.#waiting.set(feeder, () => {
         this.#waiting.delete(feeder);
@@ -219,7 +219,7 @@ export class Stream {
     }
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     return this.#isReaderReady && this.#queuedBytes < queuedBytesMax;
   }
 
@@ -241,14 +241,14 @@ export class Stream {
   async #gather(): Promise<void> {
     this.#isReaderReady = true;
     for (const queue of this.#waiting.values()) {
-      if (!this.#hasRoom()) return;
+      if (!this.#hasCapacity()) return;
       queue();
     }
     if (this.#queue.length === 0 && this.#endReason === undefined)
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
-    // Waits a turn, so that one piece takes all that a batch of commands has changed.
+    // Waits one turn of the event loop, so that one chunk has all notices of a batch of commands.
     await nextTurn(this.#port.clock);
   }
 
@@ -267,12 +267,12 @@ export class Stream {
     return taken.filter(({ sender }) => !sender?.feeder.isRefused);
   }
 
-  async *#pieces(): AsyncGenerator<Uint8Array> {
+  async *#chunks(): AsyncGenerator<Uint8Array> {
     try {
       while (this.#endReason === undefined) {
         await this.#gather();
         if (this.#endReason === undefined)
-          yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
+          yield* chunksOf(await this.#allowedOf(this.#takeQueue()));
       }
     } catch (error) {
       this.end(error);
@@ -284,7 +284,7 @@ export class Stream {
 }
 
 /** Joins the texts between shared bytes. */
-function* piecesOf(queued: readonly Queued[]): Generator<Uint8Array> {
+function* chunksOf(queued: readonly Queued[]): Generator<Uint8Array> {
   let text = '';
   for (const part of queued.flatMap(({ parts }) => parts)) {
     if (typeof part === 'string') {

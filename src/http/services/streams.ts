@@ -1,6 +1,7 @@
 // The routes of live queries and subscriptions: the stream of `kommander/client`, and one live
 // query with plain JSON. Each live query or subscription (a source) is validated and authorized
-// like a call.
+// like a call. A `Stream` is one response of server-sent events, and a `Feeder` is a source's
+// handle in it.
 
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
@@ -135,7 +136,7 @@ export async function openOrChange(
   return answer;
 }
 
-interface Adding {
+interface StreamContext {
   readonly state: ServedStreams;
   readonly stream: Stream;
   readonly caller: Caller;
@@ -145,8 +146,8 @@ interface Adding {
  * Never rejects. All sources are added to the stream at once, so that a later request can remove
  * any of them.
  */
-async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise<void> {
-  const { state, stream } = adding;
+async function addAll(streamContext: StreamContext, sources: readonly StreamSource[]): Promise<void> {
+  const { state, stream } = streamContext;
   const added = sources.flatMap((source) => {
     const { id, service, name, input, key, after } = source;
     try {
@@ -167,8 +168,8 @@ async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise
     // of them, and the client would treat the node as silent and burden the next one too.
     if (stream.has(feeder)) await state.pace();
     if (!stream.has(feeder)) return;
-    const admit = source.kind === 'live' ? authorizeLive : authorizeSubscription;
-    await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
+    const authorizeSource = source.kind === 'live' ? authorizeLive : authorizeSubscription;
+    await authorizeSource(streamContext, source, feeder).then((run) => void run().catch(fail), fail);
   });
 }
 
@@ -198,15 +199,15 @@ function serviceOf(state: ServedStreams, source: StreamSource): ServedService {
 type StreamRunner = () => Promise<void>;
 
 async function authorizeLive(
-  adding: Adding,
+  streamContext: StreamContext,
   source: StreamSource,
   feeder: Feeder,
 ): Promise<StreamRunner> {
-  const { state, stream, caller } = adding;
+  const { state, stream, caller } = streamContext;
   const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
-  const admitted = await authorizeQuery(service, caller, { name, given: decodeInput(input) });
-  return () => runLive({ stream, feeder, admitted }, state.encodings.noticesOf(source));
+  const authorized = await authorizeQuery(service, caller, { name, given: decodeInput(input) });
+  return () => runLive({ stream, feeder, admitted: authorized }, state.encodings.noticesOf(source));
 }
 
 /** @throws INVALID_ARGUMENT, and as `authorizeCall` */
@@ -217,12 +218,12 @@ async function authorizeQuery(...[service, caller, call]: Parameters<typeof auth
 }
 
 async function runLive(
-  { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
+  { stream, feeder, admitted: authorized }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
   partsOf: (answer: SharedAnswer) => EventChunks,
 ): Promise<void> {
-  const { method, given, input } = admitted;
+  const { method, given, input } = authorized;
   const limits = { timeoutMs, signal: feeder.ending.signal };
-  const sender: Sender = { feeder, check: (caller) => checkAuthorized({ ...admitted, caller }) };
+  const sender: Sender = { feeder, check: (caller) => checkAuthorized({ ...authorized, caller }) };
   const asked = { given, checked: { value: input }, checkAnswer: checkAnswerSize };
   try {
     for await (const answer of sharedAnswersOf(method, asked, limits))
@@ -238,11 +239,11 @@ function combineError(error: unknown): KommanderError {
 }
 
 async function authorizeSubscription(
-  adding: Adding,
+  streamContext: StreamContext,
   source: StreamSource,
   feeder: Feeder,
 ): Promise<StreamRunner> {
-  const { state, stream, caller } = adding;
+  const { state, stream, caller } = streamContext;
   const { id, name, key, after } = source;
   const service = serviceOf(state, source);
   const { publicEvents = [] } = service.definition;
@@ -264,6 +265,7 @@ async function authorizeSubscription(
     name === undefined
       ? (source.from ?? 'first')
       : { query: name, input: given, caller: caller.id };
+  // Once the subscription has begun, each keep-alive sends its cursor if that has advanced.
   let sentCursor: string | undefined;
   const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {
@@ -315,7 +317,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
-  const admitted = await authorizeJsonInput(parseJsonInput(Buffer.from(input), 'input'), (given) =>
+  const authorized = await authorizeJsonInput(parseJsonInput(Buffer.from(input), 'input'), (given) =>
     authorizeQuery(service, caller, { name, given }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
@@ -326,7 +328,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const run = async (): Promise<void> => {
     const feeder = stream.add(0, 0);
     feeder.onRefused = fail;
-    await runLive({ stream, feeder, admitted }, (each) => state.encodings.plainEventOf(each));
+    await runLive({ stream, feeder, admitted: authorized }, (each) => state.encodings.plainEventOf(each));
   };
   run().catch(fail);
   return answer;

@@ -25,7 +25,7 @@ import { lineBytesMax, parseClientMessage } from './messages.ts';
 const pieceBytesMax = 65_536;
 /** While more bytes than this wait to be sent to a client, nothing is read from that client. */
 export const unsentBytesMax = 1_048_576;
-/** After so many pings without a word from the client, its connection counts as lost. */
+/** After so many pings without any message from the client, its connection counts as lost. */
 export const unansweredPingsMax = 6;
 /** The code of RFC 6455 §7.4.1 for a message that breaks the rules. */
 const violationCode = 1_008;
@@ -170,13 +170,13 @@ export class SocketConnection {
       return;
     }
     this.#lastId = id;
-    const hasRoom = this.#openRequests.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
+    const isWithinLimits = this.#openRequests.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
     // If the request has a token, and a proxy has added another to the upgrade, the request must go
     // over HTTP. Only there can the proxy decide which of the two counts.
     const hasTwoTokens = 'authorization' in requestHeaders && 'authorization' in options.headers;
     if (
       this.#isClosing ||
-      !hasRoom ||
+      !isWithinLimits ||
       hasTwoTokens ||
       !options.mayCarry(line, this.#startedCount)
     ) {
@@ -227,7 +227,7 @@ export class SocketConnection {
       for await (const piece of pieces) {
         for (let at = 0; at < piece.length && !signal.aborted; ) {
           if (request.credit === 0 || this.#socket.writableNeedDrain) {
-            await stalled(request);
+            await untilWritable(request);
             continue;
           }
           const part = piece.subarray(at, at + Math.min(request.credit, pieceBytesMax));
@@ -293,7 +293,7 @@ export class SocketConnection {
   }
 }
 
-function stalled(request: OpenRequest): Promise<void> {
+function untilWritable(request: OpenRequest): Promise<void> {
   return new Promise((wake) => {
     request.stall = { sinceMs: request.stall?.sinceMs ?? systemClock.monotonicMs(), wake };
   });

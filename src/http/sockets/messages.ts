@@ -25,11 +25,13 @@ export function parseClientMessage(data: Uint8Array): readonly [ClientLine, body
 
 function isClientLine(line: unknown): line is ClientLine {
   if (!Array.isArray(line) || !isCount(line[1])) return false;
-  const [kind, , first, target, headers] = line as unknown[];
+  // The forms: `['cancel', id]`, `['credit', id, bytes]`,
+  // `['request', id, method, target, headers]`.
+  const [kind, , bytesOrMethod, target, headers] = line as unknown[];
   if (kind === 'cancel') return line.length === 2;
-  if (kind === 'credit') return line.length === 3 && isCount(first);
+  if (kind === 'credit') return line.length === 3 && isCount(bytesOrMethod);
   if (kind !== 'request' || line.length !== 5 || typeof target !== 'string') return false;
-  return typeof first === 'string' && aMethod.test(first) && areHeaders(headers);
+  return typeof bytesOrMethod === 'string' && aMethod.test(bytesOrMethod) && areHeaders(headers);
 }
 
 function isCount(value: unknown): boolean {

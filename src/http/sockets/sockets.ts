@@ -40,7 +40,10 @@ const inheritedHeaders = [
 export interface SocketsOptions {
   readonly limits: HttpLimits;
   readonly connections: HttpConnections;
-  /** The routes of clients. A proxy may keep the others, those of operators, from its callers. */
+  /**
+   * The path prefixes of the client routes. A socket carries no administration routes, which a
+   * proxy may be blocking.
+   */
   readonly pathHeads: ReadonlySet<string>;
   readonly hasTokens: boolean;
   /** The user's choice. Absent: `streams` wherever something else may check the callers. */
@@ -63,7 +66,10 @@ export class Sockets {
     this.#options = options;
   }
 
-  /** Tells the sender of a request over HTTP which socket it can have. */
+  /**
+   * Advertises the available socket mode in an HTTP answer. A stream's answer also gets a pass, the
+   * one-time nonce with which the client can move that stream to a socket.
+   */
   offer(request: IncomingMessage, response: ServerResponse, isBehindMiddleware: boolean): void {
     response.setHeader(offerHeader, this.#carriedFor(request, isBehindMiddleware));
     if (isStreamRequest(request)) this.#passes.issue(request, response);
@@ -126,7 +132,7 @@ export class Sockets {
     isBehindMiddleware: boolean,
   ): Pick<SocketConnectionOptions, 'carried' | 'mayCarry'> {
     const { url = '', headers } = request;
-    const { pathHeads, carried: chosen } = this.#options;
+    const { pathHeads, carried: configuredMode } = this.#options;
     if (isStreamRequest(request))
       return {
         carried: 'streams',
@@ -136,8 +142,8 @@ export class Sockets {
       throw invalidArgument('path', `a WebSocket is opened at ${socketPath}, without a query`);
     // Our client sends no token with its upgrade. If there is one, a proxy or middleware has added
     // it, and may be checking the callers, so the socket carries no calls.
-    const isVouchedFor = chosen === undefined && headers.authorization !== undefined;
-    if (isVouchedFor || this.#carriedFor(request, isBehindMiddleware) === 'streams')
+    const hasProxyToken = configuredMode === undefined && headers.authorization !== undefined;
+    if (hasProxyToken || this.#carriedFor(request, isBehindMiddleware) === 'streams')
       return { carried: 'streams', mayCarry: () => false };
     return { carried: 'calls', mayCarry: ([, , , target]) => pathHeads.has(pathHeadOf(target)) };
   }

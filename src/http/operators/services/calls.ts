@@ -40,22 +40,22 @@ const fields = {
 };
 
 export async function callOperation(served: Served, context: HttpContext): Promise<HttpAnswer> {
-  const asked = await optionsOf(context, fields, callBytesMax);
-  const { service, name = '', input = '', signal } = asked;
+  const request = await optionsOf(context, fields, callBytesMax);
+  const { service, name = '', input = '', signal } = request;
   const { machine, versions } = serviceFor(served, service);
   const { commands, queries } = versions.newest;
   if (!commands.has(name) && !queries.has(name)) {
-    const [some, others] = [commands, queries].map((all) => [...all.keys()].join(', ') || 'none');
+    const [commandNames, queryNames] = [commands, queries].map((all) => [...all.keys()].join(', ') || 'none');
     const problem = name === '' ? 'name a command or query' : `there is no ${shownJson(name, 64)}`;
     throw invalidArgument(
       'name',
-      `${problem}; the commands of "${service}" are ${some}, and its queries ${others}`,
+      `${problem}; the commands of "${service}" are ${commandNames}, and its queries ${queryNames}`,
     );
   }
   const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
   const given = parseJsonInput(utf8Bytes(input));
   if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
-  const json = await call(given, idempotentWriteOptions(asked, served)).then(
+  const json = await call(given, idempotentWriteOptions(request, served)).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {
       if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;

@@ -1,5 +1,6 @@
 // `POST /v1/sql/export` streams the rows of one table of a service, or of all, as JSON lines. Each
-// partition is read in one state. The last line says that the export is complete, or why it is not.
+// partition is read from one consistent snapshot. The last line says that the export is complete,
+// or why it is not.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { clientError, errorBody } from '../../../base/http-errors.ts';
@@ -24,20 +25,20 @@ export interface ExportHead {
 export interface ExportSection {
   readonly table: string;
   readonly columns: readonly string[];
-  /** Whether SQLite keeps the table, for a virtual table or for sequences. */
+  /** Whether SQLite itself maintains the table, for a virtual table or for sequences. */
   readonly isInternal: boolean;
 }
 
 /** @throws REQUEST_REFUSED there is no such table; and as a read */
 export async function exportRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const fields = { service: someText, table: someText, partition: someNumber };
-  const asked = await optionsOf(context, fields);
+  const request = await optionsOf(context, fields);
   // Not the request's signal: after the caller disconnects, the stream must still be able to close
   // its database cursor.
-  const scopeUntilClose = { ...asked, signal: served.closing };
+  const scopeUntilClose = { ...request, signal: served.closing };
   return await withStatement(served, scopeUntilClose, async (statement) => {
     const { tools, version, partitions } = statement;
-    const shape = asked.table === undefined ? null : tools.shapeOf(version, asked.table);
+    const shape = request.table === undefined ? null : tools.shapeOf(version, request.table);
     const head: ExportHead = {
       definitions: tools.definitionsOf(version),
       partitions: partitions.map(({ partitionId }) => partitionId),
@@ -77,8 +78,8 @@ async function* linesOf(statement: Statement, head: ExportHead): AsyncGenerator<
 
 /** After a split or a merge, rows might be missing or be there twice. */
 function checkRange({ access, ranges }: Statement, at: number): void {
-  const wanted = JSON.stringify(ranges[at]);
-  if (access.keys.ranges().some((range) => JSON.stringify(range) === wanted)) return;
+  const exportedRange = JSON.stringify(ranges[at]);
+  if (access.keys.ranges().some((range) => JSON.stringify(range) === exportedRange)) return;
   const [partitionId, reason] = [ranges[at]?.partitionId ?? 0, 'it was split or merged meanwhile'];
   throw new KommanderError(`partition ${partitionId} was not exported, because ${reason}`, {
     code: 'PARTITION_BUSY',

@@ -1,4 +1,5 @@
-// Finds a service of the node for an operator, who may reach all of it, public or not.
+// Finds a service of the node for an administrator, who may use all its commands and queries,
+// public or not.
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
@@ -26,7 +27,7 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
   );
 }
 
-/** Runs one of the library's queries for operators. @throws UPGRADE_NEEDED, and as a read */
+/** Runs one of the built-in administration queries. @throws UPGRADE_NEEDED, and as a read */
 export async function runOperatorQuery<Value>(
   access: ServiceAccess,
   { route, name, input }: { readonly route: Route; readonly name: string; readonly input: unknown },
@@ -36,6 +37,7 @@ export async function runOperatorQuery<Value>(
   const { partitionId, answer } = await sendEncodedQuery(access, route, call, options).catch(
     rethrowWithReasonOnly,
   );
+  // The answer is `[version, value]`. A leader of an earlier release sends no value.
   if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };
   throw new KommanderError(
     `the leader of partition ${partitionId} runs an earlier release; upgrade all nodes first`,

@@ -1,5 +1,5 @@
-// `POST /v1/sql` reads the tables of a service. `POST /v1/sql/plan` finds the rows that a statement
-// would change, and `changes.ts` writes them.
+// Runs an administrator's SQL across the partitions of a service. `POST /v1/sql` reads its tables.
+// `POST /v1/sql/plan` finds the rows that a statement would change, and `changes.ts` writes them.
 
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -155,8 +155,8 @@ export async function withStatement(
 ): Promise<HttpAnswer> {
   const { clock, closing } = served;
   const access = serviceFor(served, request.service);
-  const load = storageOf(access.versions.newest.definition)?.tools;
-  if (load === undefined)
+  const loadTools = storageOf(access.versions.newest.definition)?.tools;
+  if (loadTools === undefined)
     throw invalidArgument(
       'service',
       `"${request.service}" keeps its state in memory, and has no tables; use kommander inspect`,
@@ -183,7 +183,7 @@ export async function withStatement(
       const ranges = rangesAmong(all, request.partition);
       try {
         const found = await partitionsOf(access, { ranges, signal });
-        const answer = await run({ ...found, ...time, access, ranges, tools: await load() });
+        const answer = await run({ ...found, ...time, access, ranges, tools: await loadTools() });
         if (JSON.stringify(access.keys.ranges()) === JSON.stringify(all)) return answer;
         throw partitionBusyError(ranges[0]?.partitionId ?? 0, 'it is being split or merged');
       } catch (error) {
@@ -195,11 +195,11 @@ export async function withStatement(
   }
 }
 
-function rangesAmong(all: readonly MachineRange[], wanted: number | undefined): MachineRange[] {
-  const ranges = all.filter(({ partitionId }) => partitionId === (wanted ?? partitionId));
+function rangesAmong(all: readonly MachineRange[], requestedId: number | undefined): MachineRange[] {
+  const ranges = all.filter(({ partitionId }) => partitionId === (requestedId ?? partitionId));
   if (ranges.length > 0) return ranges.sort((a, b) => a.partitionId - b.partitionId);
   const ids = listed(all.map(({ partitionId }) => partitionId));
-  throw invalidArgument('partition', `the service has no partition ${wanted}, but ${ids}`);
+  throw invalidArgument('partition', `the service has no partition ${requestedId}, but ${ids}`);
 }
 
 async function partitionsOf(
@@ -210,7 +210,8 @@ async function partitionsOf(
   const partitions: SqlPartition[] = [];
   let commonVersion = 0;
   for (const { partitionId, fromHash } of ranges) {
-    // All partitions must be in one version of the service. One that reports 0 is not queried.
+    // All partitions must be in one version of the service. Version 0 means that a partition has
+    // had no command, and so has no database to query.
     const route = access.keys.routeAt(fromHash);
     const { version } = await versionAt(access, route, { signal });
     commonVersion ||= version;

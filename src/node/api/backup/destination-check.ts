@@ -1,7 +1,9 @@
 // Checks that the destination of a continuous backup (its directory or bucket), as this node sees
 // it, has the record that the cluster has written last. Only then does the node trust the progress
 // that the shipper (the node that writes the backup) reports: each node may have a directory of its
-// own under the same path, and a volume may go away while nothing is written.
+// own under the same path, and a volume may go away while nothing is written. A record is a
+// numbered object in which the backup lists its recovery points. `watch` has the results of this
+// node's checks.
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
@@ -44,7 +46,7 @@ export function checkDestinationIfDue(
 
 /** Never rejects. */
 async function runCheck(api: Api, continuous: Continuous, expected: Mark | number): Promise<void> {
-  const { watch, settings, code } = continuous;
+  const { watch, settings, code: backupModule } = continuous;
   const startMs = nowMs(api);
   const { clock } = api.settings;
   const objects: Objects = {
@@ -54,7 +56,7 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
     mayRepeat: () => false,
   };
   try {
-    if (typeof expected !== 'number') await code.checkMark(objects, expected, watch.seen);
+    if (typeof expected !== 'number') await backupModule.checkMark(objects, expected, watch.seen);
     const mark =
       typeof expected === 'number'
         ? await adoptLegacyRecord(api, continuous, objects, expected)
@@ -63,7 +65,7 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
     if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
-    const isRefused = code.needsOperator(error);
+    const isRefused = backupModule.needsOperator(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
     // A store that is unavailable, or denies access, is assumed to keep its records, so the last
@@ -85,14 +87,14 @@ async function adoptLegacyRecord(
   objects: Objects,
   sequence: number,
 ): Promise<Mark> {
-  const { code } = continuous;
+  const { code: backupModule } = continuous;
   const { raft } = partitionOf(api.replicas, 0);
   const term = raft.currentTerm;
   const clusterId = clusterIdOf(api.cluster.genesis);
-  const mark = await code.fetchMark(objects, { clusterId, sequence });
+  const mark = await backupModule.fetchMark(objects, { clusterId, sequence });
   // In a later term there is another shipper, whose marks count.
   if (raft.currentTerm !== term) return mark;
-  const marks = code.withMark(continuous.remembered.summary.marks, mark);
+  const marks = backupModule.withMark(continuous.remembered.summary.marks, mark);
   noteSummary(api, continuous, { marks, needs: undefined }, term);
   return mark;
 }

@@ -46,10 +46,11 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
   retainAllLogs(api, continuous);
   for (const [partition, hold] of holds) {
     const { id } = partition;
+    // `logs` is the shipper's last report. It has an index for each partition in the backup's map.
     const index = shippedIndexes.get(id);
     // The backup has got past the merge or removal of this partition.
-    const isPassed = index === undefined && id < (logs?.nextPartitionId ?? 0);
-    if (isRetired(api.cluster.map, id) ? isPassed : !hasReplica(partition)) {
+    const isGoneFromBackup = index === undefined && id < (logs?.nextPartitionId ?? 0);
+    if (isRetired(api.cluster.map, id) ? isGoneFromBackup : !hasReplica(partition)) {
       hold.held?.release();
       holds.delete(partition);
       continue;
@@ -77,7 +78,7 @@ function moveHold(api: Api, partition: Partition, hold: BackupHold, index: LogIn
   try {
     hold.held = holdLogAfter(api, partition, afterIndex, continuousBackupOwner);
   } catch (error) {
-    // The application has taken all holds. The next review tries again.
+    // The application has used up the partition's limit of holds. The next review tries again.
     if (!isKommanderError(error, 'TOO_MANY_HOLDS')) throw error;
     hold.held = undefined;
   }

@@ -1,4 +1,5 @@
-// Keeps this node's copy of what the cluster remembers of its continuous backup: a summary, and the
+// Keeps this node's copy of the continuous backup's metadata, called its "memory" (`remembered` in
+// RAM, `written` on disk). It has a summary, which identifies the last record uploaded, and the
 // cuts (recovery points) that are not in the backup's store yet. Only the shipper (the node that
 // writes the backup) adds to this memory, and orders its changes by a stamp (term and counter). So
 // two copies are merged by keeping the later summary and the cuts of both. The memory is not kept
@@ -61,16 +62,16 @@ export function noteSummary(
 export function mergeMemory(
   api: Api,
   continuous: Continuous,
-  heard: { readonly summary: StampedSummary; readonly cuts: readonly KeptCut[] },
+  peerMemory: { readonly summary: StampedSummary; readonly cuts: readonly KeptCut[] },
 ): void {
   const local = continuous.remembered;
-  const isLater = compareStamps(heard.summary.stamp, local.summary.stamp) > 0;
-  if (!isLater && heard.cuts.length === 0) return;
+  const isLater = compareStamps(peerMemory.summary.stamp, local.summary.stamp) > 0;
+  if (!isLater && peerMemory.cuts.length === 0) return;
   // The sort is stable, so of two equal cuts this node's stays.
-  const cuts = [...local.cuts, ...heard.cuts]
+  const cuts = [...local.cuts, ...peerMemory.cuts]
     .sort((a, b) => compareStamps(a.stamp, b.stamp))
     .filter((cut, at, all) => at === 0 || compareStamps((all[at - 1] ?? cut).stamp, cut.stamp) < 0);
-  remember(api, continuous, { summary: isLater ? heard.summary : local.summary, cuts });
+  remember(api, continuous, { summary: isLater ? peerMemory.summary : local.summary, cuts });
 }
 
 function remember(api: Api, continuous: Continuous, next: Omit<Remembered, 'maps'>): void {
@@ -79,7 +80,8 @@ function remember(api: Api, continuous: Continuous, next: Omit<Remembered, 'maps
   assert(compareStamps(summary.stamp, remembered.summary.stamp) >= 0, 'a summary never goes back');
   const cuts = thinToLimits(unstoredCuts(next));
   continuous.remembered = withMaps({ summary, cuts }, remembered);
-  // On a full disk, only the summary is written: the cuts would use up the log's reserve.
+  // On a full disk, only the summary is written: the cuts would use up the log's reserved disk
+  // space.
   continuous.written = isDiskFull(api.replicas)
     ? { ...written, summary }
     : withMaps({ summary, cuts: cutsToWrite(written, continuous.remembered) }, written);

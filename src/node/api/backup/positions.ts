@@ -33,7 +33,7 @@ export interface LeaderPosition extends VoterSets {
 export type LeaderPositions = ReadonlyMap<PartitionId, LeaderPosition>;
 
 /** The report of a replica that knows a leader. Only the leader's own report has `lead`. */
-interface Position {
+interface ReplicaPosition {
   readonly partitionId: PartitionId;
   readonly replicaId: ReplicaId;
   readonly term: Term;
@@ -57,10 +57,10 @@ export function findLeads(
     control,
     limits: backupCallLimits({ ...work, signal: undefined }),
   });
-  const positionsByPartition = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
+  const positionsByPartition = new Map(ids.map((id): [PartitionId, ReplicaPosition[]] => [id, []]));
   const leads = new Map<PartitionId, LeaderPosition>();
   const { promise, resolve, reject } = Promise.withResolvers<LeaderPositions>();
-  const addPositions = (positions: readonly Position[]): void => {
+  const addPositions = (positions: readonly ReplicaPosition[]): void => {
     for (const position of positions) {
       const known = positionsByPartition.get(position.partitionId);
       if (known === undefined || leads.has(position.partitionId)) continue;
@@ -83,7 +83,7 @@ export function findLeads(
   return promise;
 }
 
-function isConfirmed(lead: LeaderPosition, positions: readonly Position[]): boolean {
+function isConfirmed(lead: LeaderPosition, positions: readonly ReplicaPosition[]): boolean {
   const votes = new Map(positions.map(({ replicaId, term }) => [replicaId, term === lead.term]));
   return voteResult(lead, votes) === 'won';
 }
@@ -91,13 +91,14 @@ function isConfirmed(lead: LeaderPosition, positions: readonly Position[]): bool
 /** During a readmission, a node has two replicas. */
 const replicaIds = list(whole, 2 * memberCountMax);
 
-export const positionsTopic: Topic<number, readonly Position[], Api> = {
+/** The peer RPC that reports a node's positions. Its request is `pauseMs`, as in `findLeads`. */
+export const positionsTopic: Topic<number, readonly ReplicaPosition[], Api> = {
   name: 'backup-positions',
   room: 'upkeep',
   isReadOnly: true,
   request: whole,
   response: list(
-    record<Position>({
+    record<ReplicaPosition>({
       partitionId: whole,
       replicaId: whole,
       term: whole,
@@ -119,18 +120,18 @@ export const positionsTopic: Topic<number, readonly Position[], Api> = {
     const { replicas } = api;
     if (pauseMs > 0) pauseAppending(replicas, pauseMs);
     else resumeAppending(replicas);
-    const positions: Position[] = [];
+    const positions: ReplicaPosition[] = [];
     for (const partition of replicas.partitions.values()) {
       const { id: replicaId, currentTerm: term, leader } = partition.raft;
       if (leader === undefined || partition.stopped !== undefined) continue;
-      const lead = leadOf(api, partition);
+      const lead = leaderPositionOf(api, partition);
       positions.push({ partitionId: partition.id, replicaId, term, lead });
     }
     return positions;
   },
 };
 
-function leadOf(api: Api, partition: Partition): LeaderPosition | undefined {
+function leaderPositionOf(api: Api, partition: Partition): LeaderPosition | undefined {
   const { raft } = partition;
   if (raft.role !== Role.leader || !hasCommittedInTerm(raft)) return undefined;
   const { commitIndex, lastIndex } = raft.log;

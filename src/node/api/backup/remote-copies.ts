@@ -1,6 +1,7 @@
 // Fetches partition copies from peers, when the node that takes a backup has no usable replica. A
 // peer, usually the leader, pins ("holds") a copy for that node and sends it in chunks ("pieces").
-// Every call is safe to retry. A hold is a lease: it expires unless it is renewed.
+// Every call is safe to retry. A hold is a lease: it expires unless it is renewed. Each `Topic`
+// below is one peer RPC, whose `answer` runs on that peer.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -40,8 +41,8 @@ import {
  * In election timeouts: how long a hold lasts, and how often the node that makes the backup renews
  * it.
  */
-const holdElections = 120;
-const renewalElections = 30;
+const leaseElectionTimeouts = 120;
+const renewalElectionTimeouts = 30;
 
 /** A node whose replica has applied everything that was acknowledged before the backup. */
 export interface CaughtUp extends ReadResult {
@@ -75,7 +76,7 @@ export async function holdRemoteCopy(
   const free = keepRenewing(api, peer, name);
   async function* pieces(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {
-      const piece = await ask(work, peer, { topic: pieceTopic, request: { ...name, start } });
+      const piece = await callWithRetries(work, peer, { topic: pieceTopic, request: { ...name, start } });
       if (piece === undefined) return;
       start = piece.end;
       yield piece;
@@ -85,7 +86,7 @@ export async function holdRemoteCopy(
     const topic = wanted.holdsLog ? holdWithLogTopic : holdTopic;
     // A snapshot takes as long as its state needs.
     const facts = await poll(api.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
-      ask(work, peer, { topic, request: { ...wanted, ...name } }),
+      callWithRetries(work, peer, { topic, request: { ...wanted, ...name } }),
     );
     return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, free };
   } catch (error) {
@@ -100,7 +101,7 @@ export function versionOn(
   nodeId: NodeId,
   request: CopyPosition,
 ): Promise<number> {
-  return ask(work, nodeId, { topic: versionTopic, request });
+  return callWithRetries(work, nodeId, { topic: versionTopic, request });
 }
 
 /** @returns the function that ends the hold */
@@ -112,7 +113,7 @@ function keepRenewing(api: Api, peer: NodeId, request: HoldName): () => void {
       api.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
     });
   };
-  const pauseMs = renewalElections * electionMs;
+  const pauseMs = renewalElectionTimeouts * electionMs;
   const renew = (): void => {
     if (api.node.state !== 'running') return;
     notifyPeer(renewTopic);
@@ -128,7 +129,7 @@ function keepRenewing(api: Api, peer: NodeId, request: HoldName): () => void {
 const whenUnanswered = retryOn('PEER_UNAVAILABLE');
 const diskErrors: ReadonlySet<string> = new Set(['DISK_FULL', 'SNAPSHOT_CORRUPT', 'WAL_CORRUPT']);
 
-function ask<Request, Response>(
+function callWithRetries<Request, Response>(
   work: BackupWork,
   peer: NodeId,
   call: Omit<PeerCall<Request, Response>, 'limits'>,
@@ -162,6 +163,7 @@ const catchUpTopic: Topic<VersionedRange, CaughtUp, Api> = {
   answer: (api, range) => catchUpAsLeader({ api, signal: undefined }, range),
 };
 
+/** As `catchUpTopic`, for a backup with a cut: it does not wake a sleeping partition. */
 const locateTopic: typeof catchUpTopic = {
   ...catchUpTopic,
   name: 'backup-locate',
@@ -219,7 +221,7 @@ const pieceTopic: Topic<HoldName & { readonly start: number }, CopyPiece | undef
   response: optional(record<CopyPiece>({ end: whole, bytes: block })),
   async answer(api, request, from) {
     const { outcome } = renewedHold(api, from, request);
-    if (outcome?.status !== 'fulfilled') throw notHeld(api, request);
+    if (outcome?.status !== 'fulfilled') throw notHeldError(api, request);
     for await (const piece of outcome.value.pieces(request.start)) return piece;
     return undefined;
   },
@@ -270,9 +272,9 @@ async function beginHold(api: Api, peer: NodeId, request: HoldName & WantedCopy)
 function renewedHold(api: Api, peer: NodeId, name: HoldName): PeerHold {
   const { clock, electionMs } = api.settings;
   const hold = api.backups.peerHolds.get(`${name.partitionId} ${peer}`);
-  if (hold?.holdId !== name.holdId) throw notHeld(api, name);
+  if (hold?.holdId !== name.holdId) throw notHeldError(api, name);
   hold.expiry?.cancel();
-  hold.expiry = clock.setTimer(holdElections * electionMs, () => endHold(api, peer, name));
+  hold.expiry = clock.setTimer(leaseElectionTimeouts * electionMs, () => endHold(api, peer, name));
   return hold;
 }
 
@@ -287,7 +289,7 @@ function endHold({ backups: { peerHolds } }: Api, peer: NodeId, name: HoldName):
   if (hold.outcome?.status === 'fulfilled') hold.outcome.value.free();
 }
 
-function notHeld({ settings }: Api, { partitionId }: HoldName): Error {
+function notHeldError({ settings }: Api, { partitionId }: HoldName): Error {
   return notCopiedError(
     partitionId,
     `"${settings.nodeId}" has dropped its copy, after a restart or a long silence`,

@@ -40,6 +40,8 @@ export async function serviceVersions(
  */
 export function withBackupNeeds({ backups }: Api, versions: MachineVersions): MachineVersions {
   if (backups.continuous === undefined) return versions;
+  // `needs` has, for each service, the oldest version needed to restore the newest cut
+  // (`ofNewestCut`), and to restore any cut (`ofAnyCut`).
   const { marks, needs } = backups.continuous.remembered.summary;
   const { machine, nodes, neededVersion } = versions;
   const { ofNewestCut = 0, ofAnyCut = 0 } = needs?.find((each) => each.machine === machine) ?? {};

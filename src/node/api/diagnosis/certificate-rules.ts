@@ -1,5 +1,7 @@
-// The rules for certificates that will not work, or not for long, although the open connections
-// still do. `contact-rules.ts` has the rules for connections that have already failed.
+// The diagnosis rules for TLS certificates that will not work, or not for long, although the open
+// connections still do. `contact-rules.ts` has the rules for connections that have already failed.
+// A `CertificateEnd` is an expiry date: `end` in the node's own chain, and `othersEnd` among the
+// CAs that it needs for others. The port `nodes` is the peer port.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few, timeText } from '../../../base/wording.ts';
@@ -11,7 +13,7 @@ import type { CertificateReport, Facts } from './facts.ts';
 
 type Port = 'nodes' | 'http';
 
-const renewals: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
+const renewalAdvice: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
   own: undefined,
   intermediate:
     'Append a renewed intermediate to the certificate in place of this one, or replace both; the node reads them without a restart.',
@@ -21,10 +23,10 @@ const renewals: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
 
 const unreadStep =
   'Fix the files, or put the previous ones back. The node goes on with those that it has read before, but would not start with these.';
-const earlyStep = 'Compare the clocks, or use a certificate that is valid already.';
+const notYetValidStep = 'Compare the clocks, or use a certificate that is valid already.';
 const callerStep =
   'Put the CA or pin back until that node or client has a new certificate, and has connected with it.';
-const onPurpose = 'If all clients are ready for the change, this ends by itself after a day.';
+const ifIntendedAdvice = 'If all clients are ready for the change, this ends by itself after a day.';
 
 const nextSteps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
   nodes: {
@@ -34,16 +36,16 @@ const nextSteps: Readonly<Record<Port, Record<CertificateProblem['kind'], string
     usage:
       'Use a certificate whose extended key usage allows serverAuth and clientAuth, from a CA that may sign it: `openssl x509 -noout -text -in FILE`.',
     names: "Use a certificate with the node's id as a DNS name.",
-    early: earlyStep,
+    early: notYetValidStep,
     caller: callerStep,
   },
   http: {
     unread: unreadStep,
-    untrusted: `Append its intermediate certificates, or use one of the previous CA, or add the new CA to caFile (--tls-ca). ${onPurpose}`,
+    untrusted: `Append its intermediate certificates, or use one of the previous CA, or add the new CA to caFile (--tls-ca). ${ifIntendedAdvice}`,
     usage:
       'Use a certificate whose extended key usage allows serverAuth, from a CA that may sign it: `openssl x509 -noout -text -in FILE`.',
-    names: `Use a certificate with all the names by which clients reach the node. ${onPurpose}`,
-    early: earlyStep,
+    names: `Use a certificate with all the names by which clients reach the node. ${ifIntendedAdvice}`,
+    early: notYetValidStep,
     caller: callerStep,
   },
 };
@@ -61,21 +63,21 @@ function expiryFindings(report: NodeReport, known: CertificateReport | undefined
   const { nodes, http } = known ?? {};
   // A node of an earlier release, or with another kind of transport, reports only when its own
   // certificate expires.
-  const plainEnd = report.certificate && {
+  const basicExpiry = report.certificate && {
     ...report.certificate,
     role: 'own' as const,
     subject: '',
   };
-  const ends = [
-    { port: 'nodes', isOwn: true, end: nodes === undefined ? plainEnd : nodes.end },
+  const expiries = [
+    { port: 'nodes', isOwn: true, end: nodes === undefined ? basicExpiry : nodes.end },
     { port: 'http', isOwn: true, end: http?.end },
     { port: 'nodes', isOwn: false, end: nodes?.othersEnd },
     { port: 'http', isOwn: false, end: http?.othersEnd },
   ] as const;
-  return ends.flatMap(({ end, ...use }, at) => {
+  return expiries.flatMap(({ end, ...use }, at) => {
     // Both ports may have the same files, and one CA may sign for this node and for others.
     // Each certificate is reported once.
-    const isRepeated = ends.slice(0, at).some((earlier) => isSameExpiry(earlier.end, end));
+    const isRepeated = expiries.slice(0, at).some((earlier) => isSameExpiry(earlier.end, end));
     if (end === undefined || isRepeated) return [];
     const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
     return isNear ? expiryFinding(report, { ...use, end }) : [];
@@ -148,7 +150,7 @@ function expiryFinding(
   const expired = expiredFinding(nodeId, [
     `${role === 'own' ? '' : `${subject} in `}${file} is valid until ${timeText(endsAtMs)}, and the node's clock shows ${timeText(wallMs)}`,
   ]);
-  const finding = { ...expired, nextStep: renewals[role] ?? expired.nextStep };
+  const finding = { ...expired, nextStep: renewalAdvice[role] ?? expired.nextStep };
   if (endsAtMs >= wallMs) {
     const summary = `${what} expires in ${durationText(endsAtMs - wallMs)}`;
     return { ...finding, cause: 'certificate-expiring', severity: 'warning', summary };

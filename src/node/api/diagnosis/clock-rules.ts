@@ -1,4 +1,5 @@
-// The rules for wall clocks: one that differs from the others, and one that has jumped.
+// The diagnosis rules for wall clocks: one that differs from the others, and one that has jumped.
+// `own` is the report of the node that was asked, and `aheadMs` is relative to its clock.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few, listed, timeText } from '../../../base/wording.ts';
