@@ -62,7 +62,7 @@ const cases: Readonly<Record<string, Case>> = {
   'wal verify': { values: ['@/x'], rest: '@/x' },
   'wal convert': { rest: '@/x @/y --engine segment' },
   'wal repair': { rest: '@/x --url URL' },
-  'wal skip': { values: ['@/x', '1-2-1'], rest: '@/x', runBy: 'skipped-entries.test.ts' },
+  'wal skip': { values: ['@/x', '1-2-1'], rest: '@/x', runBy: 'processes/skipped-entries.test.ts' },
   'certs dev': { rest: '--nodes a --out @/certs' },
   transfer: { values: ['#', 'a'] },
   rebuild: { values: ['#', 'c', 'b'], runBy: 'cli/comparison.test.ts' },
