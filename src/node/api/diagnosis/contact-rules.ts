@@ -1,6 +1,7 @@
 // Diagnosis rules for nodes that cannot reach each other: why, and which side is at fault. The
-// reason of the last attempt to connect tells the causes apart. If the asked node fails with all
-// its peers in the same way, the fault is assumed to be its own.
+// reason of the last attempt to connect tells the causes apart. If the asked node (the one that
+// runs the diagnosis, `facts.own`) fails with all its peers in the same way, the fault is assumed
+// to be its own.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
@@ -51,6 +52,8 @@ export function contactFindings(facts: Facts): Finding[] {
   // A node with an expired certificate says so in its own report, which explains the failures in
   // both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
+  // A `blocked` node reports that its event loop has stalled, and a `busy` one runs a migration.
+  // Either explains its silence.
   const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
   const busy = [...(facts.busy ?? [])].filter(([peer]) => !hasContactWith(facts.own, peer));
   const complaints = facts.reports
@@ -67,10 +70,10 @@ export function contactFindings(facts: Facts): Finding[] {
     const { cause } = peerComplaints.reduce((one, other) =>
       rank(other) < rank(one) ? other : one,
     );
-    const isSilence = cause === 'node-down' || cause === 'node-unreachable';
-    if (isSilence && isReachedByAnyNode(facts, peer))
+    const isNoAnswer = cause === 'node-down' || cause === 'node-unreachable';
+    if (isNoAnswer && isReachedByAnyNode(facts, peer))
       brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
-    else if (!isSilence && isMutual(cause))
+    else if (!isNoAnswer && isMutual(cause))
       findings.push(refusalFinding(facts.own, { peer, cause }, peerComplaints));
     else findings.push(peerFinding(peer, cause, peerComplaints));
   }
@@ -166,7 +169,10 @@ function isReachedByAnyNode({ reports }: Facts, nodeId: NodeId): boolean {
   return reports.some((report) => hasContactWith(report, nodeId));
 }
 
-/** What is said of a node, for the causes that look the same from both sides. */
+/**
+ * The texts for the causes that look the same from both ends of a connection. `text` stands between
+ * the names of the nodes.
+ */
 const mutualCauses = {
   'wrong-secret': {
     text: 'does not have the same secret as',
@@ -206,13 +212,13 @@ function askedNodeAtFaultFinding(
 ): Finding | undefined {
   const { nodeId, connections } = own;
   const cause = complaints[0]?.cause;
-  const alike = complaints.filter((each) => each.from === nodeId && each.cause === cause);
-  if (cause === undefined || !isMutual(cause) || alike.length < Math.max(2, connections.length))
+  const sameComplaints = complaints.filter((each) => each.from === nodeId && each.cause === cause);
+  if (cause === undefined || !isMutual(cause) || sameComplaints.length < Math.max(2, connections.length))
     return undefined;
   const { text, nextStep } = mutualCauses[cause];
-  const doubt = cause === 'node-unreachable' ? ', unless their hosts are all down' : '';
-  const summary = `node ${nodeId} ${text} ${listed(alike.map(({ peer }) => peer))}${doubt}`;
-  return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
+  const caveat = cause === 'node-unreachable' ? ', unless their hosts are all down' : '';
+  const summary = `node ${nodeId} ${text} ${listed(sameComplaints.map(({ peer }) => peer))}${caveat}`;
+  return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(sameComplaints), nextStep };
 }
 
 function peerFinding(

@@ -20,7 +20,7 @@ import type { BackupFacts } from '../state/backup.ts';
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 
-/** The trouble of one replica's store. */
+/** A problem of one replica's database or state. `store-rules.ts` has the values of `kind`. */
 export interface StoreReport {
   readonly partitionId: PartitionId;
   readonly kind: string;
@@ -29,7 +29,7 @@ export interface StoreReport {
   readonly hasPeers: boolean;
   /** Whether the node has stopped trying to rebuild the replica. */
   readonly isGivenUp: boolean;
-  /** Why its last attempt has failed. */
+  /** Why the last rebuild has failed. */
   readonly failure: string | undefined;
 }
 
@@ -48,7 +48,7 @@ export interface IncidentReport extends SlowStatement {
   readonly machine: string;
   readonly name: string;
   readonly count: number;
-  /** The other fields are those of the last time. */
+  /** This field and the following ones describe the last occurrence. */
   readonly partitionId: PartitionId;
   readonly agoMs: number;
   readonly elapsedMs: number;
@@ -134,7 +134,7 @@ export function votersOf({ voters, votersOutgoing }: ReplicaReport): NodeId[] {
   return [...new Set([...voters, ...votersOutgoing])];
 }
 
-/** Whether a delay is longer than elections and bursts of load make it. */
+/** Whether a delay is too long to be explained by an election or a burst of load. */
 export function isLasting({ own }: Facts, delayMs: number): boolean {
   return delayMs >= thresholds.delayElections * own.electionMs;
 }

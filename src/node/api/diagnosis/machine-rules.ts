@@ -1,5 +1,6 @@
-// What findings say about named machines. The names come from the map of the asked node, so the
-// reports of peers need not carry them.
+// Diagnosis for named state machines (the option `machines`): reports those that are "unplaced"
+// (have no partitions yet), and adds machine names to other findings. The names come from the
+// partition map of the asked node, so the reports of peers need not carry them.
 
 import { listed } from '../../../base/wording.ts';
 import { machineField, type PartitionMap } from '../../../cluster/partition-map.ts';

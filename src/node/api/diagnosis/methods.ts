@@ -40,7 +40,7 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
   };
   return {
     async explain(options = {}) {
-      const partitionId = askedPartition(api, options);
+      const partitionId = requestedPartitionId(api, options);
       const facts = await collect(partitionId);
       const reportedBy = facts.reports.map((report) => report.nodeId).sort();
       if (partitionId === undefined)
@@ -90,7 +90,7 @@ export function ownReport(api: Api): ReturnType<DiagnosisMethods['report']> {
   return { ...facts.own, findings: findingsOf(facts) };
 }
 
-function askedPartition(api: Api, options: ExplainOptions): PartitionId | undefined {
+function requestedPartitionId(api: Api, options: ExplainOptions): PartitionId | undefined {
   if (typeof options !== 'object' || options === null) throw badArgument('options', options);
   const { partitionId, key, machine } = options;
   if (key === undefined && machine === undefined)
@@ -98,6 +98,7 @@ function askedPartition(api: Api, options: ExplainOptions): PartitionId | undefi
   if (partitionId !== undefined)
     throw invalidArgument('key', 'name a partition or a key, not both');
   const { map } = api.cluster;
+  // Each machine has a hash space: its own block of `hashEnd` key hashes in the partition map.
   const space = machine === undefined ? 0 : spaceOfName(api.settings, map, machine);
   if (space === undefined) throw badArgument('machine', `"${machine}" has no partitions`);
   if (key === undefined && partitionsOfSpace(map, space).length > 1)

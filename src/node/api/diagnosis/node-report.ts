@@ -1,4 +1,4 @@
-// Gathers the facts of this node, which the rules in `*-rules.ts` judge.
+// Gathers the facts of this node, which the diagnosis rules in `*-rules.ts` check.
 
 import { releaseVersion } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
@@ -81,6 +81,7 @@ function busyMs(api: Api): number {
 function connectionReport(api: Api, peer: NodeId): ConnectionReport {
   const { peers, settings } = api;
   const { silentTicks = 0, clock, endpoint, isConnected = false } = peers.table.get(peer) ?? {};
+  // Defined if the peer runs with another data directory than the one that the cluster knows.
   const other = otherDirectoryOf(peers, peer);
   return {
     peer,
@@ -98,10 +99,10 @@ function connectionReport(api: Api, peer: NodeId): ConnectionReport {
 
 function rangeChangeReports(api: Api): RangeChangeReport[] {
   return api.cluster.map.changes.map(({ version, kind, sourceId, targetId, phase }) => {
-    const known = api.history.changes.get(version);
-    const isKnown = known?.phase === phase;
-    const phaseMs = isKnown ? msSince(api, known.sinceMs) : 0;
-    const problem = isKnown ? api.control.partitionWork.driven.get(version) : undefined;
+    const observedPhase = api.history.changes.get(version);
+    const isSamePhase = observedPhase?.phase === phase;
+    const phaseMs = isSamePhase ? msSince(api, observedPhase.sinceMs) : 0;
+    const problem = isSamePhase ? api.control.partitionWork.driven.get(version) : undefined;
     return { kind, sourceId, targetId, phase, phaseMs, problem };
   });
 }

@@ -88,13 +88,13 @@ export function confirmedIndex(
 function replicasBehind(api: Api, partition: Partition): ReplicaReport['behind'] {
   const { progress, log } = partition.raft;
   const behind: ReplicaReport['behind'][number][] = [];
-  for (const [replicaId, known] of progress) {
+  for (const [replicaId, followerProgress] of progress) {
     const nodeId = api.peers.nodeIds.get(replicaId);
     if (nodeId === undefined) continue;
     const matchIndex = confirmedIndex(api, partition, { nodeId, replicaId });
     if (matchIndex >= log.lastIndex) continue;
     const ms = matchIndex < log.commitIndex ? delayMs(api, partition, replicaId) : 0;
-    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: known.state === 'snapshot' });
+    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: followerProgress.state === 'snapshot' });
   }
   return behind;
 }
@@ -114,6 +114,9 @@ function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
 
 function isLogLong({ settings }: Api, partition: Partition): boolean {
   const { raft, checkpoints, storage, retention } = partition;
+  // Counts the entries since the last checkpoint, plus older ones that something keeps from
+  // compaction (`heldEntries`). Entries that are kept on purpose do not count: the option
+  // `trailingEntries`, and those that are cheaper to send than a snapshot.
   const cheaperEntries = retention.trailingIndex - retention.allowedIndex;
   const heldEntries =
     checkpoints.index - raft.log.compactedIndex - settings.trailingEntries - cheaperEntries;

@@ -14,7 +14,7 @@ import { partitionFields, partitionsText } from './partition-rules.ts';
 /** A consumer lags, makes the partition refuse commands, or has lost unread events. */
 type Stage = 'stuck' | 'blocking' | 'overtaken';
 
-/** One consumer in the partitions that were reported. */
+/** One consumer. `parts` has its backlog in each partition that was reported. */
 export interface ConsumerFacts {
   readonly machine: string;
   readonly name: string;

@@ -95,8 +95,9 @@ function differenceFindings({ reports, partitions, stores }: Facts): Finding[] {
 
 function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
   const { partitionId, index, groups, agreedIndex, path } = verdict;
+  // Each group lists the nodes whose replicas have the same digest.
   const [largest = [], secondLargest = []] = groups;
-  const isDoubted = largest.some((nodeId) =>
+  const isMajoritySuspect = largest.some((nodeId) =>
     stores
       ?.get(nodeId)
       ?.some((each) => each.partitionId === partitionId && each.kind === 'doubted'),
@@ -104,8 +105,8 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
   // A majority is no proof. But a replica that stands alone against a majority is the first
   // suspect, unless the majority is itself suspect (`doubted`) because its results differ from
   // those that callers were given.
-  const isAlone = groups.length === 2 && largest.length > 1 && secondLargest.length === 1;
-  const suspect = isAlone && !isDoubted ? secondLargest[0] : undefined;
+  const hasSingleOutlier = groups.length === 2 && largest.length > 1 && secondLargest.length === 1;
+  const suspect = hasSingleOutlier && !isMajoritySuspect ? secondLargest[0] : undefined;
   const sides = groups.map((group) => listed(group)).join(' | ');
   const command = `kommander rebuild ${partitionId} --node ${suspect ?? 'NODE'} --from ${suspect === undefined ? 'TRUSTED' : largest[0]}`;
   return {
@@ -123,15 +124,15 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
   };
 }
 
-function likelyCauses(isEachAlone: boolean): string {
+function likelyCauses(doAllReplicasDiffer: boolean): string {
   const nondeterminism =
     'a command uses the clock, randomness or something else outside its arguments';
   const others =
     'the nodes run or ran different code for a command or for initial; a read or query changes the state';
-  const ofApplication = isEachAlone
+  const applicationCauses = doAllReplicasDiffer
     ? `${nondeterminism}; ${others}`
     : `${others}; ${nondeterminism}`;
-  return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
+  return `${applicationCauses}; or, as on a server, a store that was changed by hand or faulty memory`;
 }
 
 function bugFindings({ reports }: Facts): Finding[] {

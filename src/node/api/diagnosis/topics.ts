@@ -1,4 +1,5 @@
-// The calls by which a node gets the facts of its peers, and their formats.
+// The peer RPCs ("topics") by which a node gets the diagnosis facts of its peers, and their wire
+// formats. `whole` is the codec of a non-negative integer.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import {
@@ -170,7 +171,8 @@ export function replicaReports(
     const partition = api.replicas.partitions.get(partitionId);
     // A replica that never ran has not applied the entry that made it a member.
     if (partition === undefined || !(hasReplica(partition) || partition.stopped)) continue;
-    // A node with named machines alone does not run the partitions of `stateMachine`.
+    // A node that has only the option `machines` does not run the partitions of the option
+    // `stateMachine`.
     if (partition.stopped?.code === 'UNKNOWN_PARTITION') continue;
     const leader = leaderNode(api.replicas, partition);
     const isCovered = leader !== undefined && leaders.includes(leader);

@@ -1,11 +1,12 @@
-// What findings and overviews say about the versions of typed machines.
+// Diagnosis rules for upgrades of services: a node cannot serve with its build (its bundle of the
+// service's code), or obstacles keep partitions from switching (migrating) to the newest version.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, MachineVersions, VersionObstacle } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { partitionFields } from './partition-rules.ts';
 
-/** These obstacles end by themselves in a deployment, or are the operator's choice. */
+/** These obstacles end by themselves in a deployment, or are the administrator's choice. */
 const expectedObstacles: ReadonlySet<VersionObstacle['reason']> = new Set([
   'olderCode',
   'holdVersions',

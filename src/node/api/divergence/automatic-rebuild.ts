@@ -1,6 +1,7 @@
-// Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A
-// replica is in doubt if a command had another outcome on it than elsewhere. A state is discarded
-// only when a peer's copy is stored, and a peer checks its own store before it serves a copy.
+// Rebuilds the replicas whose stores are damaged, and those in doubt, without an administrator.
+// "Healing" is this automatic rebuild from a peer's snapshot. A replica is in doubt if a command
+// had another outcome on it than elsewhere. A state is discarded only when a peer's copy is stored,
+// and a peer checks its own store before it serves a copy.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -51,10 +52,10 @@ export function tickHealing(api: Api): void {
     attendUnusable(replicas, partition);
     if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
       continue;
-    const known = healings.get(partition.id);
-    const isRecent = known !== undefined && nowMs(api) - known.seenMs < healingLimits.forgetMs;
+    const previousHealing = healings.get(partition.id);
+    const isRecent = previousHealing !== undefined && nowMs(api) - previousHealing.seenMs < healingLimits.forgetMs;
     const healing = isRecent
-      ? known
+      ? previousHealing
       : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };
     healing.seenMs = nowMs(api);
     healings.set(partition.id, healing);

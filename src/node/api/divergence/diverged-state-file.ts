@@ -1,5 +1,5 @@
 // Writes the state of a replica that may have diverged to a file before it is replaced, so that an
-// operator can see what differed. For a state in SQLite, the file is a database.
+// administrator can see what differed. For a state in SQLite, the file is a database.
 
 import {
   closeSync,
@@ -27,8 +27,8 @@ import type { Api } from '../state/context.ts';
 
 /**
  * The applier must be paused, and no other snapshot may be under way. A partition has at most two
- * such files: the first, which shows the cause best and stays until the operator deletes it, and
- * the last.
+ * such files: the first, which shows the cause best and stays until the administrator deletes it,
+ * and the last.
  *
  * @returns the file's path; undefined if the node has no directory for states
  * @throws NODE_CLOSED, the errors of the disk, and those of the machine's `snapshot`

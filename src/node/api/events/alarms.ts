@@ -1,6 +1,7 @@
-// Tells a subscription which hashes may have new records. To "ring" a range is to mark its hashes
-// as due for a read. Like a feed, this does not poll: it waits for the next entry of each
-// partition, at a peer if this node's replica lags or this node has none.
+// Tells an event subscription which key hashes may have new journal records. To "ring" a range is
+// to mark its hashes as due for a read. Like the change feed of a log, this does not poll: it waits
+// for the next entry of each partition, at a peer if this node's replica lags or this node has
+// none.
 
 import { setMaxListeners } from 'node:events';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -23,7 +24,7 @@ export class Alarms {
   readonly #journals: Journals;
   readonly #timeoutMs: number;
   readonly #closing = new AbortController();
-  /** 1 for the hashes that must be read. */
+  /** A number for each range of hashes: 1 if it must be read, otherwise 0. */
   readonly #due: Spans;
   readonly #watched = new Set<PartitionId>();
   readonly #timers = new Map<PartitionId, Timer>();

@@ -1,9 +1,10 @@
-// Runs the handler of `consume` for the journal records of one partition, under one claim. A claim
-// is a lease on delivering the partition's records to the consumer, and a runner is the
-// subscription or assignment that asks for one. The consumer's position in the journal is tracked
-// per key hash, so a key whose handler is slow or has failed stays behind while the others
-// continue. To "ring" a range (`alarms.ts`) schedules another read of it
-// (docs/internals/sessions-and-feeds.md#attempts).
+// An assignment runs the handler of `consume` for the journal records (stored events) of one
+// partition. Each round reads a page, claims the partition and starts handlers; the progress is
+// written back to the partition. A claim is a lease on delivering the partition's records to the
+// consumer, and a runner is the subscription or assignment that asks for one. `Spans` map ranges of
+// key hashes to numbers. The consumer's position in the journal is tracked per key hash, so a key
+// whose handler is slow or has failed stays behind while the others continue. To "ring" a range
+// (`alarms.ts`) schedules another read of it (docs/internals/sessions-and-feeds.md#attempts).
 
 import { must } from '../../../base/assert.ts';
 import { errorText } from '../../../base/error-text.ts';
@@ -93,7 +94,7 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
   const [first] = candidates;
   if (first === undefined) {
     advanceDone(assignment, round, round.page);
-    return await tryIdle(assignment, round);
+    return await waitWhileIdle(assignment, round);
   }
   const state = (await tryAwaitSlot(assignment, first))
     ? await claimBatch(assignment, candidates)
@@ -105,6 +106,8 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
   // Since the page was read, another runner may have handled some of these records, or have lost
   // its claim on them, which counts as an attempt. So the batch is chosen again.
   const batch = batchOf(candidates, state, timeMsOf(assignment, state));
+  // The slot was reserved either for a suspect (a possible poison record, see `attempts.ts`) or for
+  // an ordinary record. If it no longer fits, begin a new round.
   if (batch[0]?.isSuspect !== first.isSuspect) return true;
   await dispatch(assignment, batch, state);
   advanceDone(assignment, round, state);
@@ -136,15 +139,16 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
-  // Keys that have failed before may always proceed, and all others only while the number of
-  // lagging keys is below its limit.
-  const open = restrictedTo(uniformSpans(Number(hasRoom(assignment, state))), range);
+  // `open` marks the hashes whose records may be delivered in this round. Keys that have failed
+  // before may always proceed, and all others only while the number of lagging keys is below its
+  // limit.
+  const open = restrictedTo(uniformSpans(Number(mayAnotherKeyLag(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
   // The hashes that are not open get a position beyond all records, so the page has none of theirs.
-  const ahead = restrictedTo(done, range);
-  overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : positionBeyondAll));
-  const page = await readPage(subscription, range, 'records', ahead);
+  const skipThrough = restrictedTo(done, range);
+  overlay(skipThrough, range, open, (position, isOpen) => (isOpen ? position : positionBeyondAll));
+  const page = await readPage(subscription, range, 'records', skipThrough);
   if (page === undefined) {
     alarms.ring(range);
     return undefined;
@@ -175,7 +179,7 @@ function nowMs({ pool }: Assignment): number {
  * Whether one more key may fall behind the others. The number is bounded, because each such key
  * takes space in the header of the partition's journal.
  */
-function hasRoom({ running, failures }: Assignment, { deliveries }: ReadPage): boolean {
+function mayAnotherKeyLag({ running, failures }: Assignment, { deliveries }: ReadPage): boolean {
   const count = running.size + failures.size + (deliveries?.failures.length ?? 0);
   return count < deliveryLimits.keyCountMax;
 }
@@ -185,12 +189,13 @@ function closeHashes(open: Spans, hashes: readonly number[]): void {
 }
 
 /**
- * Advances `done` for the open hashes that have neither a running handler nor a failure, up to the
- * first record whose handler has not been started yet.
+ * Advances `done` (the position up to which each hash is handled) for the open hashes that have
+ * neither a running handler nor a failure, up to the first record whose handler has not been
+ * started yet.
  */
 function advanceDone(
   assignment: Assignment,
-  { page, open, tasks, state: read }: Round,
+  { page, open, tasks, state: stateAtRead }: Round,
   state: ReadPage,
 ): void {
   const { range, done, running, failures } = assignment;
@@ -200,8 +205,8 @@ function advanceDone(
     ...waitingHashes(state, timeMsOf(assignment, state)),
   ]);
   const next = tasks.find(({ hash, record }) => {
-    const known = [done, page.positions, state.positions].map((spans) => spanAt(spans, hash).value);
-    return spanAt(open, hash).value > 0 && record.position > Math.max(...known);
+    const handledPositions = [done, page.positions, state.positions].map((spans) => spanAt(spans, hash).value);
+    return spanAt(open, hash).value > 0 && record.position > Math.max(...handledPositions);
   });
   const through = next === undefined ? page.through : next.record.position - 1;
   overlay(done, range, open, (position, isOpen) =>
@@ -209,7 +214,8 @@ function advanceDone(
   );
   // `leaps` are gaps in the journal's positions: skipping them loses no record.
   passGaps(done, page.leaps);
-  assignment.isAhead ||= JSON.stringify(done) !== JSON.stringify(read.positions);
+  // `isAhead`: there is progress that the partition has not stored yet.
+  assignment.isAhead ||= JSON.stringify(done) !== JSON.stringify(stateAtRead.positions);
 }
 
 /**
@@ -217,7 +223,7 @@ function advanceDone(
  *
  * @returns whether the assignment continues
  */
-async function tryIdle(assignment: Assignment, { page }: Round): Promise<boolean> {
+async function waitWhileIdle(assignment: Assignment, { page }: Round): Promise<boolean> {
   if (page.isLast && assignment.running.size === 0) return false;
   if (page.isLast) await waitUntilWoken(assignment, reportAtMs(assignment));
   await reportIfDue(assignment);
@@ -281,7 +287,7 @@ async function dispatch(
   const endMs = nowMs(assignment) + turnMsOf(pool.subscription);
   const failing = new Set(state.deliveries?.failures.map(({ hash }) => hash));
   const mayBegin = ({ hash }: HandlerAttempt): boolean =>
-    !running.has(hash) && !failures.has(hash) && (failing.has(hash) || hasRoom(assignment, state));
+    !running.has(hash) && !failures.has(hash) && (failing.has(hash) || mayAnotherKeyLag(assignment, state));
   const pending = [...batch];
   while (!pool.stopping.aborted && nowMs(assignment) < endMs) {
     const at = pending.findIndex(mayBegin);

@@ -60,6 +60,7 @@ export function batchOf(tasks: readonly Task[], page: ReadPage, timeMs: number):
 function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): HandlerAttempt {
   const { position } = record;
   const failure = deliveries?.failures.find((it) => it.hash === hash && it.position === position);
+  // A loss is a claim that has expired. It covers a range of hashes and of positions.
   const losses = (deliveries?.losses ?? []).filter(
     (it) =>
       it.fromHash <= hash && hash < it.endHash && it.after < position && position <= it.through,

@@ -1,8 +1,9 @@
 // Stores the settings of a named subscription, by writing a `configure` entry (a "step") to every
 // partition. This is done for a subscription that has a name (the option `consumer` or `hold`).
-// Attempts and `whenFull` need a journal that was upgraded to the format of generation 7
-// (docs/internals/sessions-and-feeds.md). A partition with an older journal refuses the step, and
-// its leader then upgrades the journal. So the step is retried until it is accepted.
+// Counting delivery attempts and the option `whenFull` need a journal that was upgraded to the
+// format of release generation 7 (docs/internals/sessions-and-feeds.md). A partition with an older
+// journal refuses the step, and its leader then upgrades the journal. So the step is retried until
+// it is accepted.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';

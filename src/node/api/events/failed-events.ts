@@ -1,4 +1,5 @@
-// Lists, retries and removes the events at which all attempts of a consumer have failed.
+// Lists, retries and removes a consumer's dead letters: the events for which all delivery attempts
+// have failed.
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import type { Failed, FailedRequest } from '../../../services/service/deliveries.ts';

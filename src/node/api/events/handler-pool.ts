@@ -23,8 +23,8 @@ export interface HandlerPool extends WorkSettings {
   /** The places that are reserved or in use. Invariant: at most `concurrency`. */
   usedCount: number;
   /**
-   * Only one suspect (`attempts.ts`) runs at a time, so that a crash which it causes does not use
-   * up an attempt of another suspect.
+   * Only one suspect (a possible poison record, see `attempts.ts`) runs at a time, so that a crash
+   * which it causes does not use up an attempt of another suspect.
    */
   hasSuspect: boolean;
 }

@@ -1,4 +1,5 @@
-// Makes the items of subscribers from the records of a journal.
+// Converts the records of a service's event journal into the items that subscribers get. A record
+// with `again` is the retry of a failed record, and keeps the original's id and time.
 
 import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts';
 import { deserializeCause } from '../../../services/commands/kept-cause.ts';
@@ -16,8 +17,9 @@ export function hashAndIdOf(
   // A command that was sent to a partition by number may have a key outside the partition's range.
   // Its record is read under the nearest hash of the range.
   const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
-  const parts = [spanAt(origins, hash).value, keyHash, position];
-  return { hash, id: again?.id ?? parts.map((it) => it.toString(36)).join('-') };
+  // The origin identifies the history of the journal to which the position belongs (`cursor.ts`).
+  const idParts = [spanAt(origins, hash).value, keyHash, position];
+  return { hash, id: again?.id ?? idParts.map((it) => it.toString(36)).join('-') };
 }
 
 export function contentOf(record: Omit<JournalRecord, 'position'>, id: string): object {
@@ -25,11 +27,11 @@ export function contentOf(record: Omit<JournalRecord, 'position'>, id: string): 
   const { timeMs } = record.again ?? record;
   if (kind === 'event') return { event: { name, data: decodeValue(data), key, timeMs, id } };
   const [input, refusal, details] = decodeValue(data) as [string, string, unknown];
-  const facts = {
+  const refusedCommand = {
     command: name,
     input: decodeValue(input),
     refusal,
     details: deserializeCause(details),
   };
-  return { refused: { ...facts, key, timeMs, id } };
+  return { refused: { ...refusedCommand, key, timeMs, id } };
 }

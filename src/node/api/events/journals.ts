@@ -1,6 +1,7 @@
 // Reads and writes the event journals of a service's partitions for one subscription. An answer
-// counts only for the range that this node's map had both before and after the call. Transient
-// errors are retried until the timeout.
+// counts only if no split or merge has changed the partition's key range during the call, according
+// to this node's partition map. Writes are consumer "steps": log entries that open a consumer,
+// claim a partition or acknowledge records. Transient errors are retried until the timeout.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SpanRange } from '../../../base/hash-spans.ts';
@@ -73,9 +74,9 @@ export class Journals {
     const route = access.keys.routeAt(range.fromHash);
     const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
-    const work = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
+    const workLimit = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
     const { answer, index } = await this.patiently((limits) =>
-      sendEncodedQuery(access, route, call, { ...limits, ...work, consistency }),
+      sendEncodedQuery(access, route, call, { ...limits, ...workLimit, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
@@ -89,7 +90,7 @@ export class Journals {
     const data = encodeCall(this.#callOf(consumerCall, step));
     await this.patiently(async (limits) => {
       // A version with `apply` alone would treat the entry as a command that it cannot decode.
-      await this.#checkVersion(range, limits);
+      await this.#awaitVersionWithEvents(range, limits);
       const { partitionId, index, result } = await route.replicate(callType, data, limits);
       this.noteIndex(partitionId, index);
       resultOf(result);
@@ -115,8 +116,8 @@ export class Journals {
    */
   async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
     const { node, timing } = this.access.owner;
-    const last = new Journals(this.access, { timeoutMs: timing.attemptMs });
-    const writing = last.forEach(range, (part) => last.write(part, step));
+    const singleAttempt = new Journals(this.access, { timeoutMs: timing.attemptMs });
+    const writing = singleAttempt.forEach(range, (part) => singleAttempt.write(part, step));
     try {
       await waitUnless(timing.clock, writing, () => isCutOff(node));
     } catch (error) {
@@ -147,7 +148,11 @@ export class Journals {
     this.#knownIndexes.set(partitionId, Math.max(index, this.#knownIndexes.get(partitionId) ?? 0));
   }
 
-  async #checkVersion({ fromHash }: MachineRange, limits: WaitOptions): Promise<void> {
+  /**
+   * Waits for the version switch if the partition still runs a plain first version (`isPlain`: it
+   * has only `apply`, and no events).
+   */
+  async #awaitVersionWithEvents({ fromHash }: MachineRange, limits: WaitOptions): Promise<void> {
     const { access } = this;
     const route = access.keys.routeAt(fromHash);
     if (!access.versions.oldest.isPlain || (access.reached.get(route.partitionId) ?? 0) > 1) return;

@@ -1,6 +1,8 @@
 // Streams the journal's records to a subscription. With the option `consumer` or `hold`, the
 // subscription does its own reads. Any other subscription, whether of all keys or of one, shares
-// its reads with others (`shared-reads.ts`).
+// its reads with others (`shared-reads.ts`). For those, this file supplies the "steps": a generator
+// of pages, each with the position (`place`) after it. `unbound` marks the key hashes that start at
+// the oldest record and have not been read yet.
 
 import { must } from '../../../base/assert.ts';
 import { advance, uniformSpans, update } from '../../../base/hash-spans.ts';
@@ -46,7 +48,7 @@ export async function* itemsOf(
       ...subscriptionOf(scopedAccess, sharedSettings, runner),
       unbound: [...place.unbound],
     };
-    return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
+    return key === undefined ? pagesOfAllKeys(shared) : pagesOfOneKey(shared, { access, key, onWait });
   };
   try {
     await beginSubscription(subscription, { needsUpgrade: false });
@@ -80,6 +82,10 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
   return range;
 }
 
+/**
+ * Subscriptions whose positions have the same `name` will get the same items, and so can share
+ * reads.
+ */
 function positionOf(subscription: Subscription): SubscriptionPosition {
   const { key, refusals, from, limits, unbound } = subscription;
   const cursor = formatCursor(subscription.cursor);
@@ -98,7 +104,7 @@ function consumePage(subscription: Subscription, page: ReadPage): Step {
   return { records: [...pageRecords(subscription, page)], place: positionOf(subscription) };
 }
 
-async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never> {
+async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step, never> {
   const { alarms } = subscription;
   try {
     for (;;) {
@@ -118,7 +124,7 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
  * between, the cursor advances with the partition's watch (`watches.ts`), so the records of other
  * keys are never read, and the journal may drop them.
  */
-async function* keySteps(
+async function* pagesOfOneKey(
   subscription: Subscription,
   {
     access: fullAccess,
@@ -155,16 +161,18 @@ async function* keySteps(
     return cursor;
   };
   try {
-    for (let before: typeof endedWatch; ; before = endedWatch) {
+    for (let previousWatch: typeof endedWatch; ; previousWatch = endedWatch) {
       await journals.patiently(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
         await nextTurn(access.owner.timing.clock);
         const range = must(access.keys.ranges()[0], 'a key has an owner');
         const isSameRange =
-          before?.range.partitionId === range.partitionId &&
-          before.range.rangeVersion === range.rangeVersion;
-        const ahead = isSameRange ? uniformSpans(before?.localPosition ?? 0) : undefined;
+          previousWatch?.range.partitionId === range.partitionId &&
+          previousWatch.range.rangeVersion === range.rangeVersion;
+        // The previous watch has seen no command of this key up to `localPosition`, so the read
+        // skips that far.
+        const ahead = isSameRange ? uniformSpans(previousWatch?.localPosition ?? 0) : undefined;
         page = await readPage(subscription, range, 'records', ahead);
         if (page !== undefined) yield consumePage(subscription, page);
       }

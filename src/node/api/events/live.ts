@@ -1,8 +1,9 @@
 // Live queries, which yield a new answer whenever it changes. Calls with the same input share one
-// answer, which is computed without the caller's identity. If the query reads its caller, then from
-// that point only the readers of one caller share an answer. The query is run again when its answer
-// may have changed and a reader (who iterates over the answers) waits. The reads are linearizable
-// and follow one another, so no answer is older than the one before.
+// answer, which is computed without the caller's identity. If the query turns out to read
+// `context.caller`, then from that point an answer is shared only among calls with the same caller.
+// A watch (`watches.ts`) reports changes. The query is run again when its answer may have changed
+// and a reader (who iterates over the answers) waits. The reads are linearizable and follow one
+// another, so no answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
 import { aCallerId } from '../../../base/caller-id.ts';
@@ -108,7 +109,7 @@ export function liveOf(
 ): (given: unknown, options?: LiveOptions) => AsyncGenerator<unknown, void> {
   const queries = partOf(method.access, newLiveQueries);
   return (given, options) =>
-    queries.open((asking) => questionsOf(method, { given }, asking), options, valueIn);
+    queries.open((callerOptions) => variantsOf(method, { given }, callerOptions), options, valueIn);
 }
 
 /** As `liveOf`, but all readers get an answer as the same object, without a copy. */
@@ -117,8 +118,8 @@ export function sharedAnswersOf(
   queryInput: LiveQueryInput,
   options: LiveOptions,
 ): AsyncGenerator<SharedAnswer, void> {
-  const ask = (asking: CallerOptions): Promise<QueryVariants> =>
-    questionsOf(method, queryInput, asking);
+  const ask = (callerOptions: CallerOptions): Promise<QueryVariants> =>
+    variantsOf(method, queryInput, callerOptions);
   return partOf(method.access, newLiveQueries).open(ask, options, (answer) => answer);
 }
 
@@ -128,7 +129,7 @@ export function valueIn(answer: SharedAnswer): unknown {
 }
 
 /** The input is parsed once, because a schema may give another default each time. */
-async function questionsOf(
+async function variantsOf(
   method: Method,
   { given, checked, checkAnswer }: LiveQueryInput,
   { caller = method.caller, ...limits }: CallerOptions,
@@ -177,13 +178,13 @@ class LiveQueries {
     this.#nextTurn = pacedTurns(access.owner.timing.clock, liveLimits.readsPerTurnMax);
   }
 
-  open<Given>(
-    questionsOf: (asking: CallerOptions) => Promise<QueryVariants>,
+  open<Result>(
+    variantsOf: (callerOptions: CallerOptions) => Promise<QueryVariants>,
     options: LiveOptions | undefined,
-    toResult: (answer: SharedAnswer) => Given,
-  ): AsyncGenerator<Given, void> {
+    toResult: (answer: SharedAnswer) => Result,
+  ): AsyncGenerator<Result, void> {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
-    const answers = this.#answers(reader, { questionsOf, give: toResult }, options);
+    const answers = this.#answers(reader, { questionsOf: variantsOf, give: toResult }, options);
     const finish = answers.return.bind(answers);
     // By itself, the generator would end only after the next change, which may never come.
     answers.return = (value) => {
@@ -194,23 +195,23 @@ class LiveQueries {
     return answers;
   }
 
-  async *#answers<Given>(
+  async *#answers<Result>(
     reader: Reader,
     {
-      questionsOf,
+      questionsOf: variantsOf,
       give,
     }: {
-      readonly questionsOf: (asking: CallerOptions) => Promise<QueryVariants>;
-      readonly give: (answer: SharedAnswer) => Given;
+      readonly questionsOf: (callerOptions: CallerOptions) => Promise<QueryVariants>;
+      readonly give: (answer: SharedAnswer) => Result;
     },
     given: LiveOptions | undefined,
-  ): AsyncGenerator<Given, void> {
+  ): AsyncGenerator<Result, void> {
     const scope = { owner: 'a live query' };
     const options = settingsOf<LiveOptions>(optionTable as never, checkedOptions(given), scope);
     const { timeoutMs = defaultTimeoutMs, caller } = options;
     const signal = options.signal ?? undefined;
-    const questions = await questionsOf({ timeoutMs, caller, ...(signal && { signal }) });
-    let shared = this.#join(questions.common, timeoutMs);
+    const variants = await variantsOf({ timeoutMs, caller, ...(signal && { signal }) });
+    let shared = this.#join(variants.common, timeoutMs);
     const next = (): Promise<SharedAnswer | undefined> =>
       waited({ deadlineMs: Infinity, signal }, (wait) => {
         reader.wait = wait;
@@ -223,7 +224,7 @@ class LiveQueries {
       if (!needsCaller(error)) throw error;
       // The reader leaves first, so that joining again cannot exceed `readersMax`.
       this.#leave(shared, reader);
-      shared = this.#join(questions.personal(), timeoutMs);
+      shared = this.#join(variants.personal(), timeoutMs);
       return reader.hasLeft ? undefined : next();
     };
     try {
@@ -239,7 +240,7 @@ class LiveQueries {
   }
 
   /** @throws QUEUE_FULL */
-  #join(question: CheckedQuery, timeoutMs: number): SharedQuery {
+  #join(query: CheckedQuery, timeoutMs: number): SharedQuery {
     const { readersMax } = liveLimits;
     if (this.#readerCount >= readersMax) {
       throw new KommanderError(
@@ -247,9 +248,9 @@ class LiveQueries {
         { code: 'QUEUE_FULL' },
       );
     }
-    const id = `${timeoutMs} ${question.id}`;
+    const id = `${timeoutMs} ${query.id}`;
     const shared = this.#shared.get(id) ?? {
-      ...question,
+      ...query,
       id,
       timeoutMs,
       readerCount: 0,
@@ -290,8 +291,8 @@ class LiveQueries {
       // So the read waits for the next turn of the event loop.
       await this.#nextTurn();
       try {
-        // A blocked version switch counts as retryable, but will last. It is returned, not thrown,
-        // so that `patiently` does not repeat the read.
+        // The error of a blocked version switch is marked as retryable, but will not pass soon. It
+        // is returned, not thrown, so that `patiently` does not repeat the read.
         const refusal = await journals.patiently((limits) =>
           this.#read(shared, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;

@@ -57,9 +57,9 @@ export async function* sharedItems(
   let [place, cursor] = [first, first.cursor];
   let currentReader: SharedReader | undefined;
   let isWaiting = false;
-  const cursorOfWait = (): string | undefined =>
+  const cursorWhileWaiting = (): string | undefined =>
     isWaiting && currentReader?.name === place.name ? currentReader.cursorNow?.() : undefined;
-  onBegun?.(() => cursorOfWait() ?? cursor);
+  onBegun?.(() => cursorWhileWaiting() ?? cursor);
   try {
     for (;;) {
       const existingReader = readers.get(place.name);
@@ -94,12 +94,12 @@ export async function* sharedItems(
 
 /** Reads the next page when a subscriber asks, and gives it to all who have asked by then. */
 class SharedReader {
-  /** The name of the place at which this reading stands. */
+  /** The name of this reader's position, under which subscribers find it. */
   name: string;
   /** Whether the next page is being read. */
   isAsked = false;
   cursorNow: (() => string) | undefined;
-  readonly #readings: Map<string, SharedReader>;
+  readonly #readers: Map<string, SharedReader>;
   readonly #steps: AsyncGenerator<Step, unknown>;
   readonly #ending = new AbortController();
   readonly #waits = new Set<Wait<Step>>();
@@ -107,19 +107,20 @@ class SharedReader {
 
   constructor(readers: Map<string, SharedReader>, place: SubscriptionPosition, steps: Steps) {
     this.name = place.name;
-    this.#readings = readers.set(place.name, this);
+    this.#readers = readers.set(place.name, this);
     this.#steps = steps(place, this.#ending.signal, (cursorNow) => {
       this.cursorNow = cursorNow;
     });
   }
 
+  /** Counts a subscriber. The reader ends when the last one has called `release`. */
   hold(): void {
     this.#holderCount += 1;
   }
 
   release(): void {
     if (--this.#holderCount > 0) return;
-    this.#leavePlace();
+    this.#unregister();
     this.#ending.abort();
     void this.#steps.return(undefined);
   }
@@ -145,19 +146,19 @@ class SharedReader {
       let step: Step;
       do step = (await this.#steps.next()).value as Step;
       while (step.records.length === 0 && step.place.name === this.name);
-      this.#leavePlace();
+      this.#unregister();
       this.name = step.place.name;
-      const isKept = this.#holderCount > 0 && !this.#readings.has(this.name);
-      if (isKept) this.#readings.set(this.name, this);
+      const shouldRegister = this.#holderCount > 0 && !this.#readers.has(this.name);
+      if (shouldRegister) this.#readers.set(this.name, this);
       for (const wait of this.#waits) wait.succeed(step);
     } catch (error) {
-      this.#leavePlace();
+      this.#unregister();
       for (const wait of this.#waits) wait.fail(error as Error);
     }
     this.isAsked = false;
   }
 
-  #leavePlace(): void {
-    if (this.#readings.get(this.name) === this) this.#readings.delete(this.name);
+  #unregister(): void {
+    if (this.#readers.get(this.name) === this) this.#readers.delete(this.name);
   }
 }

@@ -157,6 +157,7 @@ export async function subscriptionSettings(
     throw invalidOption('key', 'cannot be given with consumer or hold, which stand for all keys');
   const cursor = after === undefined ? emptyCursor() : parseCursor(after);
   const range = key === undefined ? allHashes : hashRange(keys.hashOf(key));
+  // Position 0 marks hashes whose `state` item (the query's answer) the subscriber has not had yet.
   const isPartial = spansWithin(cursor.positions, range).some(({ value }) => value === 0);
   if (after !== undefined && isPartial && !isFromState)
     throw invalidOption(
@@ -178,7 +179,10 @@ export async function subscriptionSettings(
   };
 }
 
-/** The query for the first items, and what another build's call would be made from. */
+/**
+ * The query whose answers are the subscription's first items. `asked` keeps the raw input, so that
+ * the call can be prepared again if a partition runs another build of the service.
+ */
 export interface StateCall extends Call {
   readonly asked: UnparsedCall;
 }

@@ -3,7 +3,9 @@
 // retains records for a subscriber that stores its own cursor. A subscription keeps a cursor and
 // one page, and reads the next page when its subscriber has taken the last item, so a slow
 // subscriber only falls behind in the journal. The records of a key are in one journal at a time,
-// in order; so splits and merges need no further handling.
+// in order; so splits and merges need no further handling. Positions are kept per key hash (as
+// `Spans`), and 0 means no position yet. To "ring" a range (`alarms.ts`) schedules another read of
+// it.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -85,15 +87,15 @@ export async function beginSubscription(
   const { journals, cursor, consumer, from, refusals, state } = subscription;
   if (from === 'oldest' && consumer === undefined)
     overlay(subscription.unbound, allHashes, cursor.positions, (_old, at) => (at === 0 ? 1 : 0));
-  const unopened: MachineRange[] = [];
+  const rangesWithoutConsumer: MachineRange[] = [];
   await journals.forEach(allHashes, async (range) => {
     const page = await readPage(subscription, range, 'probe');
-    if (page === undefined || (state !== undefined && !hasBegun(cursor, range))) return;
+    if (page === undefined || (state !== undefined && !hasPositions(cursor, range))) return;
     moveCursorToPageStart(subscription, page);
-    if (page.claims === undefined) unopened.push(range);
+    if (page.claims === undefined) rangesWithoutConsumer.push(range);
   });
   await openHold(subscription);
-  if (consumer !== undefined && unopened.length > 0) {
+  if (consumer !== undefined && rangesWithoutConsumer.length > 0) {
     const step = { kind: 'open', name: consumer, isHold: false, from, refusals } as const;
     await journals.forEach(allHashes, (range) =>
       journals.write(range, { ...step, range, positions: uniformSpans(0) }),
@@ -120,7 +122,7 @@ async function openHold(subscription: Subscription): Promise<void> {
   });
 }
 
-function hasBegun({ positions }: Cursor, range: SpanRange): boolean {
+function hasPositions({ positions }: Cursor, range: SpanRange): boolean {
   return spansWithin(positions, range).every(({ value }) => value > 0);
 }
 
@@ -165,7 +167,7 @@ export async function readPage(
   // "Now" must include every write that was acknowledged before. And a caller of the HTTP port must
   // learn at once that this node is cut off, so that it can turn to another.
   const needsLinearizable =
-    kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasBegun(cursor, range)));
+    kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasPositions(cursor, range)));
   let read = await journals.read<Page | Loss>(
     range,
     query,
@@ -194,20 +196,24 @@ export function moveCursorToPageStart(
   overlay(cursor.origins, page.range, page.origins);
 }
 
-/** One item for each partition that has no position yet. */
+/**
+ * For a subscription that starts from a query: yields the query's answer as a `state` item for each
+ * partition that has no position yet, and sets the cursor to where that answer was read.
+ */
 export async function* stateItems(
   subscription: Subscription,
   { caller, asked, ...initialCall }: StateCall,
 ): AsyncGenerator<object, void> {
   let call: Call = initialCall;
   const { access, journals } = subscription;
-  const isUntouched = (range: SpanRange): boolean =>
+  const hasNoPositions = (range: SpanRange): boolean =>
     spansWithin(subscription.cursor.positions, range).every(({ value }) => value === 0);
   for (;;) {
-    const range = access.keys.ranges().find((each) => !hasBegun(subscription.cursor, each));
+    const range = access.keys.ranges().find((each) => !hasPositions(subscription.cursor, each));
     if (range === undefined) return;
-    // After a merge, the answer would repeat keys that an earlier part has had.
-    if (!isUntouched(range)) subscription.cursor = emptyCursor();
+    // After a merge, part of the range may already have been answered. The new answer would repeat
+    // those keys, so start again with an empty cursor.
+    if (!hasNoPositions(range)) subscription.cursor = emptyCursor();
     const input = { ...requestOf(subscription, range, true), call };
     const read = await journals.read<[Page, CallAnswer]>(
       range,
@@ -217,6 +223,7 @@ export async function* stateItems(
     if (read === undefined) continue;
     const [page, [version, ...answers]] = read.value;
     const { partitionId } = range;
+    // Version 0: the partition has no version of the service yet.
     if (version === 0) {
       const versionMismatch = { partitionId, version, command: call.name };
       await journals.patiently((limits) => access.owner.awaitSwitch(versionMismatch, limits));
@@ -225,15 +232,15 @@ export async function* stateItems(
     // No answer: the partition's version cannot run this call. Prepare it for that version instead.
     if (answers.length === 0) {
       const versionMismatch = { command: call.name, partitionId, version };
-      const isTried = call.lastVersion === version;
-      const other = await journals.patiently((limits) =>
+      const wasPreparedForVersion = call.lastVersion === version;
+      const callForBuild = await journals.patiently((limits) =>
         queryInBuild(access, asked, versionMismatch, limits),
       );
-      if (other === undefined || isTried) throw versionFailure(versionMismatch).toError(false);
-      call = { ...other, key: '' };
+      if (callForBuild === undefined || wasPreparedForVersion) throw versionFailure(versionMismatch).toError(false);
+      call = { ...callForBuild, key: '' };
       continue;
     }
-    const state = { answer: answers[0], isFirst: isUntouched(allHashes) };
+    const state = { answer: answers[0], isFirst: hasNoPositions(allHashes) };
     moveCursorToPageStart(subscription, { ...page, range });
     yield { state, cursor: formatCursor(subscription.cursor) };
   }
@@ -363,8 +370,8 @@ export function* pageRecords(
     const { hash, id } = hashAndIdOf(access, page, record);
     const isNew = position > spanAt(positions, hash).value;
     // After a merge, two records may have the same position, but then they have different hashes.
-    const isShared = records[at + 1]?.position === position;
-    advanceCursor(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
+    const isPositionShared = records[at + 1]?.position === position;
+    advanceCursor(isPositionShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
     if (!isNew || (key !== undefined && record.key !== key)) continue;
     yield { record, id, cursor: formatCursor(cursor) };
   }

@@ -19,13 +19,15 @@ import { Journals } from './journals.ts';
 
 export const watchTimes = {
   /**
-   * Between two requests for changes to this node's replica, which also reports each command
-   * directly.
+   * The pause between two polls of this node's replica, which also reports each command directly.
    */
   localPauseMs: 250,
-  /** Between two requests for changes to another node. */
+  /** The pause between two polls of another node. */
   remotePauseMs: 20,
-  /** An idle partition is asked too, because no entry says that a replica may have diverged. */
+  /**
+   * An idle partition is polled this often, because a replica can come under suspicion of
+   * divergence without any new entry.
+   */
   idleMs: 5_000,
   /**
    * A sweep wakes a whole set of queries. This is the pause after it, per woken query, so that
@@ -182,6 +184,7 @@ export class Watch implements ChangeListener {
     this.localPosition = Math.max(this.localPosition, position);
   }
 
+  /** @param isWide other keys than `key` may have changed too */
   onChange(key: string, isWide: boolean): void {
     const ofKey = this.#byKey.get(key);
     if (ofKey !== undefined) this.#wake(ofKey);
@@ -193,6 +196,7 @@ export class Watch implements ChangeListener {
     }
   }
 
+  /** Ends the watch and wakes all its listeners, because further changes will not be reported. */
   onLoss(): void {
     if (this.#ending.signal.aborted) return;
     this.#ending.abort();
@@ -220,7 +224,11 @@ export class Watch implements ChangeListener {
     else run();
   }
 
-  /** Asks for the changed keys again and again. Returns once it may have missed a change. */
+  /**
+   * Polls the built-in query `_changes` for the keys of new commands. Two answers are comparable
+   * only if they have the same `id`. A replica in this thread (`instance`) also calls this watch
+   * directly, as its listener. Returns once it may have missed a change.
+   */
   async #follow(onBegun: () => void): Promise<void> {
     const { range } = this;
     const { owner } = this.#access;
@@ -239,9 +247,9 @@ export class Watch implements ChangeListener {
       // Linearizable, or a replica that is cut off would look like a partition without writes.
       let last = await ask(undefined, 'linearizable');
       while (last !== undefined) {
-        const { value: known, index } = last;
-        const isLocal = known !== undefined && instance?.changes?.id === known.id;
-        this.position = Math.max(this.position, known?.position ?? 0);
+        const { value: previousChanges, index } = last;
+        const isLocal = previousChanges !== undefined && instance?.changes?.id === previousChanges.id;
+        this.position = Math.max(this.position, previousChanges?.position ?? 0);
         this.onProgress(index, this.position);
         this.hasBegun = true;
         onBegun();
@@ -250,11 +258,11 @@ export class Watch implements ChangeListener {
         alarms.ringIn(range, watchTimes.idleMs);
         await alarms.next(signal);
         this.endIfUnused();
-        last = await ask(isLocal ? undefined : known?.count, 'local');
+        last = await ask(isLocal ? undefined : previousChanges?.count, 'local');
         const changes = last?.value;
         // A leader of an earlier release has no such query, so any entry may have changed any key.
-        if (changes === undefined && known === undefined && last?.index === index) continue;
-        if (changes?.keys === undefined || changes.id !== known?.id) return;
+        if (changes === undefined && previousChanges === undefined && last?.index === index) continue;
+        if (changes?.keys === undefined || changes.id !== previousChanges?.id) return;
         this.index = Math.max(this.index, last?.index ?? 0);
         for (const key of changes.keys) this.onChange(key, changes.isWide);
       }

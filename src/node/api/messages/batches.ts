@@ -2,7 +2,10 @@
 // in batches. A batch is an ordinary write without a session, and takes effect only while the
 // receiver has the range for which it was made. It names the positions in the sender's journal that
 // it covers, and has all messages up to them that are for that range and not known to be received.
-// So batches are safe to duplicate, delay or reorder.
+// So batches are safe to duplicate, delay or reorder. The relay (`relay.ts`) is the sending
+// leader's state, with one `Recipient` (a send queue) for each receiver. Order is kept per sender's
+// key hash (`fromHash`): while one message is "held" (the receiver cannot accept it yet), the later
+// ones of that hash wait too.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -124,9 +127,9 @@ function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: 
   const { node, settings, replicas } = api;
   const ticksMax = settings.electionTicks * (recipient.isPaused ? 1 / 4 : pauseElectionsMax);
   const retryTick = node.tickCount + Math.ceil(doubled(1, recipient.failureCount, ticksMax));
-  const isFirst = recipient.retryTick === undefined;
+  const isFirstPostponement = recipient.retryTick === undefined;
   recipient.retryTick = Math.min(recipient.retryTick ?? retryTick, retryTick);
-  if (!isFirst || ++recipient.failureCount !== loggedFailureCount) return;
+  if (!isFirstPostponement || ++recipient.failureCount !== loggedFailureCount) return;
   const fields = { partitionId: partition.id, receiver: recipient.partitionId, reason };
   observeMassEvent(replicas, { level: 'warn', name: 'messages-delayed', fields });
 }
@@ -185,16 +188,18 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
     }
   }
   if (messages.length === 0) return undefined;
+  // The batch covers every hash up to `through`, but a waiting hash only up to its first waiting
+  // message.
   const positions = uniformSpans(0);
   advance(positions, relay.range, through);
   for (const [hash, first] of [...held, ...pending])
     update(positions, hashRange(hash), (old) => Math.min(old, first - 1));
   const { service, space, unsentBytes } = relay;
-  const sender = { service, space, positions, unsentBytes, history: historyOf(relay) };
+  const sender = { service, space, positions, unsentBytes, history: recentTermsOf(relay) };
   return { kind: 'batch', ...sender, range, lastVersion, messages };
 }
 
-function historyOf({ partition: { id, raft, applying } }: Relay): LogHistory {
+function recentTermsOf({ partition: { id, raft, applying } }: Relay): LogHistory {
   const terms = raft.log.termRuns
     .filter(({ firstIndex }) => firstIndex <= applying.lastApplied)
     .slice(-sentTermsMax)
@@ -259,6 +264,10 @@ function applyBatchReport(
   else if (recipient.held.size === 0) recipient.failureCount = 0;
 }
 
+/**
+ * A batch that was accepted in full has no result. Otherwise the report comes in the details of a
+ * `Failure`.
+ */
 function reportIn({ replicas }: Api, recipient: Recipient, { result }: CommitResult): BatchReport {
   if (result === undefined) return { held: [], answered: [], reason: '' };
   // If the machine runs in another thread, this thread has only the bytes of its result.

@@ -19,8 +19,9 @@ export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord
 }
 
 /**
- * Refuses the retry of a message whose schema would still convert a value twice. The relay cannot
- * catch that: a retried message is sent by its receiver, and so has lost its origin.
+ * A message fails with `convertedTwice` if its schema would convert a value that the sender's
+ * schema has already converted. This refuses its retry while the schema still does so. The relay
+ * cannot catch that: a retried message is sent by its receiver, and so has lost its origin.
  *
  * @throws INVALID_ARGUMENT
  */

@@ -47,8 +47,8 @@ import {
 import { parseAsync, readOutboxPage } from './outbox.ts';
 
 /**
- * Called when the leader of a service with a name has applied entries, or the first entry of its
- * term.
+ * Called when a partition's leader has applied entries, or the first entry of its term. Only for
+ * services that have a name, because no others send messages.
  */
 export function relayMessages(api: Api, partition: Partition): void {
   // Only a machine in this thread can tell at once that it has no unsent messages.
@@ -187,8 +187,8 @@ function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][numb
   const { from, key } = outboxItem.message;
   // A command that was written to a partition by its number may have a key of another partition. It
   // counts under the nearest hash of this range.
-  const ownHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
-  const fromHash = Math.min(ownHash, range.endHash - 1);
+  const senderHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
+  const fromHash = Math.min(senderHash, range.endHash - 1);
   const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
   const recipient =

@@ -15,7 +15,7 @@ export function metricsOf(api: Api): Metric[] {
   const report = ownReport(api);
   const facts = { api, report, findings: report.findings, totals: replicaTotals(api) };
   return metricTable.map((row) =>
-    row.kind === 'histogram' ? histogramOf(api, row) : measured(report.nodeId, row, facts),
+    row.kind === 'histogram' ? histogramOf(api, row) : measureRow(report.nodeId, row, facts),
   );
 }
 
@@ -24,10 +24,10 @@ export function metricsOf(api: Api): Metric[] {
  * opened.
  */
 export function findingsMetric(nodeId: NodeId, findings: readonly Finding[]): Metric {
-  return measured(nodeId, findingsRow, { findings });
+  return measureRow(nodeId, findingsRow, { findings });
 }
 
-function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Metric {
+function measureRow<Input>(nodeId: NodeId, row: ValueRow<Input>, facts: Input): Metric {
   const { labels = [], measure, ...described } = row;
   const result = measure(facts);
   const series = typeof result === 'object' ? result : [[result] as const];

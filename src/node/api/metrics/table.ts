@@ -463,10 +463,11 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
 ];
 
 /**
- * @param usual these codes begin at 0, because `rate()` misses the step with which a series appears
+ * @param expectedCodes are reported as 0 from the start, because Prometheus's `rate()` misses the
+ * increase with which a series first appears
  */
-function failuresOf({ failures }: CallCounts, usual: readonly ErrorCode[]): Series[] {
-  const zeros = Object.fromEntries(usual.map((code) => [code, 0]));
+function failuresOf({ failures }: CallCounts, expectedCodes: readonly ErrorCode[]): Series[] {
+  const zeros = Object.fromEntries(expectedCodes.map((code) => [code, 0]));
   return labelled(Object.entries({ ...zeros, ...failures }));
 }
 

@@ -32,6 +32,7 @@ export function unreadyReasons(api: Api): string[] {
   const partitions = partitionIdsOf(api.cluster.map).flatMap(
     (id) => replicas.partitions.get(id) ?? [],
   );
+  // The partitions that count, or may count, on a vote that this node cannot give yet.
   const owedIds = owedPartitionIds(api);
   const memberProblem = membershipProblem(api, owedIds.length > 0 || partitions.some(hasReplica));
   const buildProblems = buildReasons(api);
@@ -71,12 +72,15 @@ export function isServing(api: Api): boolean {
   if (node.state !== 'running' || isGettingReplicas(api.peers) || replicas.lag.isOutdone)
     return false;
   reviewReadiness(api);
+  // The node has caught up (`started` is cleared), but not all peers have reached it yet
+  // (`isFound`).
   const awaitsPeers = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
   if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
   if (buildReasons(api).length > 0) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;
+    // Why the replica is catching up. `absent`: the node was running, and has missed entries.
     const cause = readiness.catchUps.get(partition.id)?.cause;
     const isBehind =
       cause === 'restarted' || (cause === 'absent' && partition.raft.leader !== undefined);
@@ -139,8 +143,8 @@ function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
     return 'the node is leaving the cluster';
   if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
-  // Until the map has changed, this node is a spare, and its peers may run a release that cannot
-  // serve keys for it.
+  // While the partition map is still at its initial version, this node is a spare, and its peers
+  // may run a release that cannot serve keys for it.
   if (map.version === 0) return 'the node has no replicas';
   return 2 * (connectedIds(api.peers).length + 1) > roster.members.length
     ? undefined

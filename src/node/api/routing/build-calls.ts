@@ -13,7 +13,9 @@ import type { CallTime } from './call-time.ts';
 import { type Method, singleInputCall } from './service-access.ts';
 
 /**
- * The call for a partition in this version, or else the error with which that version rejects it.
+ * Prepares the call for the version `found.version`. If that fails, the result is `{ cause }` with
+ * the schema's error, or `{}` if this node lacks that build or the build does not take the call.
+ * `given` is the caller's raw input, and `input` the newest schema's output for it.
  */
 export async function buildCallAt(
   method: Method,
@@ -48,7 +50,7 @@ export function isOvertaken({ name }: Method, outcome: unknown): boolean {
 }
 
 /** The prefix of an idempotency key is kept, because it identifies the key's scope and owner. */
-const keptKeyLength = 48;
+const keyPrefixLength = 48;
 
 /**
  * The partition keeps a refusal as the result of its idempotency key. So the call continues with a
@@ -57,6 +59,6 @@ const keptKeyLength = 48;
 export function afterRefusal<Options extends CallOptions>(options: Options): Options {
   const { idempotencyKey: key } = options;
   if (key === undefined) return options;
-  const head = key.slice(0, keptKeyLength).toWellFormed();
-  return { ...options, idempotencyKey: `${head}#${hash('sha256', key, 'base64url')}` };
+  const keyPrefix = key.slice(0, keyPrefixLength).toWellFormed();
+  return { ...options, idempotencyKey: `${keyPrefix}#${hash('sha256', key, 'base64url')}` };
 }

@@ -16,17 +16,20 @@ export class FirstCalls {
   readonly #keys: MachineKeys;
   readonly #versions: Versions;
   readonly #waits = new Map<PartitionId, Promise<void>>();
-  /** The partitions that have been waited for; undefined if no call needs to wait any more. */
-  #passed: Set<PartitionId> | undefined;
+  /**
+   * For a service without builds: the partitions that have been waited for; undefined if no call
+   * needs to wait any more.
+   */
+  #waitedWithoutBuilds: Set<PartitionId> | undefined;
   /** With builds, the partitions whose wait is over. */
-  readonly #waited = new Set<PartitionId>();
+  readonly #waitedWithBuilds = new Set<PartitionId>();
 
   constructor(owner: Owner, keys: MachineKeys, versions: Versions) {
     this.#owner = owner;
     this.#keys = keys;
     this.#versions = versions;
     if (versions.builds !== undefined || versions.newest.definition.switchOnDemand) return;
-    if (versions.all.length > 1) this.#passed = new Set();
+    if (versions.all.length > 1) this.#waitedWithoutBuilds = new Set();
   }
 
   /**
@@ -37,11 +40,11 @@ export class FirstCalls {
    * @returns whether the partition's version may have changed
    * @throws ABORTED, NODE_CLOSED
    */
-  async hasWaited(early: EarlyCall, time: CallTime<WaitOptions>): Promise<boolean> {
-    const { partitionId, version } = early;
+  async hasWaited(earlyCall: EarlyCall, time: CallTime<WaitOptions>): Promise<boolean> {
+    const { partitionId, version } = earlyCall;
     const { number, definition } = this.#versions.newest;
     const shouldWait = version > 0 && version < number && definition.switchOnDemand !== true;
-    if (!shouldWait || this.#waited.has(partitionId)) return false;
+    if (!shouldWait || this.#waitedWithBuilds.has(partitionId)) return false;
     const { clock, attemptMs } = this.#owner.timing;
     const halfTimeout = Promise.withResolvers<void>();
     const timer = clock.setTimer(
@@ -49,18 +52,19 @@ export class FirstCalls {
       halfTimeout.resolve,
     );
     try {
-      const waiting = Promise.race([this.#waitFor(early), halfTimeout.promise]);
-      await time.until(waiting, () => versionRefusal(early, []));
+      const waiting = Promise.race([this.#waitFor(earlyCall), halfTimeout.promise]);
+      await time.until(waiting, () => versionRefusal(earlyCall, []));
     } finally {
       timer.cancel();
     }
-    this.#waited.add(partitionId);
+    this.#waitedWithBuilds.add(partitionId);
     this.#waits.delete(partitionId);
     return true;
   }
 
+  /** Whether calls to the partition must still go through `afterWait`. Never true with builds. */
   isHeld(route: Pick<Route, 'partitionId'>): boolean {
-    return this.#passed !== undefined && !this.#passed.has(route.partitionId);
+    return this.#waitedWithoutBuilds !== undefined && !this.#waitedWithoutBuilds.has(route.partitionId);
   }
 
   /**
@@ -75,17 +79,17 @@ export class FirstCalls {
     call: (rest: Options) => Promise<Result>,
   ): Promise<Result> {
     const time = new CallTime(this.#owner.timing, options);
-    const early = { partitionId, version: this.#versions.newest.number - 1, command };
-    await time.until(this.#waitFor(early), () => versionRefusal(early, []));
+    const earlyCall = { partitionId, version: this.#versions.newest.number - 1, command };
+    await time.until(this.#waitFor(earlyCall), () => versionRefusal(earlyCall, []));
     this.#markWaitedFor(partitionId);
     return call(time.rest());
   }
 
-  #waitFor(early: EarlyCall): Promise<void> {
-    const { partitionId } = early;
+  #waitFor(earlyCall: EarlyCall): Promise<void> {
+    const { partitionId } = earlyCall;
     const pendingWait = this.#waits.get(partitionId);
     if (pendingWait !== undefined) return pendingWait;
-    const waiting = this.#owner.awaitSwitch({ ...early, isOptional: true }, {});
+    const waiting = this.#owner.awaitSwitch({ ...earlyCall, isOptional: true }, {});
     this.#waits.set(partitionId, waiting);
     // Do not cache a failure, because it may be temporary: a node that waits for its readmission
     // serves again afterwards.
@@ -94,13 +98,13 @@ export class FirstCalls {
   }
 
   #markWaitedFor(partitionId: PartitionId): void {
-    const passed = this.#passed;
+    const passed = this.#waitedWithoutBuilds;
     if (passed === undefined || passed.has(partitionId)) return;
     passed.add(partitionId);
     this.#waits.delete(partitionId);
     // Once all present partitions have been waited for, no call needs to wait again: a partition
     // that a later split or merge creates inherits its version from one of them.
     if (this.#keys.ranges().every((range) => passed.has(range.partitionId)))
-      this.#passed = undefined;
+      this.#waitedWithoutBuilds = undefined;
   }
 }

@@ -28,7 +28,10 @@ export interface MachineRange extends HashRange {
 
 /** All hashes are as `hashOfKey` gives them. */
 export interface MachineKeys {
-  /** Present if the node runs frozen code in place of the machine's own definition. */
+  /**
+   * Present if the node runs a build (bundled by `kommander freeze`) in place of the machine's own
+   * definition.
+   */
   readonly frozen?: AnyDefinition | undefined;
   /** Undefined if the machine's partitions exist. */
   whenPlaced(options?: WaitOptions): Promise<void> | undefined;
@@ -75,11 +78,11 @@ export function keysByMachine(source: KeySource): (machine: object) => MachineKe
 function machineKeys(source: KeySource, machine: object): MachineKeys {
   const { settings } = source;
   const name = nameOfMachine(settings, machine);
-  if (name === undefined && !isStateMachine(source, machine)) throw notGiven();
-  const spaceNow = (): number | undefined =>
+  if (name === undefined && !isStateMachine(source, machine)) throw unknownMachineError();
+  const currentHashSpace = (): number | undefined =>
     name === undefined ? 0 : spaceOfName(settings, source.map(), name);
   const placedRoute = (hash: number): Route => {
-    const space = spaceNow();
+    const space = currentHashSpace();
     if (space !== undefined) return source.routeAt(space * hashEnd + hash);
     throw new KommanderError(
       `the partitions of the machine "${name}" do not exist yet; any call to the machine waits for them`,
@@ -96,24 +99,24 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     await source.awaitPlaced(name, options);
     return await call(time.rest());
   };
-  // What was found in the last map. A map never changes; it is replaced.
+  // Cached per partition map, which is immutable: a change replaces the object.
   let cachedSpace: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
   let cachedRanges:
     | { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] }
     | undefined;
   const keys: MachineKeys = {
     frozen: settings.frozenMachines.get(machine)?.definition,
-    isPlaced: () => spaceNow() !== undefined,
+    isPlaced: () => currentHashSpace() !== undefined,
     whenPlaced: (options) =>
       name === undefined || keys.isPlaced() ? undefined : source.awaitPlaced(name, options),
     oncePlaced: (options, call) =>
       name === undefined || keys.isPlaced() ? call(options) : afterPlacing(name, options, call),
     route: (key) => keys.routeAt(keys.hashOf(key)),
     routeAt: (hash) =>
-      keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
+      keys.isPlaced() ? placedRoute(hash) : deferredRoute(keys, () => placedRoute(hash)),
     destinationOf(key) {
       const map = source.map();
-      if (cachedSpace?.map !== map) cachedSpace = { map, space: spaceNow() };
+      if (cachedSpace?.map !== map) cachedSpace = { map, space: currentHashSpace() };
       if (cachedSpace.space === undefined) return undefined;
       const hash = cachedSpace.space * hashEnd + hashOfKey(key, map.keyRouting);
       return { partitionId: partitionOfHash(map.ranges, hash), hash };
@@ -121,7 +124,7 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
       const map = source.map();
-      if (cachedRanges?.map !== map) cachedRanges = { map, ranges: rangesIn(map, spaceNow()) };
+      if (cachedRanges?.map !== map) cachedRanges = { map, ranges: rangesIn(map, currentHashSpace()) };
       return cachedRanges.ranges;
     },
   };
@@ -145,7 +148,7 @@ function isStateMachine({ settings, map, machineOf }: KeySource, machine: object
   return instanceOf(machineOf(partitionOfHash(map().ranges, 0)))?.machine === machine;
 }
 
-function notGiven(): KommanderError {
+function unknownMachineError(): KommanderError {
   return new KommanderError(
     'this node was not given the machine; pass the same result of defineMachine here and in the option machines. If its module is evaluated more than once, as in Next.js, open the node with sharedNode',
     { code: 'INVALID_ARGUMENT', details: { argument: 'machine' } },
@@ -153,7 +156,7 @@ function notGiven(): KommanderError {
 }
 
 /** A route for a machine whose partitions do not exist yet. Its calls wait for them. */
-function earlyRoute(keys: MachineKeys, route: () => Route): Route {
+function deferredRoute(keys: MachineKeys, route: () => Route): Route {
   // A caller may reuse its bytes as soon as the call has returned.
   const copyIfWaiting = <Data>(data: Data): Data =>
     data instanceof Uint8Array && !keys.isPlaced() ? (new Uint8Array(data) as Data) : data;

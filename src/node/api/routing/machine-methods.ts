@@ -77,14 +77,14 @@ export function machineMethods(
   };
 }
 
-/** The range with `at`, or the widest. */
+/** The range that contains the option `at` (a key or hash), or else the widest. */
 function rangeToSplit(keys: MachineKeys, options: SplitOptions | undefined): MachineRange {
   const hash = hashIn(keys, options);
   const ranges = keys.ranges().filter((range) => hash === undefined || containsHash(range, hash));
   return must(ranges.sort((a, b) => widthOf(b) - widthOf(a))[0], 'every hash has an owner');
 }
 
-/** The neighbours that are narrowest together, among those with `at`. */
+/** The narrowest pair of adjacent ranges. With the option `at`, one of the two must contain it. */
 function rangesToMerge(
   keys: MachineKeys,
   options: SplitOptions | undefined,

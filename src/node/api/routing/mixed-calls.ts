@@ -1,6 +1,7 @@
 // Prepares service calls during a rolling deployment, when partitions may run different versions of
 // the service and switch (migrate) to a later one at any time. A call then carries an input for
-// each version that its partition may be in.
+// each version that its partition may be in. A service with builds (code bundles that the cluster
+// numbers as versions) is different: its call is prepared for one version only (`build-calls.ts`).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
@@ -25,6 +26,7 @@ import {
 export interface Pending<Options> {
   readonly route: Route;
   readonly key: string;
+  /** The caller's raw input. `input` is the newest schema's output for it. */
   readonly given: unknown;
   readonly input: unknown;
   readonly options: Options;
@@ -49,35 +51,39 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
   const isRetried = method.kind === 'commands' && options.retry === true;
   // A read that needs no quorum must not need one for its version.
   const { consistency, maxStalenessMs } = options as ReadOptions;
-  let reading = versions.builds && consistency && { consistency, maxStalenessMs };
+  let versionReadOptions = versions.builds && consistency && { consistency, maxStalenessMs };
   for (let round = 1; ; round++) {
     const partitionVersion = await (isRetried
       ? versionWithRetries(access, route, time)
-      : versionAt(access, route, time.rest(), reading));
-    const early = { ...partitionVersion, command };
-    const { version } = early;
+      : versionAt(access, route, time.rest(), versionReadOptions));
+    const callAtVersion = { ...partitionVersion, command };
+    const { version } = callAtVersion;
     const { builds } = versions;
     if (builds !== undefined && version > builds.lastNumber)
-      await awaitBuildOfVersion(access, early, time);
-    if (builds !== undefined && (await access.firstCalls.hasWaited(early, time))) continue;
+      await awaitBuildOfVersion(access, callAtVersion, time);
+    if (builds !== undefined && (await access.firstCalls.hasWaited(callAtVersion, time))) continue;
     const call = await (builds === undefined
       ? callAt(method, pending, { version, time })
       : buildCallAt(method, pending, { builds, version, time }));
     // Without `inputs`, the partition's present version does not accept the call.
     if ('inputs' in call) return [call, time.rest()];
-    reading = undefined;
+    versionReadOptions = undefined;
     try {
-      if (early.version > versions.newest.number || round > versions.all.length + roundsMax)
-        throw versionFailure(early).toError(false);
+      if (callAtVersion.version > versions.newest.number || round > versions.all.length + roundsMax)
+        throw versionFailure(callAtVersion).toError(false);
       const { timeoutMs, signal } = time.rest();
-      await owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
+      await owner.awaitSwitch(callAtVersion, { timeoutMs, signal } as WaitOptions);
     } catch (error) {
       throw isKommanderError(error, 'MACHINE_VERSION') ? Object.assign(error, call) : error;
     }
   }
 }
 
-/** The call for a partition in this version, or else the error of an earlier version's schema. */
+/**
+ * The call for a partition in this version. If there is none, the result is `{ cause }` with the
+ * error of an earlier version's schema, or `{}` for any other reason. From `method.sameSince` on,
+ * all versions have the newest input schema.
+ */
 async function callAt(
   method: Method,
   { key, given: rawInput, input }: Pending<CallOptions>,
@@ -92,9 +98,9 @@ async function callAt(
     const operation = operations.get(name);
     if (operation === undefined) return {};
     try {
-      const isSame = number >= method.sameSince;
+      const hasNewestSchema = number >= method.sameSince;
       const schema = operation.options?.input;
-      const value = isSame ? input : (await parsedInTime(time, parsed(schema, rawInput))).value;
+      const value = hasNewestSchema ? input : (await parsedInTime(time, parsed(schema, rawInput))).value;
       // The call was routed by the key of the newest version, so every version must give the same
       // key.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
@@ -151,13 +157,13 @@ async function versionWithRetries(
 export async function queryInBuild(
   access: ServiceAccess,
   unparsedCall: UnparsedCall,
-  early: EarlyCall,
+  callAtVersion: EarlyCall,
   options: WaitOptions,
 ): Promise<Call | undefined> {
   const { builds } = access.versions;
   if (builds === undefined) return undefined;
-  await awaitBuildOfVersion(access, early, new CallTime(access.owner.timing, options));
-  const version = builds.at(early.version);
+  await awaitBuildOfVersion(access, callAtVersion, new CallTime(access.owner.timing, options));
+  const version = builds.at(callAtVersion.version);
   return version && (await callIn(version, 'queries', unparsedCall).catch(() => undefined));
 }
 
@@ -167,15 +173,15 @@ export async function queryInBuild(
  */
 async function awaitBuildOfVersion(
   { owner: { timing }, versions }: ServiceAccess,
-  early: EarlyCall,
+  callAtVersion: EarlyCall,
   time: CallTime<WaitOptions>,
 ): Promise<void> {
-  const late = (): Error => versionRefusal(early, []);
-  for (let count = 0; early.version > lastNumberOf(versions); count++) {
-    if (count === numberPausesMax) throw late();
-    await time.until(sleep(timing.clock, timing.attemptMs / numberPausesMax), late);
+  const late = (): Error => versionRefusal(callAtVersion, []);
+  for (let count = 0; callAtVersion.version > lastNumberOf(versions); count++) {
+    if (count === buildPollsMax) throw late();
+    await time.until(sleep(timing.clock, timing.attemptMs / buildPollsMax), late);
   }
 }
 
-/** The pauses into which the wait for a number divides `attemptMs`. */
-const numberPausesMax = 500;
+/** `awaitBuildOfVersion` polls this many times, within `attemptMs`. */
+const buildPollsMax = 500;

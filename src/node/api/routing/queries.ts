@@ -163,9 +163,13 @@ async function readRouted(
   const time = new CallTime(access.owner.timing, pending.options);
   if (!keys.isPlaced())
     return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
-  const askAt = async (route: Route, round = 1, hasBegun = false): Promise<unknown> => {
-    // This node's replica may not have applied the first version yet.
-    const options: ReadOptions = hasBegun
+  // Asks one partition, and retries if its version cannot run the query. `isSettled`: the partition
+  // is known to accept the newest version's input. `isHeld`: the node's first calls wait for a
+  // version switch (`first-calls.ts`).
+  const askAt = async (route: Route, round = 1, isVersionAssigned = false): Promise<unknown> => {
+    // The partition has a version by now, but this node's replica may not have applied it yet. So
+    // such a retry is linearizable.
+    const options: ReadOptions = isVersionAssigned
       ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
       : time.rest();
     const [call, rest] = isSettled(method, route)
@@ -179,18 +183,19 @@ async function readRouted(
     // An answer is `[version, result]`, or only `[version]` if that version cannot run the query.
     // Version 0 means that the partition has no version yet.
     if (answer.length > 1) return answer[1];
-    if (answer[0] === 0 && !hasBegun) {
+    if (answer[0] === 0 && !isVersionAssigned) {
       const { timeoutMs, signal } = time.rest();
-      const early = { partitionId, version: 0, command: name };
-      await access.owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
+      const earlyCall = { partitionId, version: 0, command: name };
+      await access.owner.awaitSwitch(earlyCall, { timeoutMs, signal } as WaitOptions);
       return askAt(route, round, true);
     }
     if (access.versions.builds !== undefined && round < roundsMax) {
       access.reached.delete(partitionId);
-      return askAt(route, round + 1, hasBegun || round > 1);
+      return askAt(route, round + 1, isVersionAssigned || round > 1);
     }
     throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
   };
+  // A query with `combine` asks all partitions, and combines their answers.
   const combine = operation.options?.combine;
   if (combine === undefined) return askAt(routeOf(method, key));
   for (let round = 1; ; round++) {

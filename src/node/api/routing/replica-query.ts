@@ -1,4 +1,5 @@
-// Queries the replica of one node, for what state machines know besides their replicated state.
+// Queries the replica on a given node through a peer RPC (a `Topic`), for what state machines know
+// besides their replicated state.
 
 import { block, record, whole } from '../../../base/codec.ts';
 import type { ReadAnswer } from '../../../ports/calls.ts';

@@ -38,18 +38,22 @@ export interface ServiceAccess {
   readonly firstCalls: FirstCalls;
   /** The names of the queries that were found to read their caller. */
   readonly personalQueries: Set<string>;
-  /** What subscriptions and live queries share. */
+  /** State that subscriptions and live queries share, created on first use by `partOf`. */
   readonly parts: Parts;
   /** The result of `node.service`, once it was called. */
   handle: object | undefined;
 }
 
+/** One command or query of a service. */
 export interface Method {
   readonly access: ServiceAccess;
   readonly kind: 'commands' | 'queries';
   readonly name: string;
   readonly operation: Operation;
-  /** The earliest version that accepts the input as the newest has parsed it; not for builds. */
+  /**
+   * The earliest version whose input schema is the same as the newest version's. Unused if the
+   * service runs builds (bundles of its code, numbered as versions).
+   */
   readonly sameSince: number;
   readonly counter: CallCounter;
   /** What the command or query gets as `context.caller`. */
@@ -115,11 +119,11 @@ export function routeOf(
   { access: { keys, versions }, name, operation }: Method,
   key: string,
 ): Route {
-  const isPartial =
+  const wouldMissPartitions =
     operation.options?.key === undefined &&
     keys.ranges().length > 1 &&
     [...versions.newest.commands.values()].some(({ options }) => options?.key !== undefined);
-  if (!isPartial) return keys.route(key);
+  if (!wouldMissPartitions) return keys.route(key);
   throw invalidArgument(
     'machine',
     `${name} has no key, but the state is spread over several partitions; give it a key`,

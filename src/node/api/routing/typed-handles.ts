@@ -41,8 +41,8 @@ import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
 
 /**
- * What a typed handle needs of its node. It gets no layers, because they may be in another
- * thread.
+ * What a typed handle needs of its node. It has no access to the node's internals, because they may
+ * be in another thread.
  */
 export interface Owner {
   readonly node: KommanderNode;
@@ -103,7 +103,7 @@ export function typedPartition<State, Command, Result, Queries>(
     partitionId,
     async *entries(options) {
       const outcomeAt = outcomeFinder({ node, partitionId, instance, signal: options?.signal });
-      for await (const { type, data, ...place } of node.entries(partitionId, options)) {
+      for await (const { type, data, ...entryPosition } of node.entries(partitionId, options)) {
         let command: Command;
         try {
           command = machine.decode({ type, data });
@@ -111,7 +111,7 @@ export function typedPartition<State, Command, Result, Queries>(
           // The machine has skipped this entry too.
           continue;
         }
-        yield { ...place, command, outcome: await outcomeAt(place.index) };
+        yield { ...entryPosition, command, outcome: await outcomeAt(entryPosition.index) };
       }
     },
     tickets: (options) => node.tickets(partitionId, options),
@@ -131,18 +131,19 @@ export function onlyPartition<State, Command, Result, Queries>(
     throw badArgument('machine', `it has ${length} partitions; use node.route(key, machine)`);
   };
   if (keys.isPlaced()) return handle();
-  let placed: TypedPartition<State, Command, Result, Queries> | undefined;
-  const deferUntilPlaced = (name: keyof typeof optionsAt) => {
+  // The machine's partition is not created ("placed") yet. Return a handle whose calls wait for it.
+  let placedHandle: TypedPartition<State, Command, Result, Queries> | undefined;
+  const deferUntilPlaced = (name: keyof typeof optionsArgumentIndex) => {
     return (...given: unknown[]): Promise<unknown> =>
-      keys.oncePlaced(given[optionsAt[name]] as WaitOptions | undefined, async (rest) => {
-        placed ??= handle();
-        given[optionsAt[name]] = rest;
-        return (await Reflect.apply(placed[name], placed, given)) as unknown;
+      keys.oncePlaced(given[optionsArgumentIndex[name]] as WaitOptions | undefined, async (rest) => {
+        placedHandle ??= handle();
+        given[optionsArgumentIndex[name]] = rest;
+        return (await Reflect.apply(placedHandle[name], placedHandle, given)) as unknown;
       });
   };
   return {
     ...Object.fromEntries(
-      Object.keys(optionsAt).map((name) => [name, deferUntilPlaced(name as never)]),
+      Object.keys(optionsArgumentIndex).map((name) => [name, deferUntilPlaced(name as never)]),
     ),
     get partitionId() {
       return route.partitionId;
@@ -155,7 +156,7 @@ export function onlyPartition<State, Command, Result, Queries>(
 }
 
 /** Which argument of each call of a handle has the options. */
-const optionsAt = {
+const optionsArgumentIndex = {
   replicate: 1,
   replicateAll: 1,
   commit: 1,
@@ -184,7 +185,7 @@ export function typedRoute<State, Command, Result, Queries>(
     const id = target.partitionId;
     return owner.isMerged(id) ? undefined : instanceFor(owner, id, machine);
   };
-  const first = isNamed ? undefined : instanceNow();
+  const initialInstance = isNamed ? undefined : instanceNow();
   const withPartitionId = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId,
     ...commit,
@@ -225,14 +226,14 @@ export function typedRoute<State, Command, Result, Queries>(
       }
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
-      const given = options as ReadOptions;
+      const readOptions = options as ReadOptions;
       const hasStorage = storageOf(machine.definition as unknown as AnyDefinition) !== undefined;
-      const asking = target.query(
+      const pendingAnswer = target.query(
         requestOf(name, argument),
-        hasStorage ? withQueryTimeLimit(given) : given,
+        hasStorage ? withQueryTimeLimit(readOptions) : readOptions,
       );
-      const { answer } = await asking.catch(throwUnpacked);
-      return (await decodeAnswer(answer, (first ?? instanceNow())?.checkHeap)) as never;
+      const { answer } = await pendingAnswer.catch(throwUnpacked);
+      return (await decodeAnswer(answer, (initialInstance ?? instanceNow())?.checkHeap)) as never;
     },
   };
   return Object.assign(new PartitionIdView(target), calls);

@@ -27,6 +27,7 @@ import {
 } from './service-access.ts';
 
 interface Command extends Draw {
+  /** The caller's raw input. `input` and `key` come from one run of the schema (a "draw"). */
   readonly given: unknown;
   /** It has an idempotency key, and its schema may give a retry another key. */
   readonly isDrawn: boolean;
@@ -50,6 +51,7 @@ export async function writeWhenReady(
     ? await writeDrawn(method, first, time)
     : { key: command.key, commit: await writeRouted(method, first) };
   const { partitionId, index, result } = commit;
+  // Only a service with a name sends messages.
   const maySend = versions.newest.definition.name !== undefined && !(result instanceof Failure);
   if (waitForMessages && maySend) {
     const limits = { timeoutMs: Math.max(1, Math.ceil(time.restMs)), signal: options.signal };

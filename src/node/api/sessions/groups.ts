@@ -45,7 +45,7 @@ class Group implements SentGroup {
    * Aborts the attempts once no caller waits. Undefined if no call has a signal, because then some
    * caller waits until the last deadline.
    */
-  readonly #ending: AbortController | undefined;
+  readonly #abortAttempts: AbortController | undefined;
 
   constructor(api: Api, first: SessionWrite, calls: readonly SessionWrite[]) {
     this.#api = api;
@@ -56,7 +56,7 @@ class Group implements SentGroup {
       this.#lastDeadlineMs = Math.max(this.#lastDeadlineMs, write.deadlineMs);
       if (write.signal !== undefined) this.#signals.add(write.signal);
     }
-    this.#ending = this.#signals.size > 0 ? new AbortController() : undefined;
+    this.#abortAttempts = this.#signals.size > 0 ? new AbortController() : undefined;
     this.#session = takeSession(api, first);
     this.#id = { ...this.#session, stamp: firstStamp(api, first), fingerprint: 0 };
     this.#submission = new Submission(api, this.#request(), {
@@ -66,7 +66,7 @@ class Group implements SentGroup {
       isPinned: true,
       limits: {
         deadlineMs: this.#lastDeadlineMs,
-        signal: this.#ending?.signal,
+        signal: this.#abortAttempts?.signal,
         trace: traceOfAll(calls),
       },
     });
@@ -81,6 +81,8 @@ class Group implements SentGroup {
     for (const signal of this.#signals) signal.addEventListener('abort', this);
     let failure: unknown;
     try {
+      // The results come from this node's state machine (`ownResults`), from the receipt, or else
+      // from the leader.
       const outcome = await this.#submission.send();
       const { receipt } = outcome;
       if (receipt?.id?.sequence !== this.#id.sequence) this.#checkNoEffect(outcome);
@@ -129,7 +131,7 @@ class Group implements SentGroup {
   /** @param isUnsent the callers that have left were told that their writes have no effect */
   #dropFinishedCalls(isUnsent: boolean): void {
     const waiting = this.#calls.filter(isWaiting);
-    if (waiting.length === 0) this.#ending?.abort();
+    if (waiting.length === 0) this.#abortAttempts?.abort();
     else if (isUnsent && waiting.length < this.#calls.length) {
       this.#calls = waiting;
       this.#submission.amend(this.#request());
@@ -142,7 +144,13 @@ class Group implements SentGroup {
     return { kind: 'write', id: this.#id, isBatch: false, commands };
   }
 
-  /** Checks an outcome without a receipt. @throws SESSION_EXPIRED if one may have been evicted */
+  /**
+   * Checks that an outcome without a receipt means that the group had no effect. If an attempt was
+   * uncertain, that is proven only if the key range has changed (so no attempt can take effect any
+   * more), and the session table has evicted no receipt as recent as this write (`forgottenStamp`).
+   *
+   * @throws SESSION_EXPIRED the receipt may have been evicted
+   */
   #checkNoEffect({ forgottenStamp }: SessionOutcome): void {
     const { wasUncertain, hasMoved, partition } = this.#submission;
     if (wasUncertain && !(hasMoved && forgottenStamp < this.#id.stamp))
@@ -152,10 +160,10 @@ class Group implements SentGroup {
   /** Asks the leader for the results of each call, which may not fit into one frame together. */
   async #withResults(receipt: Receipt): Promise<Receipt> {
     const { partition } = this.#submission;
-    const limits = { deadlineMs: this.#lastDeadlineMs, signal: this.#ending?.signal };
+    const limits = { deadlineMs: this.#lastDeadlineMs, signal: this.#abortAttempts?.signal };
     const count = this.#calls.reduce((sum, { write }) => sum + write.payloads.length, 0);
-    const wanted = { id: this.#id, count, limits };
-    return { ...receipt, results: await resultsThere(this.#api.replicas, partition, wanted) };
+    const resultsRequest = { id: this.#id, count, limits };
+    return { ...receipt, results: await resultsThere(this.#api.replicas, partition, resultsRequest) };
   }
 
   #answerAll(
@@ -163,7 +171,8 @@ class Group implements SentGroup {
     { place, results: packed }: Receipt,
   ): void {
     const { machine } = this.#submission.partition;
-    // The last command has the index of the entry.
+    // The receipt has the index and timestamp of the group's last command. Those of each call are
+    // counted back from there.
     let laterCount = 0;
     for (const { write } of this.#calls) laterCount += write.payloads.length;
     let end = 0;

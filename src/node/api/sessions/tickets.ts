@@ -36,8 +36,8 @@ import { commitOf, Submission } from './retries.ts';
 export function ticketMethods(api: Api): TicketMethods {
   return {
     async commit(ticket, options) {
-      const decided = await decide(api, { ticket, decision: 'committed' }, options);
-      return commitOf(decided.partition, decided.outcome, decided.receipt);
+      const decisionResult = await decide(api, { ticket, decision: 'committed' }, options);
+      return commitOf(decisionResult.partition, decisionResult.outcome, decisionResult.receipt);
     },
     async rollback(ticket, options) {
       await decide(api, { ticket, decision: 'rolledBack' }, options);

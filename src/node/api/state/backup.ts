@@ -1,8 +1,9 @@
-// What a node keeps for its own backups, and for those of peers that lack a replica which this node
-// has. docs/internals/backups.md explains the terms: the destination is the directory or bucket of
-// a continuous backup, the memory is what the cluster knows of that backup, and a `Mark` identifies
-// the last record in a destination. The shipper is the node that writes that backup, and a cut is a
-// recovery point.
+// The state of a node for its own backups, and for those of peers that lack a replica which this
+// node has. Terms (docs/internals/backups.md): the destination is the directory or bucket of a
+// continuous backup, and the shipper is the node that writes to it. A cut is a recovery point. The
+// "memory" is not RAM, but the metadata about that backup which every node keeps on disk; a `Stamp`
+// is the logical time that orders its changes. A `Mark` identifies the last record written to a
+// destination. To hold a copy or log is to pin it against deletion.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
@@ -55,9 +56,9 @@ export interface PeerHold {
 export interface ShippedLogs {
   /** The number of the backup's newest record. */
   readonly sequence: number;
-  /** Of that record's map. */
+  /** The next unused partition id in that record's partition map. */
   readonly nextPartitionId: PartitionId;
-  /** For each partition of that map, the last entry that no shipper will read. */
+  /** For each partition of that map, the index up to which the backup no longer needs the log. */
   readonly needless: readonly { readonly partitionId: PartitionId; readonly index: LogIndex }[];
 }
 
@@ -96,7 +97,7 @@ export const noSummary: StampedSummary = {
   needs: undefined,
 };
 
-/** This node's copy of the cluster's memory. It is replaced, and never changed. */
+/** This node's copy of the backup metadata (the "memory"). Immutable: a change replaces it. */
 export interface Remembered {
   readonly summary: StampedSummary;
   /** By ascending stamp. */
@@ -130,6 +131,7 @@ export interface LoadedBackup {
   readonly code: typeof code;
 }
 
+/** This node's state of the continuous backup. */
 export interface Continuous extends LoadedBackup {
   /** Defined while this node leads partition 0. */
   shipper: Shipper | undefined;

@@ -1,4 +1,5 @@
-// What the methods of the public node work with.
+// `Api`: the context that all functions behind the node's public methods get. It has the lower
+// layers, and this layer's state.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Control } from '../../control/index.ts';
