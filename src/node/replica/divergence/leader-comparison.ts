@@ -61,7 +61,10 @@ interface SampleSet {
   readonly samples: ReadonlyMap<NodeId, Sample>;
 }
 
-/** Compares the replicas of a partition that this node leads, and tells them the verdict. */
+/**
+ * Compares the replicas of a partition that this node leads, and sends them the verdict: the nodes
+ * grouped by equal digests, the largest group first. More than one group means divergence.
+ */
 export async function compareReplicas(
   context: ComparisonContext,
   occasion: ComparisonTrigger,
@@ -86,7 +89,7 @@ export async function compareReplicas(
 async function verdictOf(
   context: ComparisonContext,
   { index, samples }: SampleSet,
-  why: ComparisonTrigger,
+  trigger: ComparisonTrigger,
 ): Promise<Verdict> {
   const { id: partitionId } = context.partition;
   const taken = [...samples].flatMap(([nodeId, sample]) =>
@@ -101,17 +104,18 @@ async function verdictOf(
   const agreed = taken.flatMap(({ agreedIndex }) => agreedIndex ?? []);
   const { difference } = comparisonsOf(context.replicas.comparisons, partitionId);
   // The search reads the state several times, which is too much for every checkpoint.
-  const isKnown = why.kind !== 'call' && areAlike(verdict, difference);
+  const isKnownDifference = trigger.kind !== 'call' && areAlike(verdict, difference);
   return {
     ...verdict,
     agreedIndex: agreed.length === 0 ? undefined : Math.min(...agreed),
-    path: isKnown ? difference?.path : await differingPath(context, [one, other]),
+    path: isKnownDifference ? difference?.path : await differingPath(context, [one, other]),
   };
 }
 
 /**
- * Follows the outlines of two replicas to the place where they differ. Writes continue meanwhile;
- * if one removes the difference, the path found so far is returned.
+ * Finds the path of the value at which two replicas differ. Each round compares their outlines of
+ * one part of the state (the `focus`), and narrows that part. Writes continue meanwhile; if one
+ * removes the difference, the path found so far is returned.
  */
 async function differingPath(
   context: ComparisonContext,
@@ -157,10 +161,10 @@ async function sampleAt(
   options: Omit<SampleRequest, 'partitionId'>,
 ): Promise<SampleSet> {
   const request = { ...options, partitionId: context.partition.id };
-  const askings = nodeIds.map(
+  const sampleCalls = nodeIds.map(
     async (nodeId) => [nodeId, await requestSample(context, nodeId, request)] as const,
   );
-  return { index: request.index, samples: new Map(await Promise.all(askings)) };
+  return { index: request.index, samples: new Map(await Promise.all(sampleCalls)) };
 }
 
 async function requestSample(

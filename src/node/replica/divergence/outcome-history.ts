@@ -13,6 +13,7 @@ import type { Replicas } from '../state/context.ts';
 import { type Chunk, newOutcomes, type Outcomes } from '../state/outcomes.ts';
 import type { Partition } from '../state/partition.ts';
 
+/** Layout of an outcome: int32 mark, int32 hash, both little-endian. */
 export const outcomeBytes = 8;
 
 export const trailLimits = {
@@ -22,8 +23,8 @@ export const trailLimits = {
    */
   bytesMax: 4_194_304,
   /**
-   * A partition's first chunk has room for so many outcomes, and each further one for twice as many
-   * as the one before has.
+   * A partition's first chunk holds this many outcomes. Each further chunk holds twice as many as
+   * were recorded in the previous one, up to `chunkCountMax`.
    */
   chunkCountMin: 8,
   chunkCountMax: 4_096,
@@ -53,7 +54,8 @@ export function outcomesOf({ outcomes }: Partition): Outcomes {
  * Takes the hashes of the entries that the machine has just applied, before their callers are
  * answered.
  *
- * @returns the last command for which a caller here waits, and which has hit a bug or a misfit
+ * @returns the index of the last command that has hit a bug or a misfit and for which a caller on
+ * this node waits
  */
 export function recordOutcomes(
   replicas: Replicas,
@@ -120,7 +122,7 @@ function tellerOf(
   };
 }
 
-function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogIndex): Chunk {
+function addChunk({ outcomes: nodeOutcomes }: Replicas, trail: Chunk[], fromIndex: LogIndex): Chunk {
   const { bytesMax, chunkCountMin, chunkCountMax } = trailLimits;
   const last = trail.at(-1) ?? { fromIndex, count: 0 };
   assert(last.fromIndex + last.count <= fromIndex, 'the chunks of a trail do not overlap');
@@ -132,13 +134,13 @@ function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogInd
     trail,
   };
   trail.push(chunk);
-  all.chunks.push(chunk);
-  all.byteCount += chunkBytes + chunk.view.byteLength;
-  while (all.byteCount > bytesMax) {
-    const oldest = must(all.chunks.shift(), 'only chunks are counted');
+  nodeOutcomes.chunks.push(chunk);
+  nodeOutcomes.byteCount += chunkBytes + chunk.view.byteLength;
+  while (nodeOutcomes.byteCount > bytesMax) {
+    const oldest = must(nodeOutcomes.chunks.shift(), 'only chunks are counted');
     const first = oldest.trail.shift();
     assert(first === oldest, 'the oldest chunk of the node is the first of its trail');
-    all.byteCount -= chunkBytes + oldest.view.byteLength;
+    nodeOutcomes.byteCount -= chunkBytes + oldest.view.byteLength;
   }
   return chunk;
 }
@@ -167,7 +169,7 @@ export function outcomeAt(trail: readonly Chunk[], index: LogIndex): string | un
   return outcomeIn(outcomeRangesOf(trail, { afterIndex: index - 1, throughIndex: index }), index);
 }
 
-/** As `outcomeAt`. */
+/** As `outcomeAt`, but searches ranges of outcomes, such as those of a peer's response. */
 export function outcomeIn(stretches: readonly OutcomeRange[], index: LogIndex): string | undefined {
   for (const stretch of stretches) {
     const offset = (index - stretch.fromIndex) * outcomeBytes;

@@ -1,6 +1,9 @@
 // Compares the outcomes of commands that a peer has reported with this replica's. A difference
 // raises a doubt (the suspicion that this replica has diverged), with that peer as its dissenter.
-// An outcome is "told" if a caller got it.
+// An outcome is "told" if a caller got it. Each outcome is a hash and a mark (status and flags),
+// and the `trail` has this replica's recent ones. Two things are recorded about each peer: it is
+// `contradicted` if it lacks a success that a caller got from this replica, and `weights` has the
+// weight of the evidence that the peer itself has diverged.
 
 import { assert } from '../../../base/assert.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -137,7 +140,11 @@ function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evide
   return [{ difference: 'unconfirmed', index: misfitIndex, dissenter: peer, isTold: false }];
 }
 
-/** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
+/**
+ * The most severe difference from the peer's outcomes. Among equally severe ones, it is the first
+ * on which a caller of the peer may rely (`isBinding`), or else the first. Also notes whether the
+ * peer lacks a success that a caller got from this replica.
+ */
 function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
   const outcomes = outcomesOf(partition);
   let worst: Evidence | undefined;

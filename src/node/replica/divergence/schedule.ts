@@ -71,6 +71,10 @@ export function tickComparisons(replicas: Replicas): void {
   }
 }
 
+/**
+ * A leader compares at once. A follower first waits another `comparisonDelayMs` for the leader's
+ * verdict to reach `awaitedIndex`, and asks for a comparison only if it has not.
+ */
 function beginComparison(
   replicas: Replicas,
   partition: Partition,

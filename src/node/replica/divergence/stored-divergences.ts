@@ -66,7 +66,7 @@ export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
  * Doubts without a fence have a key of their own, because release 0.4.0 fences a replica for every
  * doubt under `metaKeys.doubts`.
  */
-const kinds = [
+const storageKeys = [
   { key: metaKeys.doubts, isFenced: true },
   { key: metaKeys.openDoubts, isFenced: false },
 ] as const;
@@ -75,7 +75,7 @@ const kinds = [
 export function storeDoubts(replicas: Replicas): void {
   if (!replicas.outcomes.isUnstored) return;
   replicas.outcomes.isUnstored = false;
-  for (const { key, isFenced } of kinds) {
+  for (const { key, isFenced } of storageKeys) {
     const stored = [...replicas.outcomes.doubted].flatMap((partition) => {
       const outcomes = outcomesOf(partition);
       const doubt = must(outcomes.doubt, 'only a replica with a doubt is listed');
@@ -89,9 +89,11 @@ export function storeDoubts(replicas: Replicas): void {
   scheduleTurn(replicas);
 }
 
-/** Called at the start, and fences the replicas again that were fenced. @throws WAL_CORRUPT */
+/**
+ * Loads the stored doubts at the start, so that a fenced replica stays fenced. @throws WAL_CORRUPT
+ */
 export function resumeDoubts(replicas: Replicas, meta: ReadonlyMap<string, Uint8Array>): void {
-  for (const { key, isFenced } of kinds) {
+  for (const { key, isFenced } of storageKeys) {
     const bytes = meta.get(key);
     if (bytes === undefined) continue;
     for (const stored of decodeMetadata('the doubts of replicas', () => decode(doubtsCodec, bytes)))

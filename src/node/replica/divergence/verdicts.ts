@@ -45,16 +45,16 @@ export function areAlike(one: Pick<Verdict, 'groups'>, other: Verdict | undefine
 /** The present differences and failed digests of this node's replicas. */
 export function troubledReplicas(replicas: Replicas): [Partition, ReplicaComparisons][] {
   const troubled: [Partition, ReplicaComparisons][] = [];
-  for (const [id, known] of replicas.comparisons.replicas) {
+  for (const [id, comparisonState] of replicas.comparisons.replicas) {
     const partition = replicas.partitions.get(id);
     if (partition === undefined || !hasReplica(partition)) continue;
     // A difference ends when the replicas of all groups but one have been removed.
     if (
-      known.difference !== undefined &&
-      groupsLeft(replicas, partition, known.difference).length < 2
+      comparisonState.difference !== undefined &&
+      groupsLeft(replicas, partition, comparisonState.difference).length < 2
     )
-      known.difference = undefined;
-    if ((known.difference ?? known.failure) !== undefined) troubled.push([partition, known]);
+      comparisonState.difference = undefined;
+    if ((comparisonState.difference ?? comparisonState.failure) !== undefined) troubled.push([partition, comparisonState]);
   }
   return troubled;
 }
@@ -70,17 +70,17 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
   const { partitionId, index, groups } = verdict;
   const partition = replicas.partitions.get(partitionId);
   if (partition === undefined) return;
-  const known = comparisonsOf(replicas.comparisons, partitionId);
+  const comparisonState = comparisonsOf(replicas.comparisons, partitionId);
   // Two comparisons may end in another order than they began.
-  if (index < known.comparedIndex) return;
-  known.comparedIndex = index;
+  if (index < comparisonState.comparedIndex) return;
+  comparisonState.comparedIndex = index;
   const compared = groups.flat();
   if (compared.length < 2) return;
-  known.last = verdict;
-  const { difference } = known;
+  comparisonState.last = verdict;
+  const { difference } = comparisonState;
   replicas.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
   if (groups.length > 1) {
-    known.difference = verdict;
+    comparisonState.difference = verdict;
     const fields = { ...verdict };
     if (!areAlike(verdict, difference))
       observeMassEvent(replicas, { level: 'error', name: 'replicas-differ', fields });
@@ -92,8 +92,8 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
     !group.some((nodeId) => compared.includes(nodeId));
   if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))
     return;
-  known.agreedIndex = index;
-  known.difference = undefined;
+  comparisonState.agreedIndex = index;
+  comparisonState.difference = undefined;
   const fields = { partitionId, index };
   if (difference !== undefined)
     observeMassEvent(replicas, { level: 'info', name: 'replicas-agree', fields });

@@ -209,8 +209,8 @@ function feedingOf(replicas: Replicas, partition: Partition): Feeding {
 }
 
 /**
- * A feed ends at a seal (the entry that freezes the source of a merge). So the seals of an aborted
- * merge are shown as empty entries.
+ * A feed ends at a seal (the entry that freezes the source of a merge). It must not end at the seal
+ * of an aborted merge, so such a seal is shown as an empty entry.
  */
 function shownEntries(
   replicas: Replicas,

@@ -17,7 +17,9 @@ export const aheadEntriesMax = 4_294_967_296;
 /** A node may have dropped a merged partition that its peers still serve. */
 type Log = Pick<Partition, 'gaps'> & { readonly raft: Partition['raft'] | undefined };
 
-/** Where the entry `fromIndex` is stored; undefined if the entry before it was lost. */
+/**
+ * The stored index at which to resume for `fromIndex`; undefined if the entry before it was lost.
+ */
 export function storedFrom({ gaps, raft }: Log, fromIndex: LogIndex): LogIndex | undefined {
   // A consumer may have this index from `status`, which shows stored indexes.
   if (fromIndex > 1 && fromIndex - 1 === raft?.log.compactedIndex) return fromIndex;

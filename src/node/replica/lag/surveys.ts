@@ -27,8 +27,8 @@ export const lagLimits = {
   /** Election timeouts for the answer of a peer. */
   answerElections: 2,
   /**
-   * Verdicts after which lag counts against the whole node, although the replica still applies
-   * entries.
+   * After this many consecutive verdicts of lag on one replica, the whole node has "lasting lag",
+   * even if that replica still applies entries.
    */
   lastingVerdicts: 10,
   /**
@@ -160,6 +160,10 @@ async function progressOf(
   }
 }
 
+/**
+ * Gives the verdict on each surveyed replica, and then on the node. The node `isOutdone` if it has
+ * lasting lag or cannot store, while a peer has neither problem.
+ */
 function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Survey): void {
   let hasLastingLag = false;
   for (const [partition, peers] of positions) {
@@ -204,8 +208,9 @@ function clearLagging(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * A leader answers the nodes without a replica, and those that lag. So a leader that lags makes way
- * for a voter that is ahead.
+ * A leader answers the nodes without a replica, and those that lag. So a leader that lags transfers
+ * its leadership to a voter that is ahead. It tries once in `offerVerdicts` verdicts, taking the
+ * candidates in turn. `ledCount` counts the consecutive verdicts of lag while it was the leader.
  */
 function offerLeadership(
   replicas: Replicas,

@@ -11,8 +11,8 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { noLeader } from './errors.ts';
 
 /**
- * Calls the partition's leader, with a topic that others refuse with NOT_LEADER. Each peer is tried
- * at most once.
+ * Calls the partition's leader, with an RPC (`topic`) that other nodes refuse with NOT_LEADER. Each
+ * peer is tried at most once.
  *
  * @throws NO_LEADER, and as `callPeer`
  */

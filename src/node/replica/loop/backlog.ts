@@ -1,6 +1,8 @@
 // Decides when committed entries are applied. Sockets send, and the store syncs, only after a turn
 // of the main loop, so applying at once would keep the other nodes waiting for this node's state
-// machine. When the time budget is spent, timers and I/O get a turn before any partition continues.
+// machine. So entries may wait in two ways: a follower's partition is `held` until the running disk
+// write ends, and a large batch is postponed for a few turns. When the time budget for applying is
+// spent, timers and I/O get a turn before any partition continues.
 
 import { Role } from '../../../raft/types.ts';
 import { runApplier } from '../apply/applier.ts';
@@ -16,7 +18,8 @@ import { guard, scheduleTurn } from '../turns.ts';
 const heldEntriesMin = 16;
 /**
  * From this many entries on, all replicas wait for a later turn, at most `postponedTurnsMax` times.
- * They also wait after `tryAnnounceCommit`: HTTP/2 needs these turns to send.
+ * They also wait after a leader has just told its followers of a commit (`isAnnounced`): HTTP/2
+ * needs these turns to send.
  */
 const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;

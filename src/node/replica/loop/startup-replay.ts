@@ -37,11 +37,12 @@ export async function restoreAll(
   const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
   const bases = served.map((each) => [each, each.storage.durableBase] as const);
   // A partition that gets its state from a split must wait, because the split may be applied long
-  // before the loop below reaches that partition. Its base is "borrowed" (`ranges/in-memory.ts`).
+  // before the loop below reaches that partition. Its base is "borrowed": that state is stored only
+  // in the log of the split's source (`ranges/in-memory.ts`).
   const resumeApplying = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
-    const begun = (): Promise<void> => new Promise((resolve) => resumeApplying.set(each, resolve));
-    void pauseApplying(replicas, each, 'awaitingSplit', begun);
+    const untilBaseRestored = (): Promise<void> => new Promise((resolve) => resumeApplying.set(each, resolve));
+    void pauseApplying(replicas, each, 'awaitingSplit', untilBaseRestored);
   }
   const notStarted = new Map(bases);
   const notFinished = new Set(notStarted.keys());
@@ -144,9 +145,9 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     };
     const { clock, electionMs } = replicas.settings;
     let timer: Timer | undefined;
-    const watchSwitch = (): void => {
+    const checkReplayBehind = (): void => {
       timer = clock.setTimer(electionMs, () => {
-        if (!mayReplayBehind(replicas, partition)) return watchSwitch();
+        if (!mayReplayBehind(replicas, partition)) return checkReplayBehind();
         noteServedByPeer(replicas, partition, partition.applying.restoreThroughIndex);
         settle(resolve);
       });
@@ -159,7 +160,7 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     };
     replicas.events.on('restoreFinished', finished);
     replicas.events.on('replicationError', failed);
-    if (partition.machine?.agenda !== undefined) watchSwitch();
+    if (partition.machine?.agenda !== undefined) checkReplayBehind();
     markDirty(replicas, partition);
   });
 }

@@ -171,8 +171,8 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     learners,
     caughtUp,
     readmitting: readmitted,
-    // Earlier releases do not send `returning`. The readmission of a former learner is over after
-    // one step.
+    // Earlier releases do not send `returning`, so it is inferred. The readmission of a former
+    // learner is over after one step, so a learner that is still being readmitted was a voter.
     returning: isNodeList(returning)
       ? returning
       : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),

@@ -21,11 +21,11 @@ import { holdsState, needsMemory } from './state-sizes.ts';
 
 /**
  * A burst of writes may fill a small heap between two ticks, so memory is also measured after this
- * many bytes, or after `roomShare` of the memory that was still free, if that is more. A
+ * many bytes, or after `freeMemoryShare` of the memory that was still free, if that is more. A
  * measurement costs as much as a hundred small writes.
  */
 const measureAfterBytes = 262_144;
-const roomShare = 1 / 1_024;
+const freeMemoryShare = 1 / 1_024;
 /** The bytes that an entry is assumed to need besides its data. */
 const entryBytes = 128;
 /** Bytes of heap that a byte of a waiting write is expected to take once it is applied. */
@@ -42,7 +42,7 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const { memory } = replicas;
   for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
   const { admittedBytes, status } = memory;
-  if (admittedBytes >= measureAfterBytes && admittedBytes >= roomShare * freeMemoryBytesOf(status))
+  if (admittedBytes >= measureAfterBytes && admittedBytes >= freeMemoryShare * freeMemoryBytesOf(status))
     measureMemory(replicas);
   const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;
@@ -85,8 +85,10 @@ export function memoryRefusalOf(
 }
 
 /**
- * Whether the node that is short of memory keeps the state of the partition. For a partition that
- * is newer than the node's notice, the map tells where its first replicas are.
+ * Whether the node that is short of memory keeps the state of the partition. The node's notice
+ * lists its partitions, but may lack those from `firstNewId` on. For these, the map's `origin`
+ * decides: the target of a split is where its source is, and a created partition is on its initial
+ * members.
  */
 function needsMemoryAt(
   replicas: Replicas,

@@ -1,5 +1,5 @@
-// Ends a restore, or the replay of the log at a start, just before it would abort the process, and
-// estimates how much memory the node needs.
+// Fails a restore, or the replay of the log at a start, just before the process would run out of
+// memory, and estimates how much memory the node needs.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
@@ -16,9 +16,9 @@ const mib = 1_048_576;
 /**
  * The estimate includes this much headroom, so that the node takes writes again after its start.
  */
-const roomFactor = 1.2;
+const headroomFactor = 1.2;
 /** Stands for the size of an entry while none has been applied. */
-const usualEntryBytes = 128;
+const defaultEntryBytes = 128;
 
 /** How much of a snapshot a state machine has read. */
 interface RestoreProgress {
@@ -78,7 +78,8 @@ function readingOf(settings: NodeSettings, imminentBytes: number): MemoryReading
 
 /**
  * @returns undefined if the memory is not guarded
- * @throws MEMORY_FULL the process has no room for more
+ * @throws MEMORY_FULL memory is nearly exhausted. The error estimates the total need by
+ * extrapolating from the share of the data that is loaded so far
  */
 function checkFits(
   replicas: Replicas,
@@ -102,9 +103,9 @@ function checkFits(
           reading.residentLimitBytes,
           memoryShares.residentFull,
         ];
-  const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(replicas, restoring) - 1);
+  const remainingBytes = Math.max(0, usedBytes - emptyBytes) * (1 / loadedShare(replicas, restoring) - 1);
   const neededMib = Math.ceil(
-    (roomFactor * (usedBytes + restBytes + imminentHeapBytes)) / share / mib,
+    (headroomFactor * (usedBytes + remainingBytes + imminentHeapBytes)) / share / mib,
   );
   const neededBytes = neededMib * mib;
   const remedy =
@@ -118,7 +119,7 @@ function checkFits(
 }
 
 /** The share of the node's snapshots and committed entries that is in memory, by their bytes. */
-function doneShare(
+function loadedShare(
   { partitions, node: { isReplaying } }: Replicas,
   restoring?: RestoreProgress,
 ): number {
@@ -127,7 +128,7 @@ function doneShare(
     all.reduce((total, partition) => total + figure(partition), 0);
   const appliedCount = sum(({ checkpoints }) => checkpoints.entries);
   const appliedBytes = sum(({ checkpoints }) => checkpoints.bytes);
-  const entryBytes = appliedCount === 0 ? usualEntryBytes : appliedBytes / appliedCount;
+  const entryBytes = appliedCount === 0 ? defaultEntryBytes : appliedBytes / appliedCount;
   const snapshotBytes = (partition: Partition): number =>
     partition === restoring?.partition
       ? restoring.byteLength
@@ -136,10 +137,10 @@ function doneShare(
     if (partition === restoring?.partition) return restoring.readBytes;
     return !isReplaying || partition.applying.machineIndex > 0 ? snapshotBytes(partition) : 0;
   });
-  const restCount = sum(({ applying }) =>
+  const unappliedCount = sum(({ applying }) =>
     Math.max(0, applying.restoreThroughIndex - applying.lastApplied),
   );
   const doneBytes = restoredBytes + appliedBytes;
-  const allBytes = sum(snapshotBytes) + appliedBytes + restCount * entryBytes;
+  const allBytes = sum(snapshotBytes) + appliedBytes + unappliedCount * entryBytes;
   return doneBytes === 0 ? 1 : Math.min(1, doneBytes / allBytes);
 }

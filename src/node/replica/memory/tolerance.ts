@@ -49,6 +49,11 @@ function isGuardRequested({ settings }: Replicas): boolean {
   return hasExplicitGuard || memoryBytesMax > 0 || memoryGauge?._isDefault !== true;
 }
 
+/**
+ * Updates the steady level, the fullness that the writes have not caused, and derives the threshold
+ * from it. The level is the fullness at the start, or what the application's own data has reached
+ * while the states were small.
+ */
 function toleratedThreshold(
   replicas: Replicas,
   figures: Figures,

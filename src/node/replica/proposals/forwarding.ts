@@ -15,8 +15,8 @@ import type { Forwarded, PeerOrigin, Proposal } from '../state/proposals.ts';
 import { proposalDropped } from './errors.ts';
 
 /**
- * Entries that the writes of several callers may have in one message. The leader's queue must have
- * room for all.
+ * The most entries in a message that several callers share. All of them must fit into the leader's
+ * queue.
  */
 export const sharedEntriesMax = 64;
 

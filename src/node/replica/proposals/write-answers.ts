@@ -1,9 +1,10 @@
 // Answers the callers of committed writes. If the round trip to the quorum is long, they are
-// answered in portions, so that their next writes are pipelined. Callers that are answered together
-// write again together. Such a batch passes callers, leader, network and follower one after
-// another, so each write takes a round trip plus the work for all of them. With portions, the
-// writes of one are sent while the next is answered, and the portions stay staggered from then on.
-// On a short network, larger batches are worth more, and everybody is answered at once.
+// answered in portions (small batches, one after the other), so that their next writes are
+// pipelined. Callers that are answered together write again together. Their writes then move as one
+// batch through callers, leader, network and follower, with no overlap, so each write takes a round
+// trip plus the work for all of them. With portions, the writes of one are sent while the next is
+// answered, and the portions stay staggered from then on. On a short network, larger batches are
+// worth more, and everybody is answered at once.
 
 import type { CommitResult, Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -12,7 +13,7 @@ import type { Partition } from '../state/partition.ts';
 import { type Answers, portionWritesMin } from '../state/proposals.ts';
 import { isFar, roundTripMsOf } from '../ticks/distance.ts';
 
-/** The callers of a portion should work for this share of a round trip. */
+/** The target for the time that the callers of one portion run, as a share of a round trip. */
 const portionShare = 1 / 12;
 /** After this share of a round trip, all callers that still wait are answered. */
 const heldShareMax = 1 / 2;
@@ -42,21 +43,21 @@ export function answerInTurn(
     answers.roundTripMs = roundTripMsOf(partition);
     answers.dueMs = beginPortion(replicas) + answers.roundTripMs * heldShareMax;
   }
-  if (answers.leftWrites > 0 && answers.held.length === 0) give(answers, answer);
+  if (answers.leftWrites > 0 && answers.held.length === 0) answerCaller(answers, answer);
   else answers.held.push(answer);
 }
 
 /** Answers all callers that wait for their portion. */
 export function answerHeld({ answers }: Replicas): void {
-  for (const answer of answers.held.splice(0)) give(answers, answer);
+  for (const answer of answers.held.splice(0)) answerCaller(answers, answer);
 }
 
-function give(answers: Answers, { wait, result, writeCount }: Answers['held'][number]): void {
+function answerCaller(answers: Answers, { wait, result, writeCount }: Answers['held'][number]): void {
   answers.leftWrites -= writeCount;
   wait.succeed(result);
 }
 
-/** @returns the time */
+/** @returns when the portion began, on the monotonic clock */
 function beginPortion(replicas: Replicas): number {
   const { answers } = replicas;
   answers.leftWrites = answers.portionWrites;
@@ -86,7 +87,7 @@ function nextPortion(replicas: Replicas): void {
   let count = 0;
   for (const answer of answers.held) {
     if (answers.leftWrites <= 0) break;
-    give(answers, answer);
+    answerCaller(answers, answer);
     count += 1;
   }
   answers.held.splice(0, count);

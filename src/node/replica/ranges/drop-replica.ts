@@ -74,7 +74,7 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
   partition.ranging.applied = emptiedRange;
   forgetLatestSnapshot(partition);
   dropHolds(replicas, partition);
-  // The state machine is emptied when this base is durable.
+  // The state machine is emptied when this base (the new start of the log) is durable.
   const base = { index, term, confState: emptyConfState, data: emptiedData };
   enqueueBase(replicas, partition, { base, compactThroughIndex: index });
   compactLog(raft, index);
@@ -83,7 +83,11 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
   dismissCallers(replicas, partition);
 }
 
-/** Deletes the partitions that have left the map, step by step. Called at every tick. */
+/**
+ * Deletes the partitions that have left the map, in three stages: stops the replica once no split
+ * or merge needs it, drops its log unless feeds (readers of the log) still want it, and then drops
+ * its state. Called at every tick.
+ */
 export function dropRetired(replicas: Replicas): void {
   for (const partition of replicas.ranges.retired) {
     const { storage, applying, snapshots } = partition;

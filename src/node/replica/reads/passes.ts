@@ -16,7 +16,10 @@ import type { QueryCaller, ReadableQuery } from '../state/reads.ts';
 import { knownIndex, queryLimitsOf, type Read, submitWaitingRead } from './consistency.ts';
 import { isReadable } from './reads.ts';
 
-/** Runs a query once the replica is as recent as `read` asks. The read may move to the leader. */
+/**
+ * Runs a query once the replica is as recent as `read` asks. If the replica lags, the wait fails
+ * early, so that the caller can retry at the leader (`mayMove`).
+ */
 export function submitQuery(
   replicas: Replicas,
   partition: Partition,

@@ -111,6 +111,10 @@ export async function prepareNumber(
   };
 }
 
+/**
+ * The request to partition 0 that gives a build this version number; undefined if there is none to
+ * make. `adoption` is the request that records the service's first build (`build-upkeep.ts`).
+ */
 async function proposalFor(
   replicas: Replicas,
   partition: Partition,

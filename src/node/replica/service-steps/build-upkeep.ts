@@ -65,7 +65,7 @@ function maintainBuilds(
     const fields = { machine: machineNameOf(replicas, first), build, reason: `it ${problem}` };
     replicas.observe({ level: 'error', name: 'build-refused', fields });
   }
-  // Such a problem, a full disk for example, may have passed.
+  // A problem for which the build was not refused, such as a full disk, may have passed.
   if (facts?.problem !== undefined && !isRefused)
     for (const each of spacePartitions) reviewVersion(replicas, each);
   if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);

@@ -1,8 +1,8 @@
 // Lets a caller demand a version of a built-in machine. A partition usually switches to the newest
 // version that all members can run. But a later version of a built-in machine rules out a return to
 // an earlier release, so it is gated: it comes only when a caller needs that very version. The
-// demand has a topic of its own, because earlier releases must still be able to read the request in
-// which the leader asks the members for their versions.
+// demand has a peer RPC (topic) of its own, because earlier releases must still be able to read the
+// request in which the leader asks the members for their versions.
 
 import { nothing, record, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -34,7 +34,7 @@ export function isGated({ partitions }: Replicas, { partitionId, version }: Dema
   );
 }
 
-/** Only an operator can remove these obstacles, so clients do not repeat a call that gets this. */
+/** Only an administrator can remove these obstacles, so clients do not retry after this error. */
 export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderError {
   const why = few(obstacles.map(({ message }) => message)).join('. ');
   return new KommanderError(

@@ -184,10 +184,13 @@ function costMs({ settings }: Replicas, dryRun: DryRun | undefined): number {
 
 const adviceForBuilds =
   'The earlier build goes on answering, so no edit takes effect, even in development. Correct the rows, and the dry run is repeated by itself; or correct the migration, and run kommander freeze FILE --replace MIGRATION.';
-const adviceByHand =
+const adviceWithoutBuilds =
   'The earlier version goes on answering. Correct the data, and the dry run is repeated by itself; or correct migrate.';
 
-/** Undefined if the dry run was cut short, and says nothing about the migration. */
+/**
+ * Runs the dry run. The result has no `failure` if it has passed. The result is undefined if the
+ * dry run was cut short, and so says nothing about the migration.
+ */
 async function verdictOf(
   replicas: Replicas,
   partition: Partition,
@@ -217,7 +220,7 @@ async function verdictOf(
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
       return passed;
     }
-    const advice = partition.versioning?.facts._build ? adviceForBuilds : adviceByHand;
+    const advice = partition.versioning?.facts._build ? adviceForBuilds : adviceWithoutBuilds;
     replicas.observe({ level: 'error', name: 'migration-failed', fields: { ...fields, advice } });
     return { failure: messageOf(error).slice(0, failureLengthMax).toWellFormed() };
   }

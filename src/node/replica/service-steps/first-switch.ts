@@ -39,37 +39,38 @@ export interface FirstSwitch {
 export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
   const due: DueDryRun[] = [];
   const obstacles: VersionObstacle[] = [];
-  let isKnown = !survey.isOutdated;
+  let isSurveyComplete = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
   const highestVersion = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
   if (highestVersion >= version) return { isAllowed: true, due: [], obstacles: [] };
   for (const [partitionId, plan] of plans) {
-    // A partition that has missed the last switch must not keep the others from a rollback.
+    // A partition that has missed the last switch must not keep the others from a rollback. Only a
+    // service with builds (bundled code) has an `offer`.
     const hasBuilds = survey.members.some(({ facts }) => facts?.get(partitionId)?.offer);
     if (hasBuilds && plan.version > 0 && plan.version < highestVersion) continue;
     // The option `stateMachine` may give each partition another definition.
     if (plan.newestVersion > 0 && plan.newestVersion < version) continue;
-    const ableReplicas = survey.members.flatMap(({ nodeId, facts }) => {
+    const replicasWithCode = survey.members.flatMap(({ nodeId, facts }) => {
       const { replica, newestVersion = 0 } = facts?.get(partitionId) ?? {};
       return replica !== undefined && newestVersion >= version ? { nodeId, ...replica } : [];
     });
-    if (ableReplicas.length === 0) {
+    if (replicasWithCode.length === 0) {
       if (plan.newestVersion === 0) continue;
-      isKnown = false;
+      isSurveyComplete = false;
       obstacles.push(...plan.obstacles);
     } else if (plan.version === 0) {
       // A partition without a version is empty, unless a split is about to fill it.
-      isKnown &&= !survey.changingIds.includes(partitionId);
+      isSurveyComplete &&= !survey.changingIds.includes(partitionId);
       continue;
     }
-    for (const { nodeId, triedVersion, failure } of ableReplicas) {
+    for (const { nodeId, triedVersion, failure } of replicasWithCode) {
       if (triedVersion === version && failure === undefined) continue;
       const hasFailed = triedVersion === version && failure !== undefined;
       due.push({ partitionId, nodeId, hasFailed });
       if (hasFailed) obstacles.push(failedDryRun({ partitionId, nodeId, version }, failure));
     }
   }
-  return { isAllowed: isKnown && due.length === 0, due, obstacles };
+  return { isAllowed: isSurveyComplete && due.length === 0, due, obstacles };
 }
 
 /**

@@ -70,20 +70,20 @@ export async function checkMergeVersions(
   if (!hasVersions(replicas, targetId)) return;
   const isTried = await poll(replicas.peers, limits, async () => {
     const versionSurvey = await surveyVersions(replicas, [targetId, sourceId]);
-    const ofTarget = planSwitch(versionSurvey, targetId).version;
-    const ofSource = planSwitch(versionSurvey, sourceId).version;
-    const [from, to] = [Math.min(ofTarget, ofSource), Math.max(ofTarget, ofSource)];
+    const targetVersion = planSwitch(versionSurvey, targetId).version;
+    const sourceVersion = planSwitch(versionSurvey, sourceId).version;
+    const [from, to] = [Math.min(targetVersion, sourceVersion), Math.max(targetVersion, sourceVersion)];
     if (from === to) return true;
-    const holders = (id: PartitionId): NodeId[] =>
+    const replicaNodesOf = (id: PartitionId): NodeId[] =>
       versionSurvey.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));
-    const need = { partitionId: targetId, nodeIds: holders(targetId), from: from || to, to };
+    const need = { partitionId: targetId, nodeIds: replicaNodesOf(targetId), from: from || to, to };
     const lack = missingCodeReason(versionSurvey, need);
     if (lack !== undefined) throw partitionRefused(targetId, lack);
     if (from === 0) return true;
-    const partitionId = from === ofTarget ? targetId : sourceId;
-    for (const nodeId of holders(partitionId)) {
+    const partitionId = from === targetVersion ? targetId : sourceId;
+    for (const nodeId of replicaNodesOf(partitionId)) {
       const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
-      if (await callPeer(replicas.peers, nodeId, call).catch(unanswered)) continue;
+      if (await callPeer(replicas.peers, nodeId, call).catch(falseIfUnavailable)) continue;
       const facts = versionSurvey.members
         .find((each) => each.nodeId === nodeId)
         ?.facts?.get(partitionId);
@@ -98,7 +98,7 @@ export async function checkMergeVersions(
     throw partitionBusy(targetId, 'the migration for the merge is still in its dry run');
 }
 
-function unanswered(error: unknown): false {
+function falseIfUnavailable(error: unknown): false {
   if (isKommanderError(error, 'PEER_UNAVAILABLE')) return false;
   throw error;
 }

@@ -32,7 +32,10 @@ const returnElectionsMax = 30;
 /** A node may be silent for this many times the longest dry run so far. */
 const silenceFactor = 10;
 
-/** The worst kind among the migrations from the replica's version to this one. */
+/**
+ * The most disruptive kind among the migrations from the replica's version to this one: `blocking`
+ * (entries are not applied during its dry run), then `concurrent`, then `none`.
+ */
 export function migrationKindOf({ versioning }: Partition, version: number): MigrationKind {
   const { version: from = 0, _migrations } = versioning?.facts ?? {};
   if (from === 0 || from >= version) return 'none';

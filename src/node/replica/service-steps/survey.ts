@@ -30,7 +30,7 @@ import type { MachineSurvey } from './first-switch.ts';
 import { busyText } from './running-migrations.ts';
 
 /** The partitions that one call asks about. */
-const askedMax = 1_024;
+const partitionsPerCallMax = 1_024;
 /** Election timeouts of silence after which a member is considered down. */
 const downElections = 2;
 
@@ -44,7 +44,7 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
   name: 'versions',
   room: 'upkeep',
   isReadOnly: true,
-  request: record<SurveyRequest>({ partitionIds: list(whole, askedMax), isAwaited: flag }),
+  request: record<SurveyRequest>({ partitionIds: list(whole, partitionsPerCallMax), isAwaited: flag }),
   response: list(
     record<Facts>({
       partitionId: whole,
@@ -64,7 +64,7 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
         }),
       ),
     }),
-    askedMax,
+    partitionsPerCallMax,
   ),
   answer(replicas, { partitionIds, isAwaited }) {
     const askedPartitions = partitionIds.flatMap((id) => replicas.partitions.get(id) ?? []);
@@ -73,14 +73,17 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
   },
 };
 
-/** A call of its own, because earlier releases have neither it nor frozen versions. */
+/**
+ * Asks for the ids of the code of a member's latest frozen versions, newest first. It is a separate
+ * peer RPC, because earlier releases have no frozen versions.
+ */
 export const codeIdsTopic: Topic<readonly PartitionId[], readonly (readonly string[])[], Replicas> =
   {
     name: 'code-ids',
     room: 'upkeep',
     isReadOnly: true,
-    request: list(whole, askedMax),
-    response: list(list(text, codeIdsMax), askedMax),
+    request: list(whole, partitionsPerCallMax),
+    response: list(list(text, codeIdsMax), partitionsPerCallMax),
     answer: (replicas, partitionIds) => partitionIds.map((id) => codeIdsOf(replicas, id)),
   };
 
@@ -88,13 +91,13 @@ function codeIdsOf({ partitions }: Replicas, id: PartitionId): readonly string[]
   return partitions.get(id)?.versioning?.facts.codeIds ?? [];
 }
 
-/** Asked only about services with builds. */
+/** Asks which build (bundled code of a service) a member offers. Only for services with builds. */
 export const offersTopic: Topic<readonly PartitionId[], readonly (Offer | undefined)[], Replicas> =
   {
     name: 'builds.offers',
     room: 'upkeep',
     isReadOnly: true,
-    request: list(whole, askedMax),
+    request: list(whole, partitionsPerCallMax),
     response: list(
       optional(
         record<Offer>({
@@ -107,7 +110,7 @@ export const offersTopic: Topic<readonly PartitionId[], readonly (Offer | undefi
           problem: optional(text),
         }),
       ),
-      askedMax,
+      partitionsPerCallMax,
     ),
     answer: (replicas, partitionIds) => partitionIds.map((id) => offerOf(replicas, id)),
   };
@@ -214,7 +217,7 @@ function assuredVersions(
  * one result.
  */
 export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Promise<Survey> {
-  return shared(replicas, partitionId, () =>
+  return singleFlight(replicas, partitionId, () =>
     surveyVersions(replicas, [partitionId], { isAwaited: true }),
   );
 }
@@ -242,12 +245,12 @@ export function sharedMachineSurvey(
   replicas: Replicas,
   partition: Partition,
 ): Promise<MachineSurvey> {
-  return shared(replicas, machineNameOf(replicas, partition), () =>
+  return singleFlight(replicas, machineNameOf(replicas, partition), () =>
     surveyMachine(replicas, partition),
   );
 }
 
-function shared<Found>(
+function singleFlight<Found>(
   { serviceSteps: { surveys } }: Replicas,
   subject: PartitionId | string,
   ask: () => Promise<Found>,
@@ -276,8 +279,8 @@ async function askMember(
   if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
   const facts = new Map<PartitionId, CodeFacts>();
   try {
-    for (let from = 0; from < partitionIds.length; from += askedMax) {
-      const request = { partitionIds: partitionIds.slice(from, from + askedMax), isAwaited };
+    for (let from = 0; from < partitionIds.length; from += partitionsPerCallMax) {
+      const request = { partitionIds: partitionIds.slice(from, from + partitionsPerCallMax), isAwaited };
       const endMs = Math.min(deadlineMs, nowMs(replicas) + replicas.settings.electionMs);
       const limits = { deadlineMs: endMs, signal };
       const answer = await callPeer(replicas.peers, nodeId, {

@@ -43,7 +43,7 @@ export async function awaitSwitch(
   if (call.isOptional) return awaitUnblocked(replicas, call);
   const limits = limitsOf(replicas, options);
   // A node that has just been restarted may not be connected to this one yet.
-  const patientUntilMs = nowMs(replicas) + replicas.settings.electionMs;
+  const graceUntilMs = nowMs(replicas) + replicas.settings.electionMs;
   const demand = { partitionId, version: version + 1 };
   let obstacles: readonly VersionObstacle[] = [];
   const isSwitched = await poll(replicas.peers, limits, async () => {
@@ -58,7 +58,7 @@ export async function awaitSwitch(
         : plan.obstacles;
     const isBlocked = obstacles.some(
       ({ reason }) =>
-        reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= patientUntilMs),
+        reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= graceUntilMs),
     );
     if (isBlocked)
       throw isGated(replicas, demand) ? gateRefusal(obstacles) : versionRefusal(call, obstacles);
@@ -81,7 +81,7 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   const { partitionId, version } = call;
   const { electionMs, nodeId: ownId } = replicas.settings;
   const limits = limitsIn(replicas, optionalElectionsMax * electionMs);
-  let patientUntilMs: number | undefined;
+  let graceUntilMs: number | undefined;
   await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
     const ownFacts = replicas.partitions.get(partitionId)?.versioning?.facts;
@@ -91,14 +91,14 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
     const surveyResult = await surveyVersions(replicas, [partitionId], { deadlineMs });
     const plan = planSwitch(surveyResult, partitionId);
     if (plan.version > version) return true;
-    const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
-    const obstacles = isOpen
+    const canSwitch = plan.version > 0 && plan.nextVersion > plan.version;
+    const obstacles = canSwitch
       ? await obstaclesInDryRun(replicas, { partitionId, plan }, { deadlineMs, signal: undefined })
       : plan.obstacles;
     if (obstacles.some(({ reason }) => reason !== 'down' && reason !== 'unanswered')) return true;
     const isSilent = obstacles.some(({ nodeId }) => nodeId !== ownId);
-    patientUntilMs = isSilent ? (patientUntilMs ?? deadlineMs) : undefined;
-    return nowMs(replicas) >= (patientUntilMs ?? Infinity);
+    graceUntilMs = isSilent ? (graceUntilMs ?? deadlineMs) : undefined;
+    return nowMs(replicas) >= (graceUntilMs ?? Infinity);
   });
 }
 

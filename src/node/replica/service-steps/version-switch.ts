@@ -101,7 +101,7 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
 async function switchMachine(
   replicas: Replicas,
   name: string,
-  groups: readonly Group[],
+  groups: readonly SwitchGroup[],
 ): Promise<void> {
   replicas.serviceSteps.switching.add(name);
   for (const group of groups) await switchGroup(replicas, group);
@@ -109,7 +109,7 @@ async function switchMachine(
 }
 
 /** The partitions of one machine that this node leads, and that can run the same later version. */
-interface Group {
+interface SwitchGroup {
   readonly first: Partition;
   readonly partitions: readonly Partition[];
   readonly version: number;
@@ -118,7 +118,7 @@ interface Group {
 function groupsOf(
   replicas: Replicas,
   plans: readonly { readonly partition: Partition; readonly nextVersion: number }[],
-): Group[] {
+): SwitchGroup[] {
   const groups = Map.groupBy(
     plans,
     ({ partition, nextVersion }) => `${nextVersion} ${machineNameOf(replicas, partition)}`,
@@ -133,7 +133,7 @@ function groupsOf(
  * Gives new partitions their first version. It is no later than that of the machine's other
  * partitions, because that would rule out a rollback to the earlier code.
  */
-async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
+async function beginGroup(replicas: Replicas, group: SwitchGroup): Promise<void> {
   const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
   const version =
     isBuiltIn || oldestVersion === group.version
@@ -163,12 +163,12 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
 }
 
 /** Never rejects: the next survey tries again. */
-async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
+async function switchGroup(replicas: Replicas, group: SwitchGroup): Promise<void> {
   const { first, partitions, version } = group;
   const failed = (partition: Partition) => (error: unknown) =>
     noteStepFailed(replicas, partition, error);
   const { isBuiltIn } = first.versioning?.facts ?? {};
-  if (!isBuiltIn && !(await tryEverywhere(replicas, group).catch(failed(first)))) return;
+  if (!isBuiltIn && !(await passesMachineDryRuns(replicas, group).catch(failed(first)))) return;
   for (const partition of partitions)
     await trySwitch(replicas, partition, version).catch(failed(partition));
 }
@@ -179,7 +179,7 @@ async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
  *
  * @returns whether the partitions may switch
  */
-async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean> {
+async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Promise<boolean> {
   const { first, partitions, version } = group;
   const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
   if (isAllowed) return true;
@@ -201,6 +201,11 @@ async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean>
   return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
 }
 
+/**
+ * Switches one partition: makes the missing dry runs on its replicas, repeats the leader's if
+ * needed, commits the build's version number if there is a build, and appends the switch. It
+ * returns early if a condition no longer holds; the next survey tries again.
+ */
 async function trySwitch(replicas: Replicas, partition: Partition, version: number): Promise<void> {
   const { id: partitionId } = partition;
   /** The replicas that have yet to pass; undefined if the switch is not possible. */
@@ -228,7 +233,7 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   if (isMerging()) return;
   let switching: Promise<LogIndex>;
   try {
-    const repeat = needsLastRun ? passesLastDryRun : isTriedAgain;
+    const repeat = needsLastRun ? passesLastDryRun : repeatDryRun;
     if (isRepeated && !(await repeat(replicas, partition, version))) return;
     // The passed dry runs of other replicas may have expired during the last dry run. They are
     // renewed now, because they would expire again during another last dry run.
@@ -253,7 +258,7 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   replicas.observe({ level: 'info', name: 'version-switched', fields });
 }
 
-async function isTriedAgain(
+async function repeatDryRun(
   replicas: Replicas,
   partition: Partition,
   version: number,

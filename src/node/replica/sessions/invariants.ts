@@ -54,6 +54,10 @@ function checkTickets({ open, decided }: SessionTable): void {
   }
 }
 
+/**
+ * Checks what the leader tracks for its unapplied entries: the sessions that they lock (`claimed`),
+ * add (`arriving`), or open a ticket for (`opening`).
+ */
 function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: SessionTable): void {
   for (const session of [...arriving, ...opening.keys()])
     assert(claimed.has(session), 'Invariant: a write that is not applied yet claims its session');

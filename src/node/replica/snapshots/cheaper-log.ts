@@ -1,8 +1,8 @@
 // Keeps the log below a checkpoint while it is smaller than the state, so that a replica which was
 // unavailable gets the entries that it lacks, and not a snapshot. Every replica does so, because
-// any of them may lead when that one returns. What this adds to the log of the options
-// `trailingEntries` and `trailingBytes` is bounded for the whole node, and is given up when the
-// disk gets full.
+// any of them may lead when that one returns. This extra log (`cheaperBytes`) comes on top of what
+// the options `trailingEntries` and `trailingBytes` keep. It is bounded for the whole node, and is
+// given up when the disk gets full.
 
 import { assert } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -14,12 +14,14 @@ import { isDiskFull } from '../storage/queue.ts';
 import { bytesAt, indexAt } from './marks.ts';
 import { forgetLatestSnapshot, lastSnapshotBytes } from './stored.ts';
 
-/** What all partitions of a node may keep in this way. */
+/**
+ * Limits on the extra log of all partitions of a node, as shares of the disk's size and free space.
+ */
 export const cheaperLogLimits: Readonly<Record<'diskShare' | 'freeShare' | 'blindBytes', number>> =
   {
     diskShare: 0.1,
     freeShare: 0.25,
-    /** If the store has no disk, or cannot tell its size. */
+    /** The limit if the store has no disk, or cannot tell its size. */
     blindBytes: usualCheckpoint.bytes,
   };
 
