@@ -1,4 +1,7 @@
-// The public interface of a node. `opening.ts` opens it, and its `Life` closes it.
+// The public interface of a node. `opening.ts` opens it, and its `Life` (the lifecycle object)
+// closes it. The methods delegate to the layers. In names, "here" is this node's replica, and
+// "there" is the leader's. A write with `once` is deduplicated in a session, and a probe measures a
+// call.
 
 import { withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
@@ -119,15 +122,15 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 
 /** The public interface of an open node. */
 export function nodeOf(layers: Layers): KommanderNode {
-  const byId = partitionMethods(layers.control);
+  const methodsByPartitionId = partitionMethods(layers.control);
   const close = (): Promise<void> => layers.life.close();
   const diagnosis = diagnosisMethods(layers.api);
   const node: OwnNode = {
     nodeId: layers.settings.nodeId,
     ...(layers.settings.clock !== systemClock && { clock: layers.settings.clock }),
-    ...byId,
+    ...methodsByPartitionId,
     ...machineMethods(() => owner, layers.settings, {
-      ...byId,
+      ...methodsByPartitionId,
       route: (key) => routeOf(layers.api, key),
     }),
     ...balanceMethods(layers.control),
@@ -191,11 +194,11 @@ export function nodeOf(layers: Layers): KommanderNode {
       isLeading(layers.replicas, partitionOf(layers.replicas, partitionId)),
     leaderOf: (partitionId) => {
       const partition = partitionOf(layers.replicas, partitionId);
-      const found =
+      const lastReportedLeader =
         hasReplica(partition) || layers.node.state !== 'running'
           ? undefined
           : partition.leadership.found;
-      return found ?? leaderNode(layers.replicas, partition);
+      return lastReportedLeader ?? leaderNode(layers.replicas, partition);
     },
     waitForLeader: (partitionId, options) =>
       waitOnReplica(layers, partitionId, options, (partition, wait) =>

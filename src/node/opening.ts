@@ -38,7 +38,7 @@ import { startTimer } from './ticker.ts';
 export type { CoreTrace };
 
 /**
- * @param publicNodeOf makes the public interface, which handles calls from client programs
+ * @param publicNodeOf creates the public interface, which handles calls from client programs
  * @param onBuilt is called before anything is restored
  */
 export async function openLayers(
@@ -56,31 +56,31 @@ export async function openLayers(
     transport: guardedTransport(given.transport, settings.logger),
   };
   const members = settings.members ?? checkFixedNodes(options.discovery);
-  const opened = new Set<Closable>([options.discovery]);
-  let built: Layers | undefined;
+  const openedResources = new Set<Closable>([options.discovery]);
+  let builtLayers: Layers | undefined;
   const damages: Parameters<WalEvents['damaged']>[] = [];
   const keepAlive = settings.clock.keepAlive?.();
   try {
     const contents = await options.wal.open({
       damaged(partitionId, error) {
-        if (built !== undefined) stopReplica(built.replicas, partitionId, error);
+        if (builtLayers !== undefined) stopReplica(builtLayers.replicas, partitionId, error);
         else damages.push([partitionId, error]);
       },
       cut: (end) => settings.logger({ level: 'warn', name: 'log-end-cut', fields: { ...end } }),
     });
-    opened.add(options.wal);
+    openedResources.add(options.wal);
     const presence = newPresence(settings, options);
     const { wal } = options;
-    let first = firstStateOf(settings, members, contents);
-    if ('nonce' in first) {
-      opened.add(options.transport);
-      first = await enterCluster(presence, { wal, acceptor: first, random: randomOf(settings) });
+    let firstState = firstStateOf(settings, members, contents);
+    if ('nonce' in firstState) {
+      openedResources.add(options.transport);
+      firstState = await enterCluster(presence, { wal, acceptor: firstState, random: randomOf(settings) });
     }
-    const layers = await buildLayers(presence, wal, { first, contents, trace, keepAlive });
-    built = layers;
+    const layers = await buildLayers(presence, wal, { first: firstState, contents, trace, keepAlive });
+    builtLayers = layers;
     noteLogIds(layers);
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
-    opened.add({ close: () => closeStores(settings.storeHome) });
+    openedResources.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(layers);
     if (backup !== undefined) beginContinuous(layers.api, backup, contents.meta);
     resumeDoubts(layers.replicas, contents.meta);
@@ -89,9 +89,9 @@ export async function openLayers(
     await startUnlessFull(layers.replicas, () => restoreMachines(layers));
     checkMachineStores(layers);
     measureMemory(layers.replicas, true);
-    opened.add(options.transport);
+    openedResources.add(options.transport);
     const calls = nodeCalls(layers, publicNodeOf(layers));
-    await attachLayers(presence, layers, { calls, endpoints: first.endpoints });
+    await attachLayers(presence, layers, { calls, endpoints: firstState.endpoints });
     // Peers may have completed this node's admission while it was opening.
     if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')
       enterState(layers.node, 'running');
@@ -101,10 +101,10 @@ export async function openLayers(
     else reportJoined(layers);
     return layers;
   } catch (error) {
-    if (built !== undefined && isKommanderError(error, 'APPLY_FAILED')) await storeStops(built);
+    if (builtLayers !== undefined && isKommanderError(error, 'APPLY_FAILED')) await storeStops(builtLayers);
     // Turns and frames in progress check the state and stop.
-    if (built !== undefined) enterState(built.node, 'closed');
-    await closeAll([...opened]);
+    if (builtLayers !== undefined) enterState(builtLayers.node, 'closed');
+    await closeAll([...openedResources]);
     keepAlive?.cancel();
     throw error;
   }

@@ -10,7 +10,12 @@ import { ownReplicaId } from './peers/index.ts';
 import { partitionOf } from './replica/index.ts';
 import { recoveredFrom, replacedNonces, storedIndex } from './shared/index.ts';
 
-/** @throws APPLY_FAILED */
+/**
+ * Refuses a store that is ahead of the log, in a cluster that was restored or recovered (one whose
+ * bootstrap record has an `origin`). Such a log skips the indexes that lost entries may have had
+ * (`gaps`); `storedIndex` converts a machine's index to the index in that log.
+ * @throws APPLY_FAILED
+ */
 export function checkMachineStores(layers: Layers): void {
   if (layers.cluster.genesis.origin === undefined) return;
   // A node that has lost its log since the restore may keep its stores, because the cluster has

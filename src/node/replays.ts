@@ -41,7 +41,11 @@ const namedMax = 32;
  */
 const runtimeChars = 96;
 
-/** What a replay would have rebuilt, besides the state in the snapshot taken at shutdown. */
+/**
+ * A note that is stored with a snapshot taken at shutdown. It has what a replay would have rebuilt
+ * besides the state: the progress towards the next checkpoint, and which recent commands were
+ * refused (`outcomes`).
+ */
 export interface StopNote {
   readonly snapshotName: string;
   readonly progress: CheckpointProgress;

@@ -1,4 +1,4 @@
-// The calls of peers that this layer answers.
+// The remote procedure calls from peers that this layer answers. A topic is one kind of call.
 
 import type { Topic } from '../peers/index.ts';
 import { clockTopic } from '../peers/index.ts';

@@ -9,7 +9,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 
-/** Whether the member has said that it has stored all build numbers that this node knows. */
+/** Whether the member has reported that it has stored all build numbers that this node knows. */
 export function hasNumbers({ cluster, peers, serviceSteps }: Replicas, nodeId: NodeId): boolean {
   const { replicaId, count = 0 } = serviceSteps.storedNumbers.get(nodeId) ?? {};
   const neededCount = cluster.map.builds?.numberedCount ?? 0;

@@ -20,11 +20,12 @@ export interface Relay {
   service: string;
   unsentBytes: number;
   /**
-   * The journal has been read through `position`. That includes all messages of the entries up to
-   * `readIndex`.
+   * The partition's journal, which holds its outgoing messages, has been read through `position`.
+   * That includes all messages of the log entries up to `readIndex`.
    */
   position: number;
   readIndex: LogIndex;
+  /** One read of the journal runs at a time; `again` asks for another one after it. */
   reading: 'idle' | 'busy' | 'again' | 'failed';
   /** The messages that are not settled, by the key that has sent them, each in order. */
   readonly unsettled: Map<string, Set<Relayed>>;
@@ -37,7 +38,7 @@ export interface Relay {
   readonly unparsed: Map<Relayed, Recipient>;
   readonly parsing: Map<Relayed, Recipient>;
   readonly recipients: Map<PartitionId, Recipient>;
-  /** Received, and still in the journal. */
+  /** The messages that their recipients have received, and that are still in the journal. */
   readonly delivered: Delivered[];
   isForgetting: boolean;
   readonly waits: Waits<true, WantedMessages>;

@@ -14,6 +14,7 @@ export interface CatchUp {
   readonly staleIndex: LogIndex;
   /** The tick since which a leader is known, and has not reported its position. */
   silentSinceTick: number | undefined;
+  /** The linearizable read by which the replica learns its leader's position. */
   read: 'none' | 'running' | 'answered';
   /** The commit index that the log is to reach, and when that was set. */
   round: { readonly index: LogIndex; readonly sinceTick: number } | undefined;
@@ -44,7 +45,10 @@ export interface Readiness {
   readonly claims: Map<PartitionId, PendingVoter>;
   /** The reads that are running. */
   readCount: number;
-  /** When the peers are asked about `claims` next; infinite while they are being asked. */
+  /**
+   * When the peers are next asked whether they count on the votes in `claims`; infinite while they
+   * are being asked.
+   */
   inquiryTick: number;
   /** Whether the members that this node reaches have reached it too, or the wait has ended. */
   isFound: boolean;

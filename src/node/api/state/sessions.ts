@@ -1,5 +1,6 @@
-// The sessions that a node keeps for writes with `retry` whose callers name none, and the groups in
-// which such writes share a session.
+// A session deduplicates retried writes. A node keeps a pool of sessions (`OwnSessions`) for writes
+// with `retry` whose callers name no session. Concurrent writes for one partition are collected (a
+// `Gathering`) and then sent as a group, which shares one session.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Partition, Write } from '../../replica/index.ts';
@@ -93,9 +94,12 @@ export interface SentGroup {
 }
 
 export interface OwnSessions {
-  /** A partition has as many as it has had groups and single writes at a time. */
+  /**
+   * The unused sessions. A partition's pool grows to its peak number of concurrent groups and
+   * single writes.
+   */
   readonly idle: WeakMap<Partition, OwnSession[]>;
-  /** How many were made since the start. */
+  /** How many sessions were created since the node's start. */
   count: number;
   readonly gatherings: Map<PartitionId, Gathering>;
   readonly groups: Set<SentGroup>;

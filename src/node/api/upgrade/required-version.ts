@@ -1,5 +1,6 @@
-// Lets a caller make sure that a partition has a version, before it writes what only that version
-// takes. For a version that is switched to on demand, this call is the demand.
+// Waits until a partition's service has reached a version, before the caller writes a command that
+// only this version accepts. Some services switch versions only on demand, while a caller waits;
+// for them, this call triggers the switch.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import { awaitSwitch, partitionOf } from '../../replica/index.ts';
@@ -22,8 +23,8 @@ export async function requireVersion(
     throw badArgument('version', version);
   const isReached = (): boolean => (versioning?.facts.version ?? 0) >= version;
   if (isReached()) return;
-  // After a restart, a replica may not have replayed the switch yet. This is the one linearizable
-  // read that every node can make of every partition.
+  // After a restart, a replica may not have replayed the switch yet. `listTickets` serves only as a
+  // read barrier: it is the one linearizable read that every node can make of every partition.
   await listTickets(api, partitionId, limits);
   if (isReached()) return;
   const timeoutMs = Math.max(1, limits.deadlineMs - nowMs(replicas));

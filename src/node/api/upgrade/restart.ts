@@ -58,13 +58,13 @@ export function judgeRestart(
     if (!canElect(group.members, [...current, ...assumed])) atRisk.push(group);
     for (const { nodeId } of assumed) unverified.add(nodeId);
   }
-  const [first] = atRisk;
+  const [firstAtRisk] = atRisk;
   const more = atRisk.length > 1 ? ` (and ${atRisk.length - 1} more)` : '';
   return {
-    isSafe: first === undefined,
-    reason: first && `partition ${first.partitionId}${more} ${riskOf(first, replicaId, members)}`,
+    isSafe: firstAtRisk === undefined,
+    reason: firstAtRisk && `partition ${firstAtRisk.partitionId}${more} ${riskOf(firstAtRisk, replicaId, members)}`,
     partitionIds: atRisk.slice(0, namedPartitionsMax).map(({ partitionId }) => partitionId),
-    unverified: first === undefined ? [...unverified].sort() : [],
+    unverified: firstAtRisk === undefined ? [...unverified].sort() : [],
   };
 }
 
@@ -113,8 +113,8 @@ function riskOf(group: Group, stopped: ReplicaId, members: Members): string {
     const standing = standingOf(group, member);
     if (standing === 'down') return `${member.nodeId} does not answer`;
     if (standing === 'behind') return `${member.nodeId} has not caught up`;
-    const cut = answering.filter((nodeId) => member.unreached?.includes(nodeId));
-    return cut.map((nodeId) => `${member.nodeId} does not reach ${nodeId}`);
+    const unreachedIds = answering.filter((nodeId) => member.unreached?.includes(nodeId));
+    return unreachedIds.map((nodeId) => `${member.nodeId} does not reach ${nodeId}`);
   });
   return problems.length === 0
     ? 'has fewer than three voters; add some, or accept a pause'

@@ -1,5 +1,8 @@
-// The versions of the typed machines in the whole cluster, for `upgradeStatus`, `explain` and
-// `overview`.
+// Reports the versions of the typed state machines in the whole cluster, for `upgradeStatus`,
+// `explain` and `overview`: which versions each member has the code of, which version each
+// partition runs, and what blocks its switch (migration) to a later one. A `Survey` holds the
+// members' answers (`facts`). A build is the bundled code of a version, and a trial is the dry run
+// of a migration that each replica makes before the switch.
 
 import { historyOf } from '../../../cluster/builds.ts';
 import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
@@ -73,18 +76,18 @@ function buildsOf(
   partitionId: PartitionId,
   { neededVersion = 0, backupNeededVersion = neededVersion }: MachineVersions,
 ): MachineVersions['builds'] {
-  const from = Math.min(neededVersion, backupNeededVersion);
+  const oldestNeededVersion = Math.min(neededVersion, backupNeededVersion);
   return historyOf(map.builds, spaceOf(map, partitionId) ?? 0)?.versions.flatMap(
-    ({ number, build }) => (number >= from ? { version: number, build } : []),
+    ({ number, build }) => (number >= oldestNeededVersion ? { version: number, build } : []),
   );
 }
 
 function progressOf(
   memberFacts: Survey,
   ids: readonly PartitionId[],
-  all: readonly RunningMigration[],
+  allMigrations: readonly RunningMigration[],
 ): MachineVersions['progress'] {
-  const running = all.filter(({ partitionId }) => ids.includes(partitionId));
+  const running = allMigrations.filter(({ partitionId }) => ids.includes(partitionId));
   let [trialCount, passedCount] = [0, 0];
   for (const partitionId of ids) {
     const { version, newestVersion } = planSwitch(memberFacts, partitionId);
@@ -111,16 +114,16 @@ function versionsOf(
   }));
   const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
   const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
-  const needed = memberFacts.members.flatMap(({ facts }) =>
+  const neededVersions = memberFacts.members.flatMap(({ facts }) =>
     ids.flatMap((id) => facts?.get(id)?.neededVersion || []),
   );
   const isComplete = memberFacts.members.every(({ facts }) => ids.every((id) => facts?.has(id)));
   return {
     machine,
     nodes: memberFacts.members.flatMap(({ nodeId, facts }) => {
-      const code = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
-      if (code === undefined) return [];
-      const { oldestVersion, newestVersion, heldVersion, offer } = code;
+      const codeFacts = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
+      if (codeFacts === undefined) return [];
+      const { oldestVersion, newestVersion, heldVersion, offer } = codeFacts;
       const problem = buildProblemOf(offer);
       return {
         nodeId,
@@ -138,6 +141,6 @@ function versionsOf(
       .sort((a, b) => isFailure(b) - isFailure(a))
       .slice(0, obstaclesMax),
     neededVersion:
-      isComplete && needed.length > 0 ? needed.reduce((a, b) => Math.min(a, b)) : undefined,
+      isComplete && neededVersions.length > 0 ? neededVersions.reduce((a, b) => Math.min(a, b)) : undefined,
   };
 }

@@ -101,8 +101,8 @@ function loadOf(
   { partitions, watch, ledIds }: Survey,
   { nodeId, zone, labels, state }: PlacedNode,
 ): NodeLoad {
-  const led = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
-  const rates = led.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
+  const ledPartitions = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
+  const rates = ledPartitions.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
   const perSecond = (what: 'writes' | 'bytes'): number =>
     Math.round(
       (1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / control.settings.electionMs,
@@ -113,7 +113,7 @@ function loadOf(
     labels: [...labels],
     state,
     replicas: partitions.filter((each) => roleIn(each, nodeId) !== 'none').length,
-    leaders: led.length,
+    leaders: ledPartitions.length,
     writesPerSecond: perSecond('writes'),
     bytesPerSecond: perSecond('bytes'),
   };

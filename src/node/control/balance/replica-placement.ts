@@ -1,6 +1,11 @@
 // Places replicas for a caller on any node: those of a new partition, and those that replace the
 // replicas of a node that leaves. Placing does not need the balancer, so it also works while the
 // balancer is paused.
+//
+// A placement is the replication factor and the node labels that a partition asks for; a demand is
+// a placement completed by the cluster's defaults. A factor of 0 means all nodes, or one on each
+// host. A partition `isEverywhere` if every joining node gets a replica of it. `lastingMembers` are
+// the members once all readmissions (returns after a lost disk) are complete.
 
 import { must } from '../../../base/assert.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -80,26 +85,26 @@ export async function nodesForPlacement(
   partitionId: PartitionId,
   placement: Placement,
 ): Promise<Nodes> {
-  const found = await findNodes(operation);
+  const clusterNodes = await findNodes(operation);
   const demand = demandOf(policyOf(operation.control), placement);
-  const voting = found.nodes.filter(({ role }) => role === 'voter');
-  const eligibleNodes = voting.filter((node) => mayVote(node, demand));
-  const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
-  const which = `voting nodes with the labels ${demand.labels.join(', ')}`;
+  const votingNodes = clusterNodes.nodes.filter(({ role }) => role === 'voter');
+  const eligibleNodes = votingNodes.filter((node) => mayVote(node, demand));
+  const neededCount = Math.min(Math.max(1, demand.factor), votingNodes.length);
+  const description = `voting nodes with the labels ${demand.labels.join(', ')}`;
   if (eligibleNodes.length < neededCount) {
     const advice =
       'start more nodes with them, or choose other labels or a lower replication factor';
     throw partitionRefused(
       partitionId,
-      `there are too few ${which}, ${eligibleNodes.length} of ${neededCount}; ${advice}`,
+      `there are too few ${description}, ${eligibleNodes.length} of ${neededCount}; ${advice}`,
     );
   }
-  if (canElect(voting) && !canElect(eligibleNodes))
+  if (canElect(votingNodes) && !canElect(eligibleNodes))
     throw partitionRefused(
       partitionId,
-      `all ${which} have election priority 0; choose other labels`,
+      `all ${description} have election priority 0; choose other labels`,
     );
-  return found;
+  return clusterNodes;
 }
 
 /**
@@ -123,20 +128,20 @@ export async function spreadReplicas(
 ): Promise<FirstReplicas[]> {
   const { control } = operation;
   const firstId = control.cluster.map.nextPartitionId;
-  const found = await nodesForPlacement(operation, firstId, placement);
+  const clusterNodes = await nodesForPlacement(operation, firstId, placement);
   const demand = demandOf(policyOf(control), placement);
   const idsOf = (nodes: readonly PlacedNode[]): number[] =>
     nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
-  const learners = idsOf(onePerHost(found.nodes.filter((node) => shouldLearn(node, demand))));
-  const isOnAll = demand.factor === 0 && !hasSharedHost(found.nodes);
-  const length = isOnAll ? 1 : Math.min(partitionCount, found.nodes.length);
+  const learners = idsOf(onePerHost(clusterNodes.nodes.filter((node) => shouldLearn(node, demand))));
+  const isOnAll = demand.factor === 0 && !hasSharedHost(clusterNodes.nodes);
+  const length = isOnAll ? 1 : Math.min(partitionCount, clusterNodes.nodes.length);
   return Array.from({ length }, (_, at) => {
     const partitionId = firstId + at;
-    const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
+    const voters = bestVoters(clusterNodes, { ...demand, partitionId, voters: [], learners: [] });
     if (!hasReachableMajority(voters))
       throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
     addTo(
-      found.votes,
+      clusterNodes.votes,
       voters.map(({ nodeId }) => nodeId),
       1,
     );
@@ -166,7 +171,7 @@ export async function addLatecomers(
   )
     return;
   const partitions = partitionIds.map((id) => partitionOf(control.replicas, id));
-  const system = lastingMembers(await findMembers(operation, systemPartition(control)));
+  const systemMembers = lastingMembers(await findMembers(operation, systemPartition(control)));
   const voters = nodesOf(control.peers, origin.voters);
   const learners = nodesOf(control.peers, origin.learners);
   const roles = new Map(
@@ -174,9 +179,9 @@ export async function addLatecomers(
       .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
       .map(
         ({ nodeId, phase }) =>
-          [nodeId, phase === 'joiningAsVoter' ? 'voter' : roleIn(system, nodeId)] as const,
+          [nodeId, phase === 'joiningAsVoter' ? 'voter' : roleIn(systemMembers, nodeId)] as const,
       )
-      .filter(([nodeId]) => roleIn(system, nodeId) !== 'none')
+      .filter(([nodeId]) => roleIn(systemMembers, nodeId) !== 'none')
       .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
   );
   if (roles.size > 0)
@@ -213,41 +218,41 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   // taken match the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
-  const rolesIn = (found: MembersWithLeader): Goal['roles'] => {
-    const { partitionId, returning } = found;
-    const { voters, learners } = lastingMembers(found);
+  const rolesIn = (members: MembersWithLeader): Goal['roles'] => {
+    const { partitionId, returning } = members;
+    const { voters, learners } = lastingMembers(members);
     const placement = control.cluster.map.entries.get(partitionId)?.placement;
     if (partitionId === 0) {
-      const present = nodes.map((node) => withCurrentState(control, node, goal.roles));
-      return systemRoles(present, voters, goal.roles);
+      const currentNodes = nodes.map((node) => withCurrentState(control, node, goal.roles));
+      return systemRoles(currentNodes, voters, goal.roles);
     }
     if (placement === undefined || isEverywhere(control.cluster.map, partitionId))
       return goal.roles;
-    const present = nodes.map((node) =>
+    const currentNodes = nodes.map((node) =>
       withCurrentState(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
     );
-    const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
-    const before = choices.get(partitionId);
-    if (before?.facts === facts) return before.roles;
+    const facts = `${voters} ${learners} ${returning} ${currentNodes.map(({ state, role }) => state + role)}`;
+    const cachedChoice = choices.get(partitionId);
+    if (cachedChoice?.facts === facts) return cachedChoice.roles;
     const demand = demandOf(control.cluster.map.policy, placement);
     const partition = { ...demand, partitionId, voters, learners };
-    const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
+    const roles = placedRoles({ nodes: currentNodes, votes }, partition, goal.roles);
     checkVoterRemains(partition, roles);
     // The operation need not wait for the readmissions of other nodes.
     for (const nodeId of returning) if (!goal.roles.has(nodeId)) roles.delete(nodeId);
     const isNew = (nodeId: NodeId): boolean =>
       roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
     const added = [...roles.keys()].filter(isNew);
-    if (before === undefined) addTo(votes, added, 1);
+    if (cachedChoice === undefined) addTo(votes, added, 1);
     for (const nodeId of added) if (!goal.roles.has(nodeId)) substitutes.add(nodeId);
     choices.set(partitionId, { facts, roles });
     return roles;
   };
   // If this node is leaving, it gives up its replica of partition 0 first, and no longer sees
   // demotions. So before a step changes a substitute's role, it asks the leader of partition 0.
-  const objectTo: Goal['objectTo'] = async (found, step) => {
+  const objectTo: Goal['objectTo'] = async (members, step) => {
     const gaining = nodes.filter(
-      ({ nodeId }) => substitutes.has(nodeId) && roleIn(step, nodeId) !== roleIn(found, nodeId),
+      ({ nodeId }) => substitutes.has(nodeId) && roleIn(step, nodeId) !== roleIn(members, nodeId),
     );
     if (gaining.length === 0 || hasReplica(system) || gaining.some(isDemoted)) return undefined;
     reportedVoters = lastingMembers(await findMembers(operation, system)).voters;
@@ -283,13 +288,13 @@ function checkVoterRemains(
  */
 export async function changeKeepingPlacement(
   operation: Operation,
-  first: PlacedGoal,
+  firstGoal: PlacedGoal,
 ): Promise<PartitionSteps> {
   const { control } = operation;
   const isPlaced = (id: PartitionId): boolean =>
     control.cluster.map.entries.has(id) && !isEverywhere(control.cluster.map, id);
-  const rounds = [await changeWithNewPartitions(operation, first)];
-  for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
+  const rounds = [await changeWithNewPartitions(operation, firstGoal)];
+  for (let goal = firstGoal; (goal.substitutes?.size ?? 0) > 0; ) {
     const demoted = (await findNodes(operation)).nodes
       .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
       .map(({ nodeId, role }) => [nodeId, role] as const);

@@ -1,6 +1,8 @@
 // Builds the balancer's view of the cluster (a survey) from the nodes' reports, on the leader of
 // partition 0. A `Watch` keeps what only shows over several reports: the load of partitions, and
-// which nodes are slow or lost.
+// which nodes are slow or lost. A sample is the change of counters between two reports. A
+// partition's `heat` is roughly its load in multiples of the mean, and it `isFixed` while it cannot
+// be moved.
 
 import type { Layout, LedPartition } from '../../../cluster/balance-layout.ts';
 import { surplusVoter } from '../../../cluster/host-roles.ts';
@@ -106,11 +108,11 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
   }
   for (const [nodeId, node] of watch.nodes) {
     if (!samples.has(nodeId)) continue;
-    const part = lagOf(samples, nodeId);
+    const slowComponent = lagOf(samples, nodeId);
     const wasSlow = now < node.health.slowUntil;
-    node.health = nextHealth(node.health, part !== undefined, now);
+    node.health = nextHealth(node.health, slowComponent !== undefined, now);
     if (!wasSlow && now < node.health.slowUntil)
-      control.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part } });
+      control.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part: slowComponent } });
   }
 }
 

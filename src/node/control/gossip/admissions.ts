@@ -1,6 +1,8 @@
 // Tracks each member's admission, this node's included: its replica id, and its data directory,
-// which a random nonce identifies. `genesis` is the bootstrap record, and `roster` is the
-// membership.
+// which a random nonce identifies. A member that has lost its disk is readmitted with a new
+// directory and a higher replica id. `genesis` holds the bootstrap record (the initial members and
+// partition map) and the admissions; it `isComplete` once this node may take part in the cluster.
+// `roster` is the membership.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
@@ -24,10 +26,10 @@ import { broadcastGossip } from './sending.ts';
 export function noteAdmission(control: Control, acceptance: GenesisAcceptance): void {
   const { genesis } = control.cluster;
   const { nodeId, nonce, replicaId } = acceptance;
-  const former = control.peers.replicaIds.get(nodeId);
-  if (former === undefined || replicaId < former) return;
+  const knownReplicaId = control.peers.replicaIds.get(nodeId);
+  if (knownReplicaId === undefined || replicaId < knownReplicaId) return;
   const isSelf = nodeId === control.settings.nodeId;
-  if (replicaId === former) {
+  if (replicaId === knownReplicaId) {
     // While this node still waits for the cluster to form, it trusts a peer that already has every
     // member's acceptance. This node's own nonce is checked in `receiving.ts`.
     if (!genesis.isComplete && !isSelf) genesis.admissions.set(nodeId, { nonce, replicaId });

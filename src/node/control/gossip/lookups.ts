@@ -1,8 +1,8 @@
 // Asks other endpoints for the roster (the cluster's membership) when no peer can be expected to
-// bring it. Members do not call a removed node, nor one whose address they do not know. A node that
-// was down learns by these lookups that it was removed, or where the others are now, also from a
-// discovery that finds only addresses. A new node that knows no member hears of one when it is
-// asked.
+// bring it. Members do not connect to a removed node, nor to one whose address they do not know. So
+// a node that was down needs these lookups to learn that it was removed, or where the others are
+// now, even if discovery finds only addresses without node ids. A new node that knows no member
+// hears of one when it is asked.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';

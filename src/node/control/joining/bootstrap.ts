@@ -1,7 +1,8 @@
 // Forms a cluster out of nodes that have found each other (`bootstrapExpect`). They agree on a
-// bootstrap record in Paxos-style prepare and accept rounds: this file is the proposer, and
-// `cluster/acceptor.ts` the acceptor. Any node may propose, and finishes what a crashed one has
-// begun. The nodes take turns by their ids, so that they rarely compete.
+// bootstrap record (the initial members and partition map) in Paxos-style prepare and accept
+// rounds: this file is the proposer, and `cluster/acceptor.ts` the acceptor. Any node may propose,
+// and finishes what a crashed one has begun. The nodes take turns by their ids, so that they rarely
+// compete.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';

@@ -3,12 +3,13 @@
 // trusted only if its cluster is likely the intended one.
 //
 // A node that was down when its cluster formed may know no member. So it also asks the endpoints in
-// the record that it has accepted, and those of nodes that have called it; the members keep calling
-// the addresses from `join` and discovery that no member has. Any of these addresses may now belong
-// to another cluster. So the node prefers the cluster to which its own `join` or discovery leads,
-// and then one that has admitted its directory or whose record it knows. A node that lists only its
-// own address cannot tell whether it was left out or is the first of another cluster, and joins any
-// that was formed with the same `bootstrapExpect` and `partitions`.
+// the bootstrap record (the initial members and partition map) that it has accepted, and those of
+// nodes that have called it; the members keep calling the addresses from `join` and discovery that
+// no member has. Any of these addresses may now belong to another cluster. So the node prefers the
+// cluster to which its own `join` or discovery leads, and then one that has admitted its directory
+// or whose record it knows. A node that lists only its own address cannot tell whether it was left
+// out or is the first of another cluster, and joins any that was formed with the same
+// `bootstrapExpect` and `partitions`.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -19,7 +20,7 @@ import { chosenGenesis, isFoundedTogether } from '../../shared/index.ts';
 import type { Heard } from '../gossip/direct-requests.ts';
 import { askAll, type Newcomer, noteHint } from './newcomer.ts';
 
-/** The endpoints at which a round of the search begins. */
+/** The leads: the endpoints at which a round of the search begins. */
 export interface Leads {
   /** From the option `join` and from discovery. */
   readonly listed: readonly Endpoint[];
@@ -41,8 +42,8 @@ export async function lookUpAll(
   const callers = new Set(newcomer.hints);
   newcomer.hints.clear();
   named.clear();
-  const recorded = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
-  const answers = await askOthers(newcomer, [...leads, ...callers, ...recorded]);
+  const recordEndpoints = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
+  const answers = await askOthers(newcomer, [...leads, ...callers, ...recordEndpoints]);
   const validAnswers = [...answers.values()].filter(
     (each): each is Heard => !isKommanderError(each),
   );

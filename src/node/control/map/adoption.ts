@@ -29,18 +29,18 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   const { replicas } = control;
   const { version } = map;
   if (version <= control.cluster.map.version) return;
-  const former = control.cluster.map;
+  const formerMap = control.cluster.map;
   control.cluster.map = map;
   noteHandovers(control, map);
   storeMeta(replicas, metaKeys.map, encode(mapCodec, map));
-  reviewSpaces(replicas, former);
-  if (former.machines[0] !== map.machines[0]) startNamed(replicas);
-  if (map.builds !== undefined) reviewBuilds(replicas, former);
+  reviewSpaces(replicas, formerMap);
+  if (formerMap.machines[0] !== map.machines[0]) startNamed(replicas);
+  if (map.builds !== undefined) reviewBuilds(replicas, formerMap);
   scheduleTurn(replicas);
   for (const { partitionId, origin } of map.entries.values()) {
     if (replicas.partitions.has(partitionId)) continue;
-    const first = origin.kind === 'created' ? origin : noFirstReplicas;
-    const partition = addPartition(replicas, partitionId, first);
+    const firstReplicas = origin.kind === 'created' ? origin : noFirstReplicas;
+    const partition = addPartition(replicas, partitionId, firstReplicas);
     const parent = origin.kind === 'split' && replicas.partitions.get(origin.parentId);
     // The parent's leader will lead the new partition, so a node without a replica need not search
     // for it.

@@ -75,13 +75,13 @@ function obstacleOf(control: Control, { source, target }: Sides): string | undef
   const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
   if (readmitted !== undefined)
     return `${readmitted} is being readmitted in partition ${target.partitionId}`;
-  const needed = voters.filter((nodeId) => !source.voters.includes(nodeId));
-  const leaving = needed.find((nodeId) => isLeaving(control, nodeId));
+  const votersToAdd = voters.filter((nodeId) => !source.voters.includes(nodeId));
+  const leaving = votersToAdd.find((nodeId) => isLeaving(control, nodeId));
   if (leaving !== undefined)
     return `${leaving} is being removed, and still votes in partition ${target.partitionId}`;
-  const missing = needed.filter((nodeId) => !isCallable(control, nodeId));
-  if (missing.length === 0) return undefined;
-  return `it must move to ${missing.join(', ')}, which cannot be reached`;
+  const unreachable = votersToAdd.filter((nodeId) => !isCallable(control, nodeId));
+  if (unreachable.length === 0) return undefined;
+  return `it must move to ${unreachable.join(', ')}, which cannot be reached`;
 }
 
 function isLeaving(control: Control, nodeId: NodeId): boolean {

@@ -24,7 +24,7 @@ export interface LeaderReport {
   readonly voters: readonly ReplicaId[];
   readonly learners: readonly ReplicaId[];
   readonly isJoint: boolean;
-  /** Sums, which can be compared within one term. */
+  /** Cumulative counters. Two values are comparable only within one term. */
   readonly writes: number;
   readonly bytes: number;
 }
@@ -36,6 +36,7 @@ export interface WatchedPartition {
   sampled: LeaderReport;
   sampledAt: number;
   rates: Rates | undefined;
+  /** Roughly the partition's load in multiples of the mean; 0 if it is quiet. */
   heat: number;
   /** The nodes that the partition has left because of load, and must avoid until `until`. */
   left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId; readonly until: number }[];

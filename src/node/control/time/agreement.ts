@@ -70,14 +70,14 @@ async function compareClocks(control: Control): Promise<void> {
   clocks.isDisputed = false;
   try {
     await readPeerClocks(control.peers);
-    if (control.node.state === 'running') judgeClocks(control);
+    if (control.node.state === 'running') correctTime(control);
   } catch (error) {
     control.observe({ level: 'error', name: 'clock-comparison-failed', fields: { error } });
   }
   clocks.comparedAtMs = beganMs;
 }
 
-function judgeClocks(control: Control): void {
+function correctTime(control: Control): void {
   const { time, clocks } = control;
   const readings = plausibleReadings(control);
   const isAlone = control.peers.replicaIds.size === 1;
@@ -128,8 +128,8 @@ function targetTimeMs(
   // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing
   // expires early.
   const floorMs = timestampWallMs(start.floor) - clockToleranceMs;
-  const possible = readings.map(({ wallMs }) => wallMs).filter((wallMs) => wallMs >= floorMs);
-  return possible.length > 0 ? Math.min(...possible) : medianMs;
+  const candidatesMs = readings.map(({ wallMs }) => wallMs).filter((wallMs) => wallMs >= floorMs);
+  return candidatesMs.length > 0 ? Math.min(...candidatesMs) : medianMs;
 }
 
 /**

@@ -80,7 +80,12 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
   }
 }
 
-/** The store may turn out to be unusable during the unit, whose entries are then skipped too. */
+/**
+ * Executes a unit, unless it needs a state that this node has deleted (`isEmptied`), or the
+ * machine's own store while that is unusable. The latter applies only to stores that also keep
+ * results (`recallsResults`). If the store turns out to be unusable during the unit, the unit is
+ * skipped too.
+ */
 function executeOrSkip(
   replicas: Replicas,
   partition: Partition,
@@ -93,16 +98,16 @@ function executeOrSkip(
       : queuedUnit;
   if (partition.machine?.recallsResults !== true || !usesStore(unit))
     return execute(replicas, partition, unit);
-  const skip = (error?: unknown): undefined => {
+  const skipIfUnusable = (error?: unknown): undefined => {
     if (!isUnusable(partition) || partition.stopped !== undefined) throw error;
     const index = skipUnit(replicas, partition, unit);
     if (index !== undefined) noteApplied(replicas, partition, index);
   };
-  if (isUnusable(partition)) return skip();
+  if (isUnusable(partition)) return skipIfUnusable();
   try {
-    return execute(replicas, partition, unit)?.catch(skip);
+    return execute(replicas, partition, unit)?.catch(skipIfUnusable);
   } catch (error) {
-    return skip(error);
+    return skipIfUnusable(error);
   }
 }
 
@@ -155,8 +160,8 @@ function nextBatch(
     entries = withBacklog(partition, from === 0 ? entries : entries.slice(from));
     from = 0;
   }
-  const isWhole = from === 0 && entries.length <= countMax;
-  if (isWhole && applying.pauses === undefined && !replicas.node.isReplaying) return entries;
+  const fitsInOneBatch = from === 0 && entries.length <= countMax;
+  if (fitsInOneBatch && applying.pauses === undefined && !replicas.node.isReplaying) return entries;
   const batch = entries.slice(from, from + batchCount(entries, from, countMax));
   const fitCount = replicas.node.isReplaying ? replayCountMax(replicas, partition) : batch.length;
   batch.length = Math.min(fitCount, countBeforePause(applying, batch));

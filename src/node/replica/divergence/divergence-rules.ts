@@ -37,22 +37,22 @@ export function isBinding(mark: number): boolean {
 
 /**
  * Classifies how this replica's outcome differs from a peer's. Undefined if the difference gives no
- * reason to suspect this replica.
+ * reason to suspect this replica. `differences` explains the kinds, from the mildest to the worst.
  */
 export function differenceOf(ownMark: number, peerMark: number): Difference | undefined {
   const [ownStatus, peerStatus] = [ownMark & markBits.status, peerMark & markBits.status];
   if (ownStatus === statuses.unknown || peerStatus === statuses.unknown) return undefined;
-  const isTold = isBinding(peerMark);
-  const differing = ownMark ^ peerMark;
-  if ((differing & ~(markBits.told | markBits.misfit)) === 0) return isTold ? 'result' : undefined;
-  if (differing & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
+  const isPeerBinding = isBinding(peerMark);
+  const differingBits = ownMark ^ peerMark;
+  if ((differingBits & ~(markBits.told | markBits.misfit)) === 0) return isPeerBinding ? 'result' : undefined;
+  if (differingBits & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
   if (
     peerStatus === statuses.success &&
     ownStatus !== peerStatus &&
-    (isTold || ownStatus === statuses.bug)
+    (isPeerBinding || ownStatus === statuses.bug)
   )
     return 'lacking';
-  if (isTold) return ownStatus === peerStatus ? 'effects' : 'surplus';
+  if (isPeerBinding) return ownStatus === peerStatus ? 'effects' : 'surplus';
   return ownMark & markBits.told ? undefined : 'untold';
 }
 
@@ -90,7 +90,8 @@ function majorityOf(doubt: Doubt, { voters }: ReplicaGroup): readonly NodeId[] |
 
 /**
  * Whether a dissenter no longer counts, because it is in doubt itself or cannot lead. Otherwise no
- * replica might be left to answer.
+ * replica might be left to answer. `weights` has the severity of the evidence against each peer
+ * (`weightOf`).
  */
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
@@ -105,8 +106,13 @@ export function isOverruled(
 }
 
 /**
- * `dropped`: the doubt ends. `open`: the replica keeps serving until more is known. `fenced`: it
- * stops serving.
+ * Decides what follows from a doubt. `dropped`: the doubt ends. `open`: the replica keeps serving
+ * until more is known. `fenced`: it stops serving.
+ *
+ * `harmless` is the worst difference after which the states were found equal, and `contradicted`
+ * has the peers that lack a success which a caller got from this replica. The doubt `isChecked`
+ * once a comparison of states has ended, `isTold` if a caller got a dissenter's outcome, and
+ * `isResumed` if the replica was fenced before a restart.
  */
 export function judge(
   { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
@@ -114,17 +120,17 @@ export function judge(
   { ageMs, ...replicaGroup }: ReplicaGroup & { readonly ageMs: number },
 ): 'dropped' | 'open' | 'fenced' {
   const { difference, isChecked } = doubt;
-  const undecided = isChecked ? 'dropped' : 'open';
+  const rulingWithoutEvidence = isChecked ? 'dropped' : 'open';
   if (difference === 'untold' || replicaGroup.voters.every((each) => each === replicaGroup.nodeId))
-    return undecided;
+    return rulingWithoutEvidence;
   const groups = groupsOf(doubt);
   // If all replicas differ, none is the reference. But an SQL statement never fails to prepare by
   // chance, so it counts even then.
-  if (difference !== 'misfit' && doAllDiffer(groups)) return undecided;
+  if (difference !== 'misfit' && doAllDiffer(groups)) return rulingWithoutEvidence;
   if (doubt.groups === undefined) {
-    if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
+    if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return rulingWithoutEvidence;
     const mayBeHarmless = difference === 'result' && !doubt.isResumed;
-    if (mayBeHarmless && (isChecked || ageMs < graceMs)) return undecided;
+    if (mayBeHarmless && (isChecked || ageMs < graceMs)) return rulingWithoutEvidence;
   }
   const differsOnlyInValues = !isWorse(difference, 'effects');
   if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1))

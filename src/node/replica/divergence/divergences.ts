@@ -3,6 +3,11 @@
 // if a comparison of states shows that the difference was harmless. Meanwhile the rules
 // (`divergence-rules.ts`) may fence the replica: it then keeps its log and its vote and applies
 // entries, but leaves its callers and the leadership to others.
+//
+// A verdict is the result of a comparison of states; its `groups` are the replicas with equal
+// digests. A doubt `isChecked` once a comparison has ended, `isStale` while another one may show
+// something new, and `isKept` if it is stored although the replica is not fenced yet. `isErratic`
+// means that no two replicas have the same state. `../state/outcomes.ts` defines all fields.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -37,7 +42,7 @@ import { smallMsMax } from './schedule.ts';
 import { replicaNodes } from './verdicts.ts';
 
 /** Exponential backoff between comparisons. `factor` keeps them within 2 % of the time. */
-const askPause = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
+const comparisonBackoff = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
 
 /** A difference from the outcome of one peer. */
 export interface Evidence {
@@ -236,7 +241,7 @@ async function compareStates(
     const limits = limitsIn(replicas, timeoutMs);
     return callLeader(replicas, partition, { topic: compareTopic, request, limits });
   };
-  const { firstMs, doubledMsMax, factor, msMax } = askPause;
+  const { firstMs, doubledMsMax, factor, msMax } = comparisonBackoff;
   const startMs = nowMs(replicas);
   let pauseMs = doubled(firstMs, doubt.askCount++, doubledMsMax);
   outcomes.isAsking = true;
