@@ -119,7 +119,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
   const { underWay } = replicas.checkpoints;
   const { entries, bytes } = partition.checkpoints;
   const partitionId = partition.id;
-  const onMade = ({ index }: CommitResult): void => {
+  const onApplied = ({ index }: CommitResult): void => {
     partition.checkpoints.isProposed = false;
     const fields = { partitionId, index, entries, bytes };
     replicas.observe({ level: 'info', name: 'checkpoint-made', fields });
@@ -134,7 +134,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
   };
   const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * replicas.settings.electionMs;
-  const wait = new Wait(onMade, onFailed, { deadlineMs, signal: undefined });
+  const wait = new Wait(onApplied, onFailed, { deadlineMs, signal: undefined });
   underWay.add(partition);
   partition.checkpoints.isProposed = true;
   try {

@@ -1,6 +1,8 @@
-// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined
-// late lacks entries that the other voters keep for a slow member. So before it sends a snapshot,
-// the leader looks for a voter that has those entries, and lets that voter lead.
+// Hands the leadership to a voter whose log reaches further back, so that a slow member misses no
+// entry. This concerns only partitions without a state machine, where a snapshot has no state and
+// makes its receiver skip entries. A leader that has joined late may lack old entries that the
+// other voters still keep for that member. So before it sends a snapshot, the leader looks for a
+// voter that has them.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -66,7 +68,7 @@ async function handOver(
     if (!isCurrent || replicas.node.state !== 'running') return;
     const fields = { partitionId: partition.id, to, missingIndex };
     try {
-      await waited<NodeId>(limits(replicas), (wait) =>
+      await waited<NodeId>(waitLimits(replicas), (wait) =>
         submitTransfer(replicas, partition, to, wait),
       );
       replicas.observe({ level: 'info', name: 'longer-log-leads', fields });
@@ -96,7 +98,7 @@ async function votersWith(
       const page = await callPeer(replicas.peers, peer, {
         topic: pageTopic,
         request,
-        limits: limits(replicas),
+        limits: waitLimits(replicas),
       });
       return page.kind === 'page' && page.entries.length > 0 ? [peer] : [];
     }),
@@ -104,6 +106,6 @@ async function votersWith(
   return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
 }
 
-function limits(replicas: Replicas): WaitLimits {
+function waitLimits(replicas: Replicas): WaitLimits {
   return limitsOf(replicas, { timeoutMs: waitElections * replicas.settings.electionMs });
 }

@@ -1,5 +1,6 @@
-// Relates the indexes of a log to its bytes. A mark records how many bytes a replica had applied at
-// some index. Between two marks, all entries are assumed to have the same size.
+// Converts between log indexes and bytes of log, for retention limits such as `trailingBytes`. A
+// mark records how many bytes a replica had applied at some index. Between two marks, all entries
+// are assumed to have the same size.
 
 import { must } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -45,9 +46,9 @@ function closestMark(marks: readonly Mark[]): number {
 /** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
 export function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIndex {
   const { marks, appliedBytes } = retention;
-  const isLight = ({ bytes }: Mark): boolean =>
+  const isWithinLimit = ({ bytes }: Mark): boolean =>
     appliedBytes - bytes <= replicas.settings.trailingBytes;
-  return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
+  return (marks.find(isWithinLimit) ?? must(marks.at(-1), 'there is always one mark')).index;
 }
 
 /** About the bytes that had been applied at `index`. */

@@ -1,5 +1,6 @@
-// The size of a typed state is known only after a snapshot. So a node with a quota asks for a
-// checkpoint when the known size may be wrong enough to matter.
+// Keeps the sizes of the states current for the option `quotaBytes`. The size of a typed machine's
+// state is measured only by a snapshot. So a node with a quota schedules a checkpoint when a
+// partition has written so much that its last size may be wrong enough to matter.
 
 import { instanceOf } from '../../../services/machine.ts';
 import type { Replicas } from '../state/context.ts';
@@ -24,7 +25,8 @@ export function askForSizes(replicas: Replicas): void {
   const bytesMin = isOverQuota
     ? 1
     : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
-  // A node over its quota looks at all partitions, because one whose deletes have ended may sleep.
+  // A node over its quota looks at all partitions, because one whose deletes have ended may be
+  // asleep (idle, and no longer in `watched`).
   for (const partition of isOverQuota ? replicas.partitions.values() : replicas.turns.watched) {
     const { machine, applying, checkpoints } = partition;
     const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;

@@ -1,6 +1,7 @@
-// Keeps what a peer needs to finish a snapshot although the leader changes: on every member the log
-// after that snapshot, and on its sender the snapshot itself (`resumed-transfer.ts`). The peer
-// reminds all members once per election timeout.
+// Lets a peer finish receiving a snapshot although the leader changes (`resumed-transfer.ts`). That
+// peer, the receiver, sends a reminder to all members once per election timeout. While reminders
+// arrive, every member retains the log after the snapshot, and the sender also pins the snapshot
+// itself.
 
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
 import { type LogIndex, Role, type Snapshot } from '../../../raft/types.ts';
@@ -65,7 +66,10 @@ export function releaseSnapshot(replicas: Replicas, partition: Partition, peer: 
   endSnapshotHold(replicas, partition, name);
 }
 
-/** Forgets the peers that are silent, and those whose log takes more than the disk has free. */
+/**
+ * Forgets the receivers that are silent or have installed their snapshot, and those for which more
+ * log is retained than the disk has free.
+ */
 export function reviewReceivers(replicas: Replicas, partition: Partition): void {
   const { retention } = partition;
   const freeBytes = isDiskFull(replicas) ? 0 : (replicas.wal.space?.()?.freeBytes ?? Infinity);

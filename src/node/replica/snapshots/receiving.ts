@@ -245,8 +245,8 @@ export function handleFetchRefusal(
   const { receive } = partition.snapshots;
   if (receive?.fetch === undefined || receive.from !== from || !needsResend || receivedBytes > 0)
     return;
-  const isWhole = receive.receivedBytes === receive.identity.byteLength;
-  if (isSameSnapshot(receive.identity, snapshot) && !isWhole) endSnapshotReceive(partition);
+  const isComplete = receive.receivedBytes === receive.identity.byteLength;
+  if (isSameSnapshot(receive.identity, snapshot) && !isComplete) endSnapshotReceive(partition);
 }
 
 /** Whether the piece is intact, inside the snapshot, and fits into the receive queue. */
@@ -274,7 +274,7 @@ async function receiveAll(
     if (!(await tryWrite(replicas, partition, receive, writer))) return await writer.suspend();
     const facts = await writer.finish();
     while (!receive.isOver && currentAnnouncement(partition, receive) === undefined)
-      await woken(receive);
+      await waitForWake(receive);
     install(replicas, partition, receive, facts);
   } catch (error) {
     if (!isStoreFailure(error)) return stopPartition(replicas, partition, error);
@@ -356,7 +356,7 @@ async function tryWrite(
     if (writer.byteLength === receive.identity.byteLength) return true;
     const bytes = receive.queue.shift();
     if (bytes === undefined) {
-      await woken(receive);
+      await waitForWake(receive);
       continue;
     }
     await writer.append(bytes);
@@ -366,7 +366,7 @@ async function tryWrite(
   return false;
 }
 
-function woken(receive: SnapshotReceive): Promise<void> {
+function waitForWake(receive: SnapshotReceive): Promise<void> {
   return new Promise((resolve) => {
     receive.wake = resolve;
   });
@@ -442,8 +442,8 @@ export function tickSnapshotReceives(replicas: Replicas): void {
       answer(replicas, partition, receive, false);
     }
     // The snapshot is obsolete if a new leader has meanwhile sent the entries from its log.
-    const isPassed = receive.identity.index <= partition.raft.log.commitIndex;
-    if (receive.silentTicks >= ticksMax || isPassed) endSnapshotReceive(partition);
+    const isObsolete = receive.identity.index <= partition.raft.log.commitIndex;
+    if (receive.silentTicks >= ticksMax || isObsolete) endSnapshotReceive(partition);
     else tickFetching(replicas, partition, receive);
     // A complete snapshot waits for a leader.
     if (receive.receivedBytes === receive.identity.byteLength) receive.wake();

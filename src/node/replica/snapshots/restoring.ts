@@ -1,4 +1,7 @@
-// Gives a state machine the state of a snapshot: at a start, and when the leader has sent one.
+// Restores a state machine from a snapshot: at a start, and when the leader has sent one. The base
+// is the state at which the stored log begins. It is "borrowed" if the partition is the target of a
+// split, and its state is still stored only in the source's log. Some machines have a durable store
+// of their own, which may make the restore at a start unnecessary.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { readmissionAdvice } from '../../../base/wording.ts';
@@ -141,6 +144,7 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
+  // An operator has skipped the split that should have given this partition its state.
   const isGivenUp = isBorrowed(descriptor) && replicas.skips.givenUpIds.has(partition.id);
   if (isGivenUp) closeForReads(partition);
   if (replicas.ranges.splitSources.has(partition) || isGivenUp)

@@ -75,8 +75,9 @@ export function allowCompaction(
 }
 
 /**
- * Removes what other replicas no longer need, or what the disk has no room to keep for them. Called
- * once per election timeout.
+ * Compacts the entries that other replicas no longer need, or that the disk has no space to keep
+ * for them. A "cheaper log" is extra log that is kept because sending it costs less than a
+ * snapshot. Called once per election timeout.
  */
 export function compactBehindFollowers(replicas: Replicas): void {
   const { catchingUp, receiving } = replicas.checkpoints;
@@ -200,7 +201,8 @@ export function holdLog(
 }
 
 /**
- * Turns an index that the application gave into that of the stored log.
+ * Turns an index that the application gave into that of the stored log. The two can differ after a
+ * restore or recovery, which leaves out a range of indexes (`gaps`).
  * @throws INVALID_ARGUMENT
  */
 function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {

@@ -1,9 +1,9 @@
-// Sends pieces (chunks) of a snapshot on behalf of the leader, which the option `snapshotsFrom`
-// relieves of that load. The transfer remains the leader's: the leader announces its own snapshot,
-// tracks what the receiver has, and requests one piece after the other. A member that stores the
-// same bytes sends the requested pieces, and the receiver checks them against the leader's
-// announcement. After a change of leader, the receiver makes such requests itself
-// (`resumed-transfer.ts`).
+// Sends pieces (chunks) of a snapshot on behalf of the leader, to take that load off the leader
+// (the option `snapshotsFrom`). Such a transfer is called a serve. The transfer remains the
+// leader's: the leader announces its own snapshot, tracks what the receiver has, and requests one
+// piece after the other. A member that stores the same bytes sends the requested pieces, and the
+// receiver checks them against the leader's announcement. After a change of leader, the receiver
+// makes such requests itself (`resumed-transfer.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';

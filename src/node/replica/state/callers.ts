@@ -1,6 +1,6 @@
-// The callers of plain writes that share one proposal, with one entry each
-// (`proposals/shared-proposals.ts`). To the rest of the node they are one caller who waits for a
-// batch.
+// Lets concurrent plain writes share one proposal, with one entry per caller
+// (`proposals/shared-proposals.ts`). The rest of the node sees a single caller who waits for a
+// batch; this class then settles each caller's promise.
 
 import { must } from '../../../base/assert.ts';
 import type { CommitResult, Probe, WaitLimits } from '../../shared/index.ts';
@@ -19,7 +19,7 @@ export class Callers {
   readonly #firstDeadlineMs: number;
   readonly #resolves: Resolve[] = [];
   readonly #probes: (Probe | undefined)[] = [];
-  readonly #keep = (resolve: Resolve): void => void this.#resolves.push(resolve);
+  readonly #addResolver = (resolve: Resolve): void => void this.#resolves.push(resolve);
 
   constructor(limits: WaitLimits) {
     this.#firstDeadlineMs = limits.deadlineMs;
@@ -39,7 +39,7 @@ export class Callers {
   add(deadlineMs: number, probe: Probe | undefined): Promise<CommitResult> {
     if (deadlineMs > this.wait.deadlineMs) this.wait.deadlineMs = deadlineMs;
     this.#probes.push(probe);
-    return new Promise(this.#keep);
+    return new Promise(this.#addResolver);
   }
 
   /** A caller whose entry is applied succeeds, whatever has become of the later entries. */

@@ -113,7 +113,7 @@ export interface Replicas extends Shared {
   /** The busy leaders that hold appends back from followers outside their quorum. */
   readonly batches: Batches<Partition>;
   readonly appendPause: AppendPause<Partition>;
-  /** Answers to writers that are released in portions. */
+  /** Answers to applied writes, which are held back and released in batches. */
   readonly answers: Answers;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
@@ -121,7 +121,7 @@ export interface Replicas extends Shared {
   readonly ranges: NodeRanges<Partition>;
   readonly sessionWork: SessionWork;
   readonly serviceSteps: ServiceSteps<Partition>;
-  /** What this node has promised to leaders with a lease. */
+  /** This node's promises to help elect nobody while a leader's lease runs. */
   readonly promises: LeasePromises;
   readonly comparisons: Comparisons;
   /** The hashed outcomes of commands, which peers compare to detect divergence. */

@@ -45,7 +45,7 @@ export interface ReplicaComparisons {
   agreedIndex: LogIndex | undefined;
   /** Its last digest was too long for comparisons between checkpoints. */
   isLarge: boolean;
-  /** The last verdict of all. */
+  /** The result of the last comparison, whether or not it found a difference. */
   last: Verdict | undefined;
   /** The last verdict, if it found a difference that has not ended. */
   difference: Verdict | undefined;

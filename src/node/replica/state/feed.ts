@@ -2,8 +2,8 @@
 
 export interface Feeding {
   /**
-   * Each function wakes a feed of this node or a peer that waits for the next entry. There are at
-   * most `queuedEntriesMax`.
+   * Each function wakes one feed, on this node or on a peer, that waits for the next entry. There
+   * are at most `queuedEntriesMax`.
    */
   readonly sleepers: Set<() => void>;
   /**

@@ -1,7 +1,8 @@
-// What a node keeps in order to compare the outcomes of commands with its peers. The indexes of
-// commands are original ones (`gaps.ts`). A doubt is a replica's suspicion that it has diverged,
-// and its dissenters are the peers with another outcome. Only doubts are stored on disk. An outcome
-// is "told" if a caller got it.
+// What a node keeps in order to compare the outcomes of commands with its peers. Commands are named
+// by the index that the application knows; after a restore, a "stored index" (that of the Raft log)
+// can differ from it (`gaps.ts`). A doubt is a replica's suspicion that it has diverged, and its
+// dissenters are the peers with another outcome. Only doubts are stored on disk. An outcome is
+// "told" if a caller got it.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';

@@ -92,7 +92,10 @@ export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): Node
   };
 }
 
-/** The target of a split that was given up has no state after a restart, and must not be read. */
+/**
+ * Resets the range of a split's target after an operator has skipped the split. After a restart,
+ * that target has no state, and must not be read.
+ */
 export function closeForReads({ ranging }: { readonly ranging: Ranging }): void {
   noteRange(ranging, firstRangeState, ranging.sinceIndex);
 }

@@ -1,6 +1,7 @@
-// What the services in the partitions that this node leads are waiting for, and what each replica
-// knows of the versions of its machine. A service step is a log entry that the leader appends by
-// itself, to fire timers or to switch the version.
+// The state for scheduling service steps, and what each replica knows of the versions of its
+// machine. A service step is a log entry that the leader appends by itself, to fire timers or to
+// switch (migrate) to a later version. A machine's `agenda()` reports its versions and when its
+// next timer is due. Before a switch, the replicas try the migration in a dry run.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -21,7 +22,7 @@ export interface ServiceSteps<Partition> {
   isSurveying: boolean;
   /** The machines whose partitions are being switched, which happens one after the other. */
   readonly switching: Set<string>;
-  /** Whether the migrations that `holdVersions` holds back are being tried. */
+  /** Whether the migrations that the option `holdVersions` blocks are in a dry run. */
   isTryingHeld: boolean;
   /** The time that the most recent dry runs of all replicas on this node have cost together. */
   dryRunsMs: number;
@@ -46,6 +47,7 @@ export interface ServiceSteps<Partition> {
    * stored, under which replica id.
    */
   readonly storedNumbers: Map<NodeId, { readonly replicaId: ReplicaId; readonly count: number }>;
+  /** The running requests for those counts, by member. */
   readonly askingNumbers: Map<NodeId, Promise<void>>;
   /** The disk write after which this node has stored `count` build numbers. */
   storingNumbers: { readonly count: number; readonly done: Promise<void> } | undefined;

@@ -151,8 +151,8 @@ export const keyPrefix = 'k';
 export const clientPrefix: string = keyPrefix + clientKeyPrefix;
 
 /**
- * The share that a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the
- * replica id of a node.
+ * The owner against whose limit a session counts: `clientPrefix`, `keyPrefix` for other keys, or
+ * the replica id of a node.
  */
 export function ownerOf(session: string): string {
   if (session.startsWith(clientPrefix)) return clientPrefix;

@@ -76,7 +76,7 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   batching.dueCommitIndex = raft.log.commitIndex;
   batching.appendCount = 0;
   timeCallingFollowers(replicas, batching);
-  watchHolder(replicas, partition);
+  scheduleHeldCheck(replicas, partition);
 }
 
 /**
@@ -121,7 +121,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
   }
   if (next.leaderCommit >= batching.dueIndex)
     batching.dueTookMs ??= nowMs(replicas) - batching.dueAtMs;
-  sortFollowers(raft, batching, batching.byMatch, matchOf);
+  sortFollowers(raft, batching, batching.byMatch, matchScoreOf);
   if (batching.calling.has(next.to)) return false;
   const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
   const held = batching.appends.get(next.to);
@@ -153,14 +153,14 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
 /** Holds the heartbeat of a read that the quickest followers will confirm. */
 export function tryHoldRound(replicas: Replicas, partition: Partition, beat: Heartbeat): boolean {
   const { batching, raft } = partition;
-  // Hold nothing until a quorum has confirmed a round that began in this tick (`leaseFromTick`).
-  // That includes the tick's own heartbeat.
+  // Hold nothing until a quorum has confirmed a heartbeat round that began in this tick
+  // (`leaseFromTick`). That includes the tick's own heartbeat.
   if (batching === undefined || raft.reads.leaseFromTick !== raft.reads.leaderTicks) return false;
   const position = batching.byRound.indexOf(beat.to);
   if (position < batching.neededCount || batching.confState !== raft.confState) return false;
   if (!mayHold(replicas, partition)) return false;
   batching.heartbeats.set(beat.to, beat);
-  watchHolder(replicas, partition);
+  scheduleHeldCheck(replicas, partition);
   return true;
 }
 
@@ -169,7 +169,7 @@ export function noteRoundConfirmed(replicas: Replicas, partition: Partition): vo
   const { raft } = partition;
   if (raft.role !== Role.leader || !mayHold(replicas, partition)) return;
   partition.batching ??= newBatching();
-  sortFollowers(raft, partition.batching, partition.batching.byRound, roundOf);
+  sortFollowers(raft, partition.batching, partition.batching.byRound, ackedRoundOf);
 }
 
 /** For a node that begins to close: sends all that is held. */
@@ -192,13 +192,13 @@ function mayHold({ node, settings, wal }: Replicas, { raft }: Partition): boolea
   return node.state === 'running' && settings.electionMs >= electionMsMin;
 }
 
-function watchHolder(replicas: Replicas, partition: Partition): void {
+function scheduleHeldCheck(replicas: Replicas, partition: Partition): void {
   const { batches, settings } = replicas;
   batches.holders.add(partition);
-  batches.timer ??= settings.clock.setTimer(checkMs, () => checkHolders(replicas));
+  batches.timer ??= settings.clock.setTimer(checkMs, () => checkHeldMessages(replicas));
 }
 
-function checkHolders(replicas: Replicas): void {
+function checkHeldMessages(replicas: Replicas): void {
   const { batches } = replicas;
   batches.timer = undefined;
   if (isNodeStopped(replicas)) return;
@@ -215,7 +215,7 @@ function checkHolders(replicas: Replicas): void {
     else if (oldest.round <= batching.checkedRound) sendHeartbeats(replicas, partition, batching);
     batching.checkedIndex = log.lastIndex;
     batching.checkedRound = reads.lastRound;
-    if (batching.isOn || batching.heartbeats.size > 0) watchHolder(replicas, partition);
+    if (batching.isOn || batching.heartbeats.size > 0) scheduleHeldCheck(replicas, partition);
     else batches.holders.delete(partition);
   }
   replicas.peers.outbox.flush();
@@ -278,14 +278,17 @@ function noteMembers({ id, confState }: RaftState, batching: Batching): void {
   for (const order of [batching.byMatch, batching.byRound]) order.splice(0, Infinity, ...others);
 }
 
-/** A calling follower gets every entry anyway, so it comes first unless it is late. */
-function matchOf(raft: RaftState, id: ReplicaId, { calling }: Batching): number {
+/**
+ * The score for `byMatch`. A follower with callers of its own gets every entry anyway, so it comes
+ * first unless it is late.
+ */
+function matchScoreOf(raft: RaftState, id: ReplicaId, { calling }: Batching): number {
   const progress = raft.progress.get(id);
   if (progress?.state !== 'replicate') return 0;
   const isPrompt = (calling.get(id)?.lateCount ?? Infinity) <= lateBatchesMax;
   return isPrompt && !progress.isPaused ? Infinity : progress.matchIndex;
 }
 
-function roundOf(raft: RaftState, id: ReplicaId): number {
+function ackedRoundOf(raft: RaftState, id: ReplicaId): number {
   return raft.reads.ackedRounds.get(id) ?? 0;
 }

@@ -1,5 +1,6 @@
 // Paces thousands of elections, so that they do not block the node until its peers give up on it.
-// Also avoids split votes: among so many partitions, some would have several in a row.
+// Also avoids split votes: among so many partitions, some would have several in a row. A node is
+// "crowded" if it has more than 256 partitions.
 
 import { lastTerm } from '../../../raft/log.ts';
 import { campaign, isCampaignDue } from '../../../raft/raft.ts';
@@ -39,13 +40,13 @@ export function queueCampaign(replicas: Replicas, partition: Partition): void {
  */
 export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Partition> {
   const exchanges = [...replicas.quiet.exchanges.values()];
-  const isLonely = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
-  const countMax = isLonely && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
+  const isIsolated = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
+  const countMax = isIsolated && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
   for (const waiting of [urgent, replicas.quiet.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
       const doAllFit = next.size + waiting.length <= countMax;
-      for (const partition of doAllFit ? waiting.splice(0) : [draw(replicas, waiting)]) {
+      for (const partition of doAllFit ? waiting.splice(0) : [takeRandom(replicas, waiting)]) {
         if (waiting !== urgent) partition.quiet.isQueued = false;
         // Another replica may have campaigned meanwhile.
         if (isCampaignDue(partition.raft)) next.add(partition);
@@ -108,7 +109,7 @@ function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestV
  * Takes a random partition out of the list. In a fixed order, all nodes would campaign in the same
  * partitions.
  */
-function draw({ random }: Replicas, partitions: Partition[]): Partition {
+function takeRandom({ random }: Replicas, partitions: Partition[]): Partition {
   const at = random.below(partitions.length);
   const drawn = partitions[at] as Partition;
   partitions[at] = partitions.at(-1) as Partition;

@@ -33,7 +33,7 @@ export function timeAppend(replicas: Replicas, { raft }: Partition, pace: Pace):
 export function noteSynced(replicas: Replicas, { pace }: Partition, index: number): void {
   if (pace?.timedSyncIndex === undefined || index < pace.timedSyncIndex) return;
   pace.timedSyncIndex = undefined;
-  pace.syncMsMin = lowered(pace.syncMsMin, nowMs(replicas) - pace.timedAtMs);
+  pace.syncMsMin = updatedMinimum(pace.syncMsMin, nowMs(replicas) - pace.timedAtMs);
 }
 
 /** Notes that the commit index may have advanced. */
@@ -41,7 +41,7 @@ export function noteCommitted(replicas: Replicas, { pace, raft }: Partition): vo
   if (pace?.timedCommitIndex === undefined || raft.log.commitIndex < pace.timedCommitIndex) return;
   pace.timedCommitIndex = undefined;
   const tookMs = nowMs(replicas) - pace.timedAtMs;
-  pace.commitMsMin = lowered(pace.commitMsMin, tookMs);
+  pace.commitMsMin = updatedMinimum(pace.commitMsMin, tookMs);
   pace.commitMs += (tookMs - pace.commitMs) * lastSampleWeight;
 }
 
@@ -60,6 +60,6 @@ export function isFar(partition: Partition): boolean {
   );
 }
 
-function lowered(minimumMs: number | undefined, sampleMs: number): number {
+function updatedMinimum(minimumMs: number | undefined, sampleMs: number): number {
   return Math.min(sampleMs, (minimumMs ?? Infinity) * agingFactor + agingMs);
 }

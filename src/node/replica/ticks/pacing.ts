@@ -87,7 +87,7 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     const { pace } = partition;
     if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
-    if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
+    if (tryBatch(replicas, partition, message) || tryHoldNotice(replicas, partition, message)) return;
     if (!isReplicating(partition, message)) return sendProbe(replicas, partition, message);
   } else if (message.type === 'heartbeat') {
     const isLeftOut = message.readRound === undefined ? isHeartbeatOmitted : tryHoldRound;
@@ -117,7 +117,7 @@ function sendProbe(replicas: Replicas, partition: Partition, message: AppendEntr
   sendMessage(replicas, partition, isRepeated ? { ...message, entries: [] } : message);
 }
 
-function tryHold(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
+function tryHoldNotice(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
   const { pace, raft } = partition;
   if (pace === undefined) return false;
   if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
@@ -142,7 +142,7 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
  * The most ticks until a leader next asks a follower that it has not heard since its quorum check.
  */
 export function heartbeatGapTicks(replicas: Replicas): number {
-  return (isSparse(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks;
+  return (thinsOutHeartbeats(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks;
 }
 
 /** A partition that thins out its heartbeats sends one in this many. */
@@ -151,9 +151,9 @@ function sparsePeriod({ settings }: Replicas): number {
   return Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
 }
 
-function isSparse({ turns, settings }: Replicas): boolean {
-  const hasEnough = settings.electionTicks >= sparseHeartbeats * settings.heartbeatTicks;
-  return hasEnough && turns.watched.size > denseAwakeMax;
+function thinsOutHeartbeats({ turns, settings }: Replicas): boolean {
+  const hasEnoughHeartbeats = settings.electionTicks >= sparseHeartbeats * settings.heartbeatTicks;
+  return hasEnoughHeartbeats && turns.watched.size > denseAwakeMax;
 }
 
 function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
@@ -162,7 +162,7 @@ function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: H
   if (partition.id === 0 && isIdleFollower(partition, message))
     return !isBeatDue(replicas, partition);
   const { pace, raft } = partition;
-  if (!isSparse(replicas) || pace === undefined || !isReplicating(partition, message)) return false;
+  if (!thinsOutHeartbeats(replicas) || pace === undefined || !isReplicating(partition, message)) return false;
   if (!isBeatDue(replicas, partition)) return true;
   if (pace.beatAtTick !== replicas.node.tickCount) {
     pace.beatAtTick = replicas.node.tickCount;
@@ -202,8 +202,8 @@ export function noteReader(replicas: Replicas, partition: Partition, id: Replica
 /**
  * Sends the commit index before a leader applies entries. If one of them takes seconds, all
  * replicas then spend that time together, and none misses the others. Otherwise they would spend it
- * one after the other, with an election each time. Only a busy node saves this message, and not
- * after a stall, nor for entries of an earlier term.
+ * one after the other, with an election each time. A busy node omits this message, unless it has
+ * recently stalled or the entries are of an earlier term.
  *
  * @param firstTerm of the entries to apply
  * @returns whether it has sent the index
@@ -229,7 +229,8 @@ function sendNotices(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle.
+ * Sends the held commit notices once no further append is expected. Called at the end of a turn.
+ * Callers get one turn to write again; if none does, the node is idle.
  */
 export function sendNoticesIfIdle(replicas: Replicas): void {
   const { pacing } = replicas;

@@ -1,7 +1,8 @@
 // The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions
 // (idle ones, which get no ticks). An exchange is this node's record of the pulses to and from one
-// peer. Pulses repeat the notices of `sleeping.ts` until they are confirmed. Whenever an exchange
-// changes its state, the replicas that rely on it wake.
+// peer. Pulses also carry notices, which say that a leader has fallen asleep or a replica is awake
+// (`sleeping.ts`), and repeat them until they are confirmed. Whenever an exchange changes its
+// state, the replicas that rely on it wake.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
@@ -74,8 +75,9 @@ export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem):
   if (exchange === undefined) return;
   const notices = decode(noticesCodec, pulse.bytes);
   if (pulse.startedAt !== exchange.startedAt) {
-    // Ignore a late pulse of an earlier start. But if the later start is silent, the peer's clock
-    // may have been set back instead.
+    // `startedAt` identifies one start of the peer. Ignore a delayed pulse from an earlier start,
+    // but only while the later start is still heard: otherwise the peer may have restarted with its
+    // clock set back.
     if (pulse.startedAt < exchange.startedAt && isHeard(replicas, exchange)) return;
     exchange.startedAt = pulse.startedAt;
     exchange.receivedNumber = 0;
@@ -136,7 +138,8 @@ function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
 
 /**
  * Wakes the sleeping replicas whose leader or follower is on this peer. On a node with many
- * partitions, a leader only drops a follower that is down from its sleep.
+ * partitions, a leader does not wake for a follower that is down, but only removes it from its
+ * sleep's partners.
  */
 function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
   const { replicaId } = exchange;

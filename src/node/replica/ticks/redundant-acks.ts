@@ -9,17 +9,17 @@ import type { Partition } from '../state/partition.ts';
 /** The storage request of a `Ready`, without a response that would tell the leader nothing. */
 export function withoutRedundantAck(partition: Partition, request: StorageAppend): StorageAppend {
   const { responses, hardState, mustSync } = request;
-  const former = partition.acknowledged;
+  const previousAck = partition.acknowledged;
   let repeatedAt: number | undefined;
   for (let at = 0; at < responses.length; at++) {
     const response = responses[at];
     if (response?.type !== 'appendEntriesResponse' || response.rejected) continue;
     partition.acknowledged = response;
-    if (response.term === former?.term && response.index === former.index) repeatedAt = at;
+    if (response.term === previousAck?.term && response.index === previousAck.index) repeatedAt = at;
   }
   // Drop the response only for a pure commit notice: nothing needs a sync, and the hard state has a
   // new commit index, which is exactly the acknowledged index.
-  if (repeatedAt === undefined || mustSync || hardState?.commitIndex !== former?.index)
+  if (repeatedAt === undefined || mustSync || hardState?.commitIndex !== previousAck?.index)
     return request;
   return { ...request, responses: responses.toSpliced(repeatedAt, 1) };
 }

@@ -91,7 +91,10 @@ function reviewTerm({ node }: Replicas, partition: Partition): void {
   backoff.calmSinceTick = node.tickCount;
 }
 
-/** A sleeping replica gets no ticks, so several periods may have passed. */
+/**
+ * Forgets one failure per calm period. A sleeping replica gets no ticks, so several periods may
+ * have passed.
+ */
 function forgetFailures({ node, settings }: Replicas, partition: Partition): void {
   const { backoff } = partition;
   while (backoff.failureCount > 0) {
@@ -104,7 +107,8 @@ function forgetFailures({ node, settings }: Replicas, partition: Partition): voi
 
 /**
  * For a leader that steps down because its entries do not arrive. It has the longest log, and would
- * win the next election. With a timeout of four times the length, it campaigns after all others.
+ * win the next election. Counting extra failures makes its timeout four times as long, so it
+ * campaigns after all others.
  */
 export function delayNextCampaign({ node }: Replicas, partition: Partition): void {
   const { backoff } = partition;

@@ -77,10 +77,10 @@ export function dropUnits({ applying }: Partition): void {
  */
 export function withBacklog(
   { applying: { units } }: Partition,
-  first: readonly Entry[],
+  firstEntries: readonly Entry[],
 ): readonly Entry[] {
-  if (units[0]?.kind !== 'done' || units[1]?.kind !== 'entries') return first;
-  const entries = [...first];
+  if (units[0]?.kind !== 'done' || units[1]?.kind !== 'entries') return firstEntries;
+  const entries = [...firstEntries];
   let keptCount = 0;
   let seenCount = 0;
   for (const unit of units) {
@@ -94,8 +94,8 @@ export function withBacklog(
 }
 
 /**
- * Notes the original index that the state machine has reached by entries, a snapshot, a split or a
- * merge, or has found in its own store.
+ * Notes the index (as the application knows it, see `gaps.ts`) that the state machine has reached
+ * by entries, a snapshot, a split or a merge, or has found in its own store.
  */
 export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
   applying.machineIndex = index;

@@ -1,6 +1,7 @@
 // Decides which version of a service the members' builds (bundles of its code) allow
 // (docs/internals/builds.md). A partition switches only to the build that all members were deployed
-// with. These rules are pure, like those of `switch-plan.ts`.
+// with. A member "offers" the build that it was deployed with, and the cluster numbers builds as
+// versions. These rules are pure, like those of `switch-plan.ts`.
 
 import type { OfferedBuild } from '../../../ports/builds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -26,7 +27,7 @@ export interface Offering {
 
 type Obstacle = readonly [reason: VersionObstacle['reason'], message: string];
 
-const gated: Readonly<Record<FeatureObstacle['reason'], Obstacle>> = {
+const gateObstacles: Readonly<Record<FeatureObstacle['reason'], Obstacle>> = {
   earlierRelease: ['earlierRelease', 'runs a release of Kommander without builds; upgrade it'],
   hold: ['holdGeneration', 'has the option holdGeneration; restart it without that option'],
   unheard: ['down', 'may run a release of Kommander without builds; start it, or remove it'],
@@ -48,8 +49,9 @@ export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | 
   const { offer, newestVersion = 0 } = party.facts ?? {};
   if (offer?.problem !== undefined) return ['migration', offer.problem];
   if (leadingOffer === undefined) return undefined;
-  // The first build needs no number, and stands for the same code before it was frozen.
-  if (!leadingOffer.isFirst && party.buildGate !== undefined) return gated[party.buildGate];
+  // `isFirst` marks the version that a cluster without a history of builds is assumed to run. That
+  // build needs no number, and counts as equal to the same version on a member without builds.
+  if (!leadingOffer.isFirst && party.buildGate !== undefined) return gateObstacles[party.buildGate];
   const isSame =
     newestVersion === version && (offer ? offer.id === leadingOffer.id : leadingOffer.isFirst);
   if (newestVersion === 0 || isSame) return undefined;
@@ -61,8 +63,9 @@ export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | 
 }
 
 /**
- * The version with which a partition begins, or 0 if it must wait. That is the members' build, or
- * else the one that has the last number. A silent member is not waited for.
+ * The version with which a partition begins, or 0 if it must wait. That is the build that all
+ * members offer, or else the last build that the cluster has numbered. A silent member is not
+ * waited for.
  *
  * @param allowed the latest version that `holdVersions` allows
  */
@@ -76,9 +79,9 @@ export function firstBuildOf(
   if (isAgreed && newestVersion <= allowed) return newestVersion;
   // A new cluster hears its members within a moment, and must not begin with old code meanwhile.
   if (parties.some(({ buildGate }) => buildGate === 'unheard')) return 0;
-  const hasLast = ({ facts: { offer } = { newestVersion: 0 } }: Offering): boolean =>
+  const hasLastBuild = ({ facts: { offer } = { newestVersion: 0 } }: Offering): boolean =>
     offer === undefined ||
     (offer.lastBuild === leadingOffer?.lastBuild && offer.lackedBuild !== offer.lastBuild);
-  const last = parties.every(hasLast) ? (leadingOffer?.lastNumber ?? 0) : 0;
-  return last === 0 && isAgreed ? newestVersion : last;
+  const lastNumber = parties.every(hasLastBuild) ? (leadingOffer?.lastNumber ?? 0) : 0;
+  return lastNumber === 0 && isAgreed ? newestVersion : lastNumber;
 }

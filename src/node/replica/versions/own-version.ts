@@ -1,6 +1,6 @@
 // What a replica knows of the version of its machine. The machine may be in another thread, so the
-// replica asks it whenever the version may have changed, with `agenda()`, and keeps the answer. A
-// switch is the entry at which the state migrates to a later version.
+// replica asks it whenever the version may have changed, with `agenda()`, and keeps the answer as
+// `versioning.facts`. A switch is the entry at which the state migrates to a later version.
 
 import { isThenable } from '../../../base/thenables.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -68,6 +68,7 @@ export function codeIdAt(facts: Versioning['facts'], version: number): string | 
   return facts.codeIds?.[facts.newestVersion - version];
 }
 
+/** Keeps the machine's answer, and notes which features of the release it shows to be in use. */
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
   const formerVersion = partition.versioning?.facts.version;
   partition.versioning ??= {
@@ -134,6 +135,8 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
   const { holdVersions, nodeId } = replicas.settings;
   const configuredVersion =
     holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
+  // The versions of the built-in workflows come with features of the release, so this node's
+  // `holdGeneration` pins them too.
   const facts = partition.versioning?.facts;
   if (!facts?.isWorkflows) return configuredVersion;
   const allowed = workflowsVersionIf((name) =>

@@ -1,6 +1,8 @@
 // Decides from a survey (the versions that all members report) which version of its service a
 // partition may run, and what keeps it from a later one. The leader, a caller who waits and the
-// status of an upgrade all use these pure rules.
+// status of an upgrade all use these pure rules. A gate lists the members that block a feature:
+// their release lacks it or is unknown, or they have the option `holdGeneration`. A built-in
+// machine is one whose code comes with Kommander.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -104,24 +106,24 @@ export function planSwitch(
   const parties = partiesOf(survey, partitionId);
   const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
-  const leading = leadingOf(parties);
+  const newestOfferer = leadingOf(parties);
   const limits = parties.map((party) => {
-    const ofBuild = leading && buildObstacleOf(party, leading);
-    const ofNumbers = lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties));
-    if (ofBuild === undefined) return ofNumbers;
+    const buildObstacle = newestOfferer && buildObstacleOf(party, newestOfferer);
+    const versionLimit = lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties));
+    if (buildObstacle === undefined) return versionLimit;
     // A member that is silent, or lacks the running build, has the more urgent trouble.
-    return ofNumbers?.[0] === 0 ? ofNumbers : ([0, ...ofBuild] as const);
+    return versionLimit?.[0] === 0 ? versionLimit : ([0, ...buildObstacle] as const);
   });
-  const allowed = Math.min(
+  const allowedVersion = Math.min(
     newestVersion,
     wantedVersion,
     ...limits.map((limit) => limit?.[0] ?? Infinity),
   );
-  const assured = survey.assuredVersions?.get(partitionId) ?? 0;
+  const assuredVersion = survey.assuredVersions?.get(partitionId) ?? 0;
   // With builds, switch only to the newest one or not at all: the versions in between may be builds
   // that nobody wants any more.
-  const target = leading === undefined || allowed === newestVersion ? allowed : 0;
-  const nextVersion = version === 0 ? firstVersion(parties, assured) : Math.max(version, target);
+  const target = newestOfferer === undefined || allowedVersion === newestVersion ? allowedVersion : 0;
+  const nextVersion = version === 0 ? firstVersion(parties, assuredVersion) : Math.max(version, target);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
   const untried: NodeId[] = [];
@@ -136,8 +138,8 @@ export function planSwitch(
       untried.push(nodeId);
     // A failure counts even if no switch is possible: a node that pins its version (`holdVersions`)
     // makes the dry run of a later one by itself.
-    const counts = isSwitchPossible ? triedVersion === nextVersion : triedVersion > version;
-    if (counts && failure !== undefined)
+    const isRelevantDryRun = isSwitchPossible ? triedVersion === nextVersion : triedVersion > version;
+    if (isRelevantDryRun && failure !== undefined)
       failures.push(failedDryRun({ partitionId, nodeId, version: triedVersion }, failure));
   }
   return { version, newestVersion, nextVersion, obstacles: [...failures, ...obstacles], untried };

@@ -33,9 +33,15 @@ export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
  */
 export interface Genesis {
   readonly record: SystemState;
-  /** The restored backup's hash, or a `recoveryOrigin`; undefined if the cluster began empty. */
+  /**
+   * Where the cluster's data came from: the restored backup's hash, a `cutOrigin`, or a
+   * `recoveryOrigin`. Undefined if the cluster began empty.
+   */
   readonly origin: string | undefined;
-  /** Absent if the cluster began empty, or an earlier release has restored or recovered it. */
+  /**
+   * The log indexes that a restore or recovery has left out. Absent if the cluster began empty, or
+   * an earlier release has restored or recovered it.
+   */
   readonly gaps?: GapTable;
   /** The cluster is a restored copy for reading: nothing changes the state of its machines. */
   readonly isReadOnly?: true;
@@ -141,7 +147,8 @@ export function noncesOf({ genesis, roster }: KnownCluster): string[] {
 
 /**
  * The origin of a cluster that replaces `old` after the loss of a quorum. It also replaces the
- * clusters that `old` had replaced.
+ * clusters that `old` had replaced. Layout, separated by spaces: `recovery`, the old cluster's id,
+ * `contentHash`, then the nonces of all replaced directories.
  */
 export function recoveryOrigin(old: KnownCluster, contentHash: string): string {
   return [

@@ -8,7 +8,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { isObject } from '../../../base/plain-object.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 
-/** Bytes, or else JSON, which is empty for `undefined`. */
+/** An encoded result: bytes, or a string of JSON. The empty string stands for `undefined`. */
 export type PackedResult = Uint8Array | string;
 
 /** Stands for a result that is not kept. It is not valid JSON, so that no release can unpack it. */
@@ -16,7 +16,7 @@ export const lostResult: PackedResult = '?';
 
 /** The result of a command that an operator has skipped. */
 export const skipped: unique symbol = Symbol('skipped');
-/** Not valid JSON either. */
+/** The packed form of `skipped`. Like `lostResult`, it is not valid JSON. */
 const skippedResult: PackedResult = '!';
 
 /** A result in a receipt. */

@@ -55,11 +55,11 @@ export function isBorrowed(descriptor: SnapshotDescriptor | undefined): boolean 
 /** Where a part is in the snapshot's bytes; undefined if there is no such part. */
 export function partOf(
   descriptor: SnapshotDescriptor | undefined,
-  wanted: string,
+  partName: string,
 ): { readonly offset: number; readonly byteLength: number } | undefined {
   let offset = 0;
   for (const { name, byteLength } of descriptor?.parts ?? []) {
-    if (name === wanted) return { offset, byteLength };
+    if (name === partName) return { offset, byteLength };
     offset += byteLength;
   }
   return undefined;

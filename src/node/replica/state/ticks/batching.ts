@@ -22,7 +22,7 @@ export interface Batching {
   readonly byRound: ReplicaId[];
   /** How many of them a quorum needs. */
   neededCount: number;
-  /** The followers on which callers have lately waited for the log. */
+  /** The followers whose own callers have lately waited for entries to arrive. */
   readonly calling: Map<ReplicaId, CallingFollower>;
   /** Nothing is held until this entry is applied, because all nodes may wait for it. */
   awaitedIndex: LogIndex;
