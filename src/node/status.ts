@@ -72,7 +72,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
   };
 }
 
-/** A node without a replica, or a refused node, knows only the first or outdated members. */
+/** A node without a replica, or a refused node, knows only the initial or outdated members. */
 function knowsMembers(layers: Layers, partition: Partition): boolean {
   return hasReplica(partition) && layers.node.state !== 'refused';
 }
@@ -114,6 +114,8 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
 
 function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersion'> {
   const { version = 0, isPlain, isOnDemand, newestVersion } = partition.versioning?.facts ?? {};
+  // `isPlain`: the state is that of a first version with `apply`. Its version is hidden if there is
+  // no later one, or if the partition migrates only on demand.
   const isShown =
     version > 0 && hasReplica(partition) && !(isPlain && (isOnDemand || newestVersion === 1));
   return isShown ? { machineVersion: version } : {};

@@ -159,17 +159,17 @@ export function describeEntry(entry: Entry): EntryFacts {
   const payload = payloadOf(entry);
   try {
     if (entry.kind === EntryKind.confChange)
-      return { ...plain, kind: 'confChange', data: changeText(payload) };
-    if (payload.byteLength === 0) return { ...plain, kind: 'newTerm', data: payload };
+      return { ...withoutTypeAndTime, kind: 'confChange', data: changeText(payload) };
+    if (payload.byteLength === 0) return { ...withoutTypeAndTime, kind: 'newTerm', data: payload };
     const { type, timestamp, data } = decodePayload(entry);
     return { kind: 'normal', type, timestamp, ...contentOf(type, data) };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    return { ...plain, kind: 'unknown', data: payload };
+    return { ...withoutTypeAndTime, kind: 'unknown', data: payload };
   }
 }
 
-const plain = { type: undefined, timestamp: undefined } as const;
+const withoutTypeAndTime = { type: undefined, timestamp: undefined } as const;
 
 type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
 
@@ -180,8 +180,8 @@ function contentOf(type: string, data: Uint8Array): Content {
   if (type === systemTypes.service) return { data: serviceText(decode(serviceStepCodec, data)) };
   if (type !== systemTypes.map) return { data: callText(type, data) ?? data };
   const { kind, ...fields } = decode(mapCommandCodec, data);
-  const given = Object.entries(fields).filter(([, value]) => value !== undefined);
-  const texts = given.map(
+  const definedFields = Object.entries(fields).filter(([, value]) => value !== undefined);
+  const texts = definedFields.map(
     ([name, value]) => `${name} ${JSON.stringify(value).replaceAll('"', '')}`,
   );
   return { data: `${kind}: ${texts.join(', ')}` };
@@ -203,7 +203,10 @@ function serviceText(step: AppliedStep): string {
   return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;
 }
 
-/** Undefined for another entry: an application without services may use the same type. */
+/**
+ * Describes a call of a service. Undefined if the entry is not one: an application without services
+ * may use the same type.
+ */
 function callText(type: string, data: Uint8Array): string | undefined {
   if (type !== callType) return undefined;
   let call: Call;
@@ -216,8 +219,8 @@ function callText(type: string, data: Uint8Array): string | undefined {
   const shown = inputs.map((input) => inspect(input, { breakLength: Infinity }));
   const keyText = key === '' ? '' : `, key ${JSON.stringify(key)}`;
   const from = call.caller === undefined ? '' : `, caller ${JSON.stringify(call.caller)}`;
-  const given = shown.join(' | ').slice(0, shownBytesMax);
-  return escapeControlCharacters(`${name}(${given})${keyText}${from}, ${versionsText(call)}`);
+  const inputsText = shown.join(' | ').slice(0, shownBytesMax);
+  return escapeControlCharacters(`${name}(${inputsText})${keyText}${from}, ${versionsText(call)}`);
 }
 
 /**

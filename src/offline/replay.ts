@@ -56,30 +56,30 @@ export function replayCrashReport(
   visit: (round: CrashReportRound) => void,
 ): CrashReportOutcome {
   const nameOf = namesOf(report);
-  let present: ReplayedStep[] = [];
-  let last: (CrashReportRound & { readonly cycle: number; readonly text: string }) | undefined;
+  let currentSteps: ReplayedStep[] = [];
+  let pendingRound: (CrashReportRound & { readonly cycle: number; readonly text: string }) | undefined;
 
   function endRound(): void {
-    const [first] = present;
+    const [first] = currentSteps;
     if (first === undefined) return;
-    const steps = present.map((step) => describeStep(step, nameOf));
+    const steps = currentSteps.map((step) => describeStep(step, nameOf));
     const text = steps.map(({ input, decisions }) => [input, ...decisions].join('\n')).join('\n');
-    present = [];
-    if (last !== undefined && last.cycle === first.cycle && last.text === text) {
-      last = { ...last, times: last.times + 1 };
+    currentSteps = [];
+    if (pendingRound !== undefined && pendingRound.cycle === first.cycle && pendingRound.text === text) {
+      pendingRound = { ...pendingRound, times: pendingRound.times + 1 };
       return;
     }
-    if (last !== undefined) visit(last);
-    last = { number: first.number, times: 1, steps, cycle: first.cycle, text };
+    if (pendingRound !== undefined) visit(pendingRound);
+    pendingRound = { number: first.number, times: 1, steps, cycle: first.cycle, text };
   }
 
   const outcome = replay(report.record, (step) => {
-    const [first] = present;
+    const [first] = currentSteps;
     if (first?.cycle !== step.cycle || first.round !== step.round) endRound();
-    present.push(step);
+    currentSteps.push(step);
   });
   endRound();
-  if (last !== undefined) visit(last);
+  if (pendingRound !== undefined) visit(pendingRound);
   const { error, stepCount, differences, summary } = outcome;
   const kind = compareOutcome(report, outcome);
   const end = Object.fromEntries(

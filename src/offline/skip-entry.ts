@@ -45,16 +45,17 @@ export async function skipEntry(options: {
   try {
     checkRestored(contents.meta);
     const { skips } = storedSkips(contents.meta);
-    const known = skips.find((skip) => entryName(skip) === entry);
-    if (known !== undefined) return known.what;
+    const existingSkip = skips.find((skip) => entryName(skip) === entry);
+    if (existingSkip !== undefined) return existingSkip.what;
     if (skips.length >= skipsMax) throw refusal(entry, `it has ${skipsMax} skips, the maximum`);
     const stops = stopsIn(contents.meta, evidenceDirectory);
     const stop = chosenStop(stops, entry);
+    // A split can be abandoned only while its new partition has no writes.
     const target = contents.partitions.find((each) => each.partitionId === stop.split?.targetId);
     if (target !== undefined && (await hasWrites(wal, target, stop)))
       throw refusal(entry, `partition ${target.partitionId} has taken writes`);
-    const wanted = [{ ...stop, isSkipWanted: true }, ...stops.filter((each) => each !== stop)];
-    const meta = new Map([[metaKeys.stops, encode(stopsCodec, wanted.slice(0, skipsMax))]]);
+    const updatedStops = [{ ...stop, isSkipWanted: true }, ...stops.filter((each) => each !== stop)];
+    const meta = new Map([[metaKeys.stops, encode(stopsCodec, updatedStops.slice(0, skipsMax))]]);
     await wal.write({ writes: [], meta, sync: true });
     return stop.what;
   } finally {

@@ -64,8 +64,9 @@ export function checkUnnamed(stateMachine: unknown): void {
 }
 
 /**
- * The name by which messages find a service. Being its key in `machines`, it is in the partition
- * map, and `renamingRefusal` guards it. That of a built-in machine never changes.
+ * The name by which messages address a service. It is also the service's key in `machines`, so the
+ * partition map records it, and `renamingRefusal` detects a rename. Undefined for a built-in
+ * machine, whose name never changes.
  */
 function addressedName(machine: unknown): string | undefined {
   const { definition } = Object(machine) as {
@@ -88,27 +89,28 @@ export function areVersions(versions: unknown): boolean {
 }
 
 /**
- * The option `holdVersions`, by the names that partitions have on this node. An entry that would be
- * ignored is refused, because the upgrade that it should prevent cannot be undone.
+ * Resolves the option `holdVersions`, which pins services to versions. The result is keyed by each
+ * machine's name in `machines`, or by `stateMachine` if it has none. An entry that would be ignored
+ * is refused, because the upgrade that it should prevent cannot be undone.
  *
  * @throws INVALID_OPTION
  */
 export function heldVersions(
   options: MachineOptions,
-  given: NodeOptions['holdVersions'] = {},
+  holdVersions: NodeOptions['holdVersions'] = {},
 ): Map<string, number> {
   const { stateMachine, machines } = options;
-  const held = new Map<string, number>();
-  for (const [key, version] of Object.entries(given)) {
+  const versionsByName = new Map<string, number>();
+  for (const [key, version] of Object.entries(holdVersions)) {
     const machine = machines.get(key) ?? (key === 'stateMachine' ? stateMachine : undefined);
     if (machine === undefined) {
       const names = [...machines.keys(), ...(stateMachine ? ['stateMachine'] : [])].join(', ');
       throw invalidOption('holdVersions', `has "${key}", but the machines are: ${names || 'none'}`);
     }
     const name = nameOfMachine(options, machine) ?? key;
-    held.set(name, Math.min(version, held.get(name) ?? version));
+    versionsByName.set(name, Math.min(version, versionsByName.get(name) ?? version));
   }
-  return held;
+  return versionsByName;
 }
 
 /** The name under which the option `machines` has a machine. */

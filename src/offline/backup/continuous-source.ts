@@ -45,20 +45,21 @@ export async function findCut(
   const reader = new RecordReader(objects);
   const isUpToWantedTime = ({ timeMs }: { readonly timeMs: number }): boolean => timeMs <= wantedMs;
   // The `timeMs` of a record is that of its last cut.
-  const before =
+  const recordBefore =
     wantedMs === span.throughMs
       ? await reader.get(span.throughSequence)
       : await reader.findLast(span, isUpToWantedTime);
-  let record = before;
+  let record = recordBefore;
   if (record?.timeMs !== wantedMs && wantedMs < span.throughMs) {
     // The last cut of the next record is after the wanted time, but its first cuts may be before.
     const next = await reader.get(
-      before === undefined
+      recordBefore === undefined
         ? span.fromSequence
-        : Math.min(before.sequence + 1, span.throughSequence),
+        : Math.min(recordBefore.sequence + 1, span.throughSequence),
     );
     if (next.cuts.some(isUpToWantedTime)) record = next;
   }
+  // `previousSequence` is the last earlier record that has a cut.
   if (record?.cuts.length === 0) record = await reader.get(record.previousSequence);
   const cut = record?.cuts.findLast(isUpToWantedTime);
   if (record === undefined || cut === undefined)
@@ -173,6 +174,7 @@ export async function* basePieces(
   let byteLength = 0;
   for (let at = 1, isLast = false; !isLast; at++) {
     const { bytes, pieceCount } = await next;
+    // Only the last piece states the number of pieces; the others have 0.
     isLast = pieceCount > 0;
     if (!isLast) next = awaitedLater(getObject(objects, pieceName(base, at), pieceCodec));
     byteLength += bytes.byteLength;

@@ -70,7 +70,7 @@ interface Target {
   readonly confState: ConfState;
   /**
    * The end of the index gap: the indexes that the new cluster skips, because lost entries may have
-   * had them. The indexes of every log are raised so that it ends here.
+   * had them. Each log is renumbered so that its last entry has this index.
    */
   readonly gapEnd: LogIndex;
 }
@@ -191,6 +191,7 @@ function isNeeded({ state }: SourceCopy, entry: Entry): boolean {
   return payloadType(entry) !== systemTypes.checkpoint;
 }
 
+/** Stores a copy's state as a snapshot, and begins the partition's log at that snapshot. */
 async function fillState(
   target: Target,
   copy: SourceCopy,

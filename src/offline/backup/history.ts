@@ -19,7 +19,9 @@ import { type Content, checkedContents, type SourceCopy } from './source.ts';
 
 export type HistoryContent =
   | Content
-  /** Nothing more comes for this copy, although the last cut is still ahead. */
+  /**
+   * Ends a partition's copy: no more entries follow for it, although the last cut is still ahead.
+   */
   | { readonly copy: SourceCopy; readonly isOver: true };
 
 export interface History {
@@ -39,7 +41,7 @@ export interface HistoryFilter {
 }
 
 /** A partition whose base was read, and whose later entries are being passed on. */
-interface Followed {
+interface FollowedPartition {
   readonly copy: SourceCopy;
   readonly rangeVersion: number;
   /** The index of the last entry that was yielded. */
@@ -52,7 +54,7 @@ export async function* historyContents(
   filter: HistoryFilter,
 ): AsyncGenerator<HistoryContent, undefined> {
   const { objects, spans, last } = history;
-  const followed = new Map<PartitionId, Followed>();
+  const followed = new Map<PartitionId, FollowedPartition>();
   const fromSequence = await sequenceAt(history, filter.sinceMs);
   let cachedLayout: { readonly name: string; readonly layout: Layout } | undefined;
   const sequences = { fromSequence, throughSequence: last.record.sequence };
@@ -95,8 +97,12 @@ async function sequenceAt({ objects, spans, last }: History, timeMs: number): Pr
   return Math.min(found?.record.sequence ?? spans[0]?.fromSequence ?? 1, last.record.sequence);
 }
 
+/**
+ * Stops following the partitions whose entries do not lead up to their base in the new layout (the
+ * list of bases): the base is gone, has another range version, or is ahead of the entries read.
+ */
 function* dropOutdated(
-  followed: Map<PartitionId, Followed>,
+  followed: Map<PartitionId, FollowedPartition>,
   layout: Layout,
 ): Generator<HistoryContent, undefined> {
   const bases = new Map(layout.bases.map((base) => [base.partitionId, base]));
@@ -109,7 +115,7 @@ function* dropOutdated(
 }
 
 async function* followedEntries(
-  followed: ReadonlyMap<PartitionId, Followed>,
+  followed: ReadonlyMap<PartitionId, FollowedPartition>,
   { record, cut }: FoundCut,
 ): AsyncGenerator<Content, undefined> {
   const ends = new Map(record.tails.map((tail, at) => [tail.partitionId, cut.indexes[at]]));

@@ -1,5 +1,6 @@
-// Opens the backup at a location, which may be a single backup or a continuous one. The code of
-// continuous backups is loaded with this file.
+// Opens the backup at a location, which may be a single backup or a continuous one. A continuous
+// backup is a chain of numbered records; each lists the spans (unbroken series of recovery points)
+// that can be restored. The code of continuous backups is loaded with this file.
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -49,19 +50,19 @@ const destinationOptionTable: OptionTable<BackupSource> = {
 /** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
 export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(destinationOptionTable, backupSource);
-  const opened = await openStore({ location, access, option: 'from', clock: systemClock });
+  const openedStore = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
   // A directory without the folders of a continuous backup can only be a single backup.
   if (isPath && !['records', 'states'].some((name) => hasFile(location, name))) {
     // The draft of an interrupted backup gets a more precise error later, from `openBackup`.
     if (!location.endsWith('.draft') && !hasFile(location, manifestName))
-      throw noBackup(opened.title, `${manifestName} does not exist, nor any recovery point`);
+      throw noBackup(openedStore.title, `${manifestName} does not exist, nor any recovery point`);
     if (access.key !== undefined)
       throw invalidOption('key', 'is given, but a single backup is not encrypted; omit it');
     return { kind: 'single', directory: location };
   }
   const objects: Objects = {
-    ...opened,
+    ...openedStore,
     clock: systemClock,
     timeoutMs: Number(access.timeoutMs),
     signal: new AbortController().signal,
@@ -71,11 +72,11 @@ export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBa
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
   const newest = await newestSound(objects);
-  if (newest === undefined) throw noBackup(opened.title, 'no recovery point was stored there');
+  if (newest === undefined) throw noBackup(openedStore.title, 'no recovery point was stored there');
   const head = newest.record;
   const [damaged] = newest.damaged;
   if (head.spans.length === 0 && damaged !== undefined) throw damaged.error;
-  if (head.spans.length === 0) throw noBackup(opened.title, 'its first snapshots are incomplete');
+  if (head.spans.length === 0) throw noBackup(openedStore.title, 'its first snapshots are incomplete');
   return { kind: 'continuous', objects, head, damage: damaged && problemOf(damaged.error) };
 }
 

@@ -112,7 +112,7 @@ interface CheckProgress {
   builds: readonly NeededBuilds[];
 }
 
-/** Reads all that the cuts of these spans need, and tells which of them can be restored. */
+/** Reads every object that the cuts of these spans need, and reports which cuts can be restored. */
 export async function checkSpans(
   objects: Objects,
   spans: readonly Span[],
@@ -130,8 +130,9 @@ export async function checkSpans(
   const firstSequence = spans[0]?.fromSequence;
   const lastSequence = spans.at(-1)?.throughSequence;
   const reader = new RecordReader(objects);
-  const first = await unlessDamaged(reader.get(firstSequence ?? 1));
-  const fromSequence = first?.neededSequence ?? firstSequence ?? 1;
+  const firstRecord = await unlessDamaged(reader.get(firstSequence ?? 1));
+  // The first cut may need entries from earlier records, back to `neededSequence`.
+  const fromSequence = firstRecord?.neededSequence ?? firstSequence ?? 1;
   const periods: { readonly span: Span; readonly fromMs: number; untilMs: number }[] = [];
   let cutCount = 0;
   let damagedCount = 0;
@@ -156,17 +157,18 @@ export async function checkSpans(
       if (span === undefined || record === undefined) continue;
       const bases = (await intactLayout(progress, record.layout))?.bases;
       const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
+      // Each partition needs its tail: unbroken entries from its base to its index in the cut.
       const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
         const { afterIndex = Infinity, index = 0 } = progress.logs.get(partitionId) ?? {};
         const reachesBase = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
         return from > progress.lostSequence && reachesBase && index >= (indexes[at] ?? Infinity);
       });
       cutCount += 1;
-      const last = periods.at(-1);
+      const lastPeriod = periods.at(-1);
       const untilMs = timeMs === span.throughMs ? span.untilMs : timeMs;
       const isDamaged = bases === undefined || !hasEntries;
       if (isDamaged) damagedCount += 1;
-      else if (last?.span === span && !isAfterDamage) last.untilMs = untilMs;
+      else if (lastPeriod?.span === span && !isAfterDamage) lastPeriod.untilMs = untilMs;
       else periods.push({ span, fromMs: timeMs, untilMs });
       isAfterDamage = isDamaged;
     }

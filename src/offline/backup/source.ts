@@ -50,7 +50,7 @@ export interface RestoreSource {
   readonly origin: string;
   readonly timestamp: Timestamp;
   readonly map: PartitionMap;
-  /** By ascending partition id. Of partition 0, which comes first, only the position counts. */
+  /** By ascending partition id. Partition 0 comes first; only its log position is used. */
   readonly copies: readonly SourceCopy[];
   /** The contents of all partitions but 0. @throws BACKUP_CORRUPT */
   contents(): AsyncIterable<Content>;

@@ -93,18 +93,18 @@ function keylessIds(
   { committed, newest, ranges }: History,
   bestStages: ReadonlyMap<PartitionId, Stage>,
 ): PartitionId[] {
-  const listed = [committed, newest].flatMap((map) =>
+  const idsInMaps = [committed, newest].flatMap((map) =>
     [...map.entries.keys()].filter((id) => changeOf(map, id) === undefined),
   );
-  const unlisted = [...bestStages.keys()].filter((id) => id >= committed.nextPartitionId);
-  return [...new Set([0, ...listed, ...unlisted])].filter((id) => !ranges.has(id));
+  const idsNewerThanCommitted = [...bestStages.keys()].filter((id) => id >= committed.nextPartitionId);
+  return [...new Set([0, ...idsInMaps, ...idsNewerThanCommitted])].filter((id) => !ranges.has(id));
 }
 
 function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
-  const known = [...history.ranges].flatMap(([partitionId, versions]) =>
+  const knownRanges = [...history.ranges].flatMap(([partitionId, versions]) =>
     [...versions].map(([version, range]) => ({ partitionId, version, ...range })),
   );
-  const ends = [...known, ...history.newest.ranges].flatMap((each) => [
+  const ends = [...knownRanges, ...history.newest.ranges].flatMap((each) => [
     each.fromHash,
     each.endHash,
   ]);
@@ -122,9 +122,9 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
     pieces.slice(positions.get(range.fromHash), positions.get(range.endHash));
   const piecesEverOwnedBy = ({ replica }: Stage): Piece[] =>
     [...(history.ranges.get(replica.partitionId)?.values() ?? [])].flatMap(piecesWithin);
-  known.sort((a, b) => b.version - a.version);
+  knownRanges.sort((a, b) => b.version - a.version);
   const wasLastOwnedBy = ({ replica, version }: Stage, { fromHash }: Piece): boolean =>
-    known.find(
+    knownRanges.find(
       (each) => each.version <= version && each.fromHash <= fromHash && fromHash < each.endHash,
     )?.partitionId === replica.partitionId;
 
@@ -173,7 +173,7 @@ function assignPartitionIds(
   }: { readonly best: ReadonlyMap<PartitionId, Stage>; readonly freeId: PartitionId },
 ): Chosen[] {
   const chosen = new Map<PartitionId, Chosen>();
-  const unnamed = new Set(pieces);
+  const piecesWithoutId = new Set(pieces);
   let nextId = freeId;
   const idPreferences: ((piece: Piece) => PartitionId | undefined)[] = [
     ({ stage }) =>
@@ -185,12 +185,12 @@ function assignPartitionIds(
     () => nextId++,
   ];
   for (const preferredId of idPreferences) {
-    for (const piece of unnamed) {
+    for (const piece of piecesWithoutId) {
       const partitionId = preferredId(piece);
       if (partitionId === undefined || chosen.has(partitionId)) continue;
       const { fromHash, endHash, stage } = piece;
       chosen.set(partitionId, { partitionId, range: { fromHash, endHash }, stage });
-      unnamed.delete(piece);
+      piecesWithoutId.delete(piece);
     }
   }
   return [...chosen.values()];

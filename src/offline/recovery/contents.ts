@@ -3,7 +3,8 @@
 // survivors (the nodes whose stores remain). Terms stay, and each log's indexes are raised to the
 // end of the index gap, the range that is skipped because lost entries may have used it. Entries
 // about the old cluster's members and map become empty ones. A step is an entry of a split or
-// merge.
+// merge. A new log consists of `parts`, stretches of surviving logs; the first gives its base, the
+// state at which it begins.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../base/assert.ts';
@@ -102,7 +103,7 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
   // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
   const logsBySurvivor = new Map<Survivor, Map<PartitionId, NewLog>>();
   for (const log of contents.logs) {
-    yield* recordsOf(contents, log);
+    yield* raftStateItems(contents, log);
     const [first] = log.parts;
     if (first === undefined) continue;
     const { survivor, replica, throughIndex } = first;
@@ -118,7 +119,7 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
         if (item.kind === 'run') yield* copiedItems(contents, { log, part }, item.entries);
       }
     }
-    yield* endOf(contents, log);
+    yield* appendedItems(contents, log);
   }
   for (const [{ store }, logs] of logsBySurvivor) {
     for await (const item of store.items()) {
@@ -130,7 +131,8 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
   }
 }
 
-function* recordsOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+/** The items that precede a log's entries: its hard state, base and compaction point. */
+function* raftStateItems(contents: Contents, log: NewLog): Generator<StoreItem> {
   const { partitionId, parts, lastIndex } = log;
   const shift = shiftOf(contents, log);
   // Only index 0 has term 0.
@@ -167,19 +169,19 @@ interface State {
 
 function stateOf(
   { system }: Contents,
-  { partitionId, parts: [first], sealedFor }: NewLog,
+  { partitionId, parts: [firstPart], sealedFor }: NewLog,
 ): State | undefined {
-  const old = first?.replica.descriptor;
-  if (first === undefined || old === undefined) return undefined;
+  const oldDescriptor = firstPart?.replica.descriptor;
+  if (firstPart === undefined || oldDescriptor === undefined) return undefined;
   const descriptor =
-    old.range?.sealedFor === undefined ? old : { ...old, range: { ...old.range, sealedFor } };
-  if (old.stored === undefined) return { descriptor, pieces: [] };
-  const name = old.stored.name.replace(/^p\d+/, `p${partitionId}`);
-  const { store, systemSessionTable } = first.survivor;
+    oldDescriptor.range?.sealedFor === undefined ? oldDescriptor : { ...oldDescriptor, range: { ...oldDescriptor.range, sealedFor } };
+  if (oldDescriptor.stored === undefined) return { descriptor, pieces: [] };
+  const name = oldDescriptor.stored.name.replace(/^p\d+/, `p${partitionId}`);
+  const { store, systemSessionTable } = firstPart.survivor;
   if (partitionId !== 0)
     return {
-      descriptor: { ...descriptor, stored: { ...old.stored, name } },
-      pieces: snapshotPieces(store, old.stored),
+      descriptor: { ...descriptor, stored: { ...oldDescriptor.stored, name } },
+      pieces: snapshotPieces(store, oldDescriptor.stored),
     };
   const systemParts = new Map([[machinePart, encodeSystemState(system)]]);
   if (systemSessionTable !== undefined) systemParts.set(sessionTablePart, systemSessionTable);
@@ -202,7 +204,8 @@ function* copiedItems(
   if (entries.length > 0) yield runOf(contents, log, entries);
 }
 
-function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+/** The entries that the recovery appends after the last copied part. */
+function* appendedItems(contents: Contents, log: NewLog): Generator<StoreItem> {
   const { throughIndex } = must(log.parts.at(-1), 'the log is not empty');
   assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
   const term = lastTermOf(log);
@@ -244,6 +247,7 @@ function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (payload.type !== systemTypes.sessionTable) return entry;
   const content = decode(sessionEntryCodec, payload.data);
   if (!('ticket' in content)) return entry;
+  // A ticket's name begins with `t<partition id>-<log index>`.
   const [owner, index, ...rest] = content.ticket.split('-');
   const isCreatedByReplay = parts.some(
     ({ survivor, replica: { partitionId: id, base } }) =>

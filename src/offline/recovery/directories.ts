@@ -24,8 +24,9 @@ export interface Planned {
 }
 
 /**
- * Plans, and keeps nodes from starting on the directories until `use` has ended.
- * @throws WAL_LOCKED one of them runs
+ * Plans the recovery and passes the plan to `use`. The survivors' directories stay locked until
+ * `use` has ended, so that no node starts on them.
+ * @throws WAL_LOCKED a node is running on one of the directories
  */
 export async function withSurvivors<Result>(
   {
@@ -51,10 +52,10 @@ export async function withSurvivors<Result>(
     );
     const survey = await surveyStore(recovery.logs(), { digest: true });
     assert(survey.damageCount === 0, 'the new logs have no gaps');
-    const isWhole = survey.partitions.every(
+    const isFullyCommitted = survey.partitions.every(
       (each) => Math.max(each.lastIndex, each.compactedIndex) === each.hardState?.commitIndex,
     );
-    assert(isWhole, 'the new logs end where the choice says');
+    assert(isFullyCommitted, 'the new logs end where the choice says');
     const { engine } = must(stores[0], 'there is a survivor');
     return await use({
       plan: planOf(recovery, { members, attempt }, logsIn(survey)),

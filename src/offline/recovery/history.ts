@@ -57,6 +57,7 @@ export function historyOf(survivors: readonly Survivor[], leading: Survivor | un
   return { ranges, committed, newest };
 }
 
+/** Replays a survivor's log of partition 0, and yields the map after each entry. */
 function* mapsOf(
   { system: atBase, genesis, replicas }: Survivor,
   throughIndex: number,
@@ -129,22 +130,22 @@ function noteEntries(
 
 /** Derives the range after each step from the range before it, and the other way round. */
 function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
-  const logged = survivors.flatMap(({ replicas, genesis }) =>
+  const loggedSteps = survivors.flatMap(({ replicas, genesis }) =>
     // Steps from before an earlier recovery say nothing about this cluster's ranges.
     [...replicas.values()]
       .flatMap(versionStepsOf)
       .filter(({ step }) => step.version > genesis.record.map.version),
   );
-  logged.sort((a, b) => a.step.version - b.step.version);
-  for (const { step } of logged) noteHandover(ranges, step);
-  for (const { partitionId, before, step } of logged) {
+  loggedSteps.sort((a, b) => a.step.version - b.step.version);
+  for (const { step } of loggedSteps) noteHandover(ranges, step);
+  for (const { partitionId, before, step } of loggedSteps) {
     const known = before === undefined ? undefined : ranges.get(partitionId)?.get(before);
-    const range = known && (step.kind === 'split' ? without : joined)(known, step.range);
+    const range = known && (step.kind === 'split' ? rangeWithoutEnd : joined)(known, step.range);
     noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range }]);
   }
-  for (const { partitionId, before, step } of logged.toReversed()) {
+  for (const { partitionId, before, step } of loggedSteps.toReversed()) {
     const known = ranges.get(partitionId)?.get(step.version);
-    const range = known && (step.kind === 'merge' ? without : joined)(known, step.range);
+    const range = known && (step.kind === 'merge' ? rangeWithoutEnd : joined)(known, step.range);
     if (before !== undefined) noteEntries(ranges, [{ partitionId, rangeVersion: before, range }]);
   }
 }
@@ -180,7 +181,7 @@ function joined(one: Hashes, other: Hashes): Hashes {
   };
 }
 
-function without(whole: Hashes, end: Hashes): Hashes {
+function rangeWithoutEnd(whole: Hashes, end: Hashes): Hashes {
   return whole.fromHash === end.fromHash
     ? { fromHash: end.endHash, endHash: whole.endHash }
     : { fromHash: whole.fromHash, endHash: end.fromHash };

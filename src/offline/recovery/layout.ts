@@ -102,7 +102,7 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
     stage?.replica.descriptor?.machineIndex ?? 0,
   );
   let rangeVersion = stage?.version ?? 0;
-  for (const surplus of surplusOf(draft.choice, chosen)) {
+  for (const surplus of surplusRangesOf(draft.choice, chosen)) {
     rangeVersion = ++draft.version;
     steps.set(
       ++lastIndex,
@@ -123,7 +123,7 @@ function partsOf(prefix: Prefix | undefined): Prefix[] {
 }
 
 /** The hashes that the stage may have, and that belong to other partitions. */
-function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
+function surplusRangesOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
   if (range === undefined || stage === undefined) return [];
   const known = isRangeUncertain(history, stage) ? undefined : rangeOf(history, stage);
   const formerRange = known ?? hashesOfSpaceAt(range.fromHash);
@@ -133,6 +133,7 @@ function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
   ].filter(({ fromHash, endHash }) => fromHash < endHash);
 }
 
+/** Rewrites the steps in a log's parts for the partition ids of the new cluster. */
 function stepsOf(
   draft: LayoutDraft,
   { partitionId, parts, sealedFor }: Omit<NewLog, 'steps' | 'lastIndex'>,
@@ -142,6 +143,7 @@ function stepsOf(
     for (const { index, step } of stepsThrough(part.replica, part.throughIndex)) {
       const source = part.sources.get(index);
       const localStep = { ...step, sourceId: partitionId };
+      // Only a merge has a source. Its log is copied too.
       if (source !== undefined) {
         const sourceId = addSource(draft, source, partitionId);
         draft.spaces.set(sourceId, spaceOfHash(step.range.fromHash));
@@ -151,8 +153,10 @@ function stepsOf(
           targetId: partitionId,
         });
       } else if (isReopening(step)) {
+        // An abandoned merge: a seal that targets its own partition unfreezes that partition.
         steps.set(index, { ...localStep, targetId: partitionId });
       } else if (localStep.kind !== 'split') {
+        // A seal freezes the source of a merge. It is kept only if this log is such a source.
         if (sealedFor !== undefined) steps.set(index, { ...localStep, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
         // From here on it is the log of the split's target, which has the upper hashes.

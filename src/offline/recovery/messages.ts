@@ -126,8 +126,9 @@ export async function lossesOf(
 }
 
 /**
- * The messages that a kept entry names: either delivered ones that their sender now forgets, or a
- * batch that the entry's partition receives.
+ * The messages that a kept entry names. A `forget` entry, in the sender's log, lists delivered
+ * messages, whose receipt may be lost. A `batch` entry, in the receiver's log, lists incoming
+ * messages.
  */
 function referencesIn(
   step: MessageStep | undefined,

@@ -108,6 +108,7 @@ function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
   return isCut || isSuspect || !hasState;
 }
 
+/** Whether the snapshot lacks the machine's state, which is then in the machine's own store. */
 function isInMachineStore({ descriptor }: Replica): boolean {
   return (
     descriptor !== undefined &&

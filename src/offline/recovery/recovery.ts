@@ -61,7 +61,8 @@ interface Member {
 }
 
 /**
- * Reads the stores and chooses. They must stay unchanged while the result is used.
+ * Reads the stores and chooses the log of each new partition. The stores must stay unchanged while
+ * the result is used.
  *
  * @param stores at least one
  * @param attempt has the same meaning as in `restoreBackup`
@@ -78,8 +79,8 @@ export async function prepareRecovery(
   const roster = genesisState(checkMembers(members), 1);
   const survivors = await survivorsIn(stores);
   const newCluster = { survivors, roster, attempt };
-  const best = choosePartitions(survivors);
-  const choice = await withoutSuperseded(best, contentsOf(newCluster, best));
+  const initialChoice = choosePartitions(survivors);
+  const choice = await withoutSuperseded(initialChoice, contentsOf(newCluster, initialChoice));
   const { spaces, ...kept } = contentsOf(newCluster, choice);
   const { map } = kept.system;
   const partitions = choice.partitions.map((each) => prospectOf(survivors, choice.history, each));
@@ -92,7 +93,7 @@ export async function prepareRecovery(
     const origin = recoveryOrigin(bestInformed, contentHash);
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
   };
-  const first = must(roster.members[0], 'a cluster has a member');
+  const firstMember = must(roster.members[0], 'a cluster has a member');
   return {
     oldClusterId,
     survivors: survivors.map(({ nodeId, store: { path }, incarnation }) => ({
@@ -109,7 +110,7 @@ export async function prepareRecovery(
     hasAllUnsettled: losses.isComplete,
     logs: () => logItems(contents),
     writeSnapshots: (target) => writeSnapshots(contents, target),
-    clusterId: (contentHash) => clusterIdOf(genesisOf({ nodeId: first.nodeId, contentHash })),
+    clusterId: (contentHash) => clusterIdOf(genesisOf({ nodeId: firstMember.nodeId, contentHash })),
     async *items(member) {
       yield* logItems(contents);
       yield { kind: 'metadata', name: metaKeys.genesis, value: encodeGenesis(genesisOf(member)) };

@@ -51,7 +51,7 @@ export interface Replica {
   writtenAt: Timestamp | undefined;
   /** All steps, including those below the base. */
   readonly steps: LoggedStep[];
-  /** This field and the next cover only the entries after the base. */
+  /** The first index of each term. Like `confChanges`, it covers only entries after the base. */
   readonly termRuns: TermRun[];
   readonly confChanges: { readonly index: LogIndex; readonly change: ConfChange }[];
   /** The library's own entries in partition 0. */

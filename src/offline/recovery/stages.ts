@@ -82,12 +82,15 @@ type ReplicaCopy = Pick<Prefix, 'survivor' | 'replica'>;
 function stagesIn(survivors: readonly Survivor[], copy: ReplicaCopy): Stage[] {
   const { replica } = copy;
   const commitIndex = knownCommitIndex(survivors, replica);
+  // The committed steps that end a stage. A seal does so only if it unfreezes the partition after
+  // an abandoned merge (`isReopening`).
   const steps = stepsThrough(replica, commitIndex).filter(
     ({ step }) => step.kind !== 'seal' || isReopening(step),
   );
-  const pending = replica.steps.find(({ index }) => index > commitIndex);
+  const uncommittedStep = replica.steps.find(({ index }) => index > commitIndex);
+  // `undefined` stands for the last stage, which no committed step ends.
   return [...steps, undefined].flatMap((end, at) => {
-    const throughIndex = ((end ?? pending)?.index ?? replica.last.index + 1) - 1;
+    const throughIndex = ((end ?? uncommittedStep)?.index ?? replica.last.index + 1) - 1;
     const prefix = prefixOf(survivors, copy, throughIndex);
     if (prefix === undefined) return [];
     return {

@@ -1,6 +1,6 @@
-// The items of a damaged store after its repair: damaged entries are replaced with those of the
-// peers. Fetched entries must match the stored ones: the indexes and terms must continue, and the
-// last entry before the damage must be the same.
+// Streams the items of a damaged store for its repair, and replaces damaged entries with those of
+// the peers. A run is a block of consecutive entries. Fetched entries must match the stored ones:
+// the indexes and terms must continue, and the last entry before the damage must be the same.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import {
@@ -41,18 +41,18 @@ export async function* repairedItems(
   items: AsyncIterable<StoreItem>,
   repairs: readonly PartitionRepair[],
 ): AsyncGenerator<StoreItem> {
-  const waiting = new Map<PartitionId, OngoingRepair>();
+  const unfinishedRepairs = new Map<PartitionId, OngoingRepair>();
   for (const repair of repairs) {
     const { partitionId, ranges } = repair.need;
-    waiting.set(partitionId, { ...repair, ranges, compactedIndex: 0, last: undefined });
+    unfinishedRepairs.set(partitionId, { ...repair, ranges, compactedIndex: 0, last: undefined });
   }
   let current: OngoingRepair | undefined;
   for await (const item of items) {
-    const ongoing = 'partitionId' in item ? waiting.get(item.partitionId) : undefined;
+    const ongoing = 'partitionId' in item ? unfinishedRepairs.get(item.partitionId) : undefined;
     if (item.kind === 'damage') continue;
     if (item.kind === 'run' && current !== undefined && ongoing !== current) {
-      yield* restOf(current);
-      waiting.delete(current.need.partitionId);
+      yield* finishPartition(current);
+      unfinishedRepairs.delete(current.need.partitionId);
       current = undefined;
     }
     if (ongoing === undefined) yield item;
@@ -65,7 +65,7 @@ export async function* repairedItems(
       yield item;
     }
   }
-  for (const ongoing of waiting.values()) yield* restOf(ongoing);
+  for (const ongoing of unfinishedRepairs.values()) yield* finishPartition(ongoing);
 }
 
 /**
@@ -104,7 +104,7 @@ async function* replaceDamagedRanges(
 /**
  * Finishes a partition: fetches its remaining damaged ranges, and the committed entries after them.
  */
-async function* restOf(ongoing: OngoingRepair): AsyncGenerator<StoreItem> {
+async function* finishPartition(ongoing: OngoingRepair): AsyncGenerator<StoreItem> {
   for (const range of ongoing.ranges) yield* fetchedRuns(ongoing, range);
   const from = Math.max(ongoing.last?.index ?? 0, ongoing.compactedIndex) + 1;
   const last = ongoing.committed?.index ?? 0;

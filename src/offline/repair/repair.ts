@@ -76,6 +76,7 @@ export async function repairStore(
   });
 }
 
+/** The marker file `KOMMANDER` is published last, when the new store is complete. */
 async function isFinished(draft: string): Promise<boolean> {
   return (await namesIn(draft))?.includes('KOMMANDER') ?? false;
 }
@@ -171,27 +172,27 @@ function problemsIn(
   repairs: readonly PartitionRepair[],
 ): string[] {
   const repaired = new Map(repairs.map((repair) => [repair.need.partitionId, repair]));
-  const others = (survey: StoreSurvey): StoreSurvey => ({
+  const withoutRepaired = (survey: StoreSurvey): StoreSurvey => ({
     ...survey,
     damageCount: 0,
     partitions: survey.partitions.filter(({ partitionId }) => !repaired.has(partitionId)),
   });
-  const problems = storeDifferences(others(before), others(found));
+  const problems = storeDifferences(withoutRepaired(before), withoutRepaired(found));
   if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
   for (const [partitionId, repair] of repaired) {
-    const [was, is] = [before, found].map(({ partitions }) =>
+    const [oldPartition, newPartition] = [before, found].map(({ partitions }) =>
       partitions.find((partition) => partition.partitionId === partitionId),
     );
-    if (was === undefined || is === undefined) problems.push(`partition ${partitionId} is missing`);
+    if (oldPartition === undefined || newPartition === undefined) problems.push(`partition ${partitionId} is missing`);
     else {
       const expected = {
-        ...is,
-        ...{ base: was.base, dataBytes: was.dataBytes },
-        ...{ compactedIndex: was.compactedIndex, compactedTerm: was.compactedTerm },
-        lastIndex: repair.committed?.index ?? Math.max(was.lastIndex, is.lastIndex),
+        ...newPartition,
+        ...{ base: oldPartition.base, dataBytes: oldPartition.dataBytes },
+        ...{ compactedIndex: oldPartition.compactedIndex, compactedTerm: oldPartition.compactedTerm },
+        lastIndex: repair.committed?.index ?? Math.max(oldPartition.lastIndex, newPartition.lastIndex),
         hardState: hardStateAfter(repair),
       };
-      if (partitionText(expected) !== partitionText(is))
+      if (partitionText(expected) !== partitionText(newPartition))
         problems.push(`partition ${partitionId} differs beside its entries`);
     }
   }

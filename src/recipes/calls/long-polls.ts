@@ -8,8 +8,8 @@ import { type Following, ignoreFailure, type Link, pollMs, sleep } from './conte
 /** A link that passes every call on to a node. */
 export interface RemoteLink extends Omit<Link, 'follow'> {
   /**
-   * Resolves with the answer to the query as soon as its `answerText` is not `unlike`, and after
-   * some seconds in any case.
+   * Resolves with the answer to the query as soon as its `answerText` differs from `unlike` (the
+   * text of the answer that the caller already has), and after some seconds in any case.
    */
   awaitChange(call: OperationCall, unlike: string, signal: AbortSignal): Promise<unknown>;
 }
@@ -38,7 +38,7 @@ export function answerText(answer: unknown): string {
 }
 
 export function longPollingLink(remote: RemoteLink): Link {
-  const followed = new WeakMap<AbortSignal, AttemptQueries>();
+  const queriesBySignal = new WeakMap<AbortSignal, AttemptQueries>();
 
   async function hold(polled: PolledCall, ended: AbortSignal): Promise<void> {
     const unlike = polled.answerText;
@@ -56,7 +56,7 @@ export function longPollingLink(remote: RemoteLink): Link {
   return {
     ...remote,
     async query(call, options) {
-      const attemptQueries = options?.signal && followed.get(options.signal);
+      const attemptQueries = options?.signal && queriesBySignal.get(options.signal);
       if (attemptQueries === undefined) return await remote.query(call, options);
       const key = JSON.stringify(call);
       const polled = attemptQueries.present.get(key) ??
@@ -71,8 +71,9 @@ export function longPollingLink(remote: RemoteLink): Link {
     follow(signal, wake): Following {
       const attemptQueries: AttemptQueries = { earlier: new Map(), present: new Map() };
       let ending: AbortController | undefined;
-      followed.set(signal, attemptQueries);
+      queriesBySignal.set(signal, attemptQueries);
       return {
+        // The attempt had no result: long-poll each of its queries, or just sleep if it made none.
         rest() {
           ending ??= new AbortController();
           const { present } = attemptQueries;

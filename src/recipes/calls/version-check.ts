@@ -13,7 +13,10 @@ import {
   withStartTime,
 } from './context.ts';
 
-/** Whether the partition has version 2. The name is only for permissions. */
+/**
+ * Whether the partition has version 2. Version 1 lacks `queuedSize`. The field `name` is only for
+ * permissions.
+ */
 export const switched: Operation<{ name: string }, boolean> = operation(
   'queue.switched',
   { name: aName },

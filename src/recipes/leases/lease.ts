@@ -29,8 +29,8 @@ export interface Lease extends AsyncDisposable {
   /** Aborted when the lease ends, for whatever reason. Stop the work then. */
   readonly signal: AbortSignal;
   /**
-   * Asks the clocks, so it is right even after a pause of the process or a suspend, before `signal`
-   * has been aborted.
+   * Reads the clocks, so it is right even after a pause of the process or a suspend, before
+   * `signal` has been aborted.
    */
   isHeld(): boolean;
   /** Milliseconds for which the lease is held without a further renewal; 0 once it has ended. */
@@ -73,15 +73,15 @@ export async function obtain<Grant extends { readonly token: number }>(
     void send(context, release, { name, token, isUnused: true }, { timeoutMs: leaseMs }).catch(
       ignoreFailure,
     );
-  let sent = momentOf(context.clock);
+  let sentAt = momentOf(context.clock);
   const obtaining = write(limits).then(async (grant) => {
     if (grant === undefined) return undefined;
     const { token } = grant;
     try {
       // The write was slow, as during an election, so much of the lease may be gone. Renew it
       // first.
-      if (elapsedMs(context.clock, sent) > leaseMs / 4) {
-        sent = momentOf(context.clock);
+      if (elapsedMs(context.clock, sentAt) > leaseMs / 4) {
+        sentAt = momentOf(context.clock);
         if (!(await send(context, renew, { name, token }, { timeoutMs: leaseMs })))
           return undefined;
       }
@@ -90,7 +90,7 @@ export async function obtain<Grant extends { readonly token: number }>(
       returnUnused(token);
       throw error;
     }
-    return { grant, ...hold(context, { name, token, leaseMs }, sent) };
+    return { grant, ...hold(context, { name, token, leaseMs }, sentAt) };
   });
   const { promise: abortion, reject } = Promise.withResolvers<never>();
   const stopListening = onAbort(signal, () => reject(aborted(signal)));
@@ -110,14 +110,14 @@ export async function obtain<Grant extends { readonly token: number }>(
 function hold(
   context: Context,
   { name, token, leaseMs }: Omit<LeaseRequest, 'nodeId'> & { readonly token: number },
-  sent: ClockReading,
+  sentAt: ClockReading,
 ): Omit<HeldLease<never>, 'grant'> {
   const { clock } = context;
   const ending = new AbortController();
   const { signal } = ending;
   const end = (why: string): void => ending.abort(leaseLost(token, why));
   const heldMs = (leaseMs * 2) / 3;
-  let lastConfirmed = sent;
+  let lastConfirmed = sentAt;
   /** When the wall clock was first seen to have passed the end, on the monotonic clock. */
   let wallExpirySeenMs: number | undefined;
   let timer: Timer | undefined;
@@ -162,7 +162,7 @@ function hold(
   }
 
   async function keepRenewing(): Promise<void> {
-    for (let dueMs = sent.monotonicMs + leaseMs / 4; ; ) {
+    for (let dueMs = sentAt.monotonicMs + leaseMs / 4; ; ) {
       await sleep(clock, dueMs - clock.monotonicMs(), signal);
       const askedMs = clock.monotonicMs();
       if (signal.aborted || (askedMs >= lastConfirmed.monotonicMs + heldMs && !isHeld())) return;

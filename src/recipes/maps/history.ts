@@ -1,6 +1,8 @@
 // The bounded history of changes to a partition's maps, from which watchers resume.
 // `State.horizons` has, for each map, the revision after which its history is complete.
-// `State.skips` has the ranges of revisions that were left out.
+// `State.skips` has the ranges of revisions that were left out after a restore or recovery. The
+// history is keyed by consecutive positions: a change's position is its revision plus the sizes of
+// all later skips.
 
 import { limits, type State, type StoredChange, sizeOf } from '../state.ts';
 
@@ -18,7 +20,7 @@ export interface ChangesPage {
  * empty maps are tracked here, outside the state. This record only avoids needless refusals of
  * watchers.
  */
-interface Dropped {
+interface DroppedChanges {
   /** The last dropped revision by map, in ascending order. At most `droppedMapsMax`. */
   readonly revisions: Map<string, number>;
   /** No map outside `revisions` has lost a change after this revision. */
@@ -28,7 +30,7 @@ interface Dropped {
 export const droppedMapsMax = 10_000;
 /** A page ends once its changes have this size. */
 const pageSizeMax = 262_144;
-const droppedOf = new WeakMap<State, Dropped>();
+const droppedOf = new WeakMap<State, DroppedChanges>();
 
 /** Adds the change with the next revision, and drops the oldest ones that no longer fit. */
 export function recordChange(state: State, change: StoredChange): void {
@@ -47,7 +49,7 @@ export function recordChange(state: State, change: StoredChange): void {
 }
 
 function noteDropped(state: State, { name, revision }: StoredChange): void {
-  const dropped: Dropped = droppedOf.get(state) ?? {
+  const dropped: DroppedChanges = droppedOf.get(state) ?? {
     revisions: new Map(),
     floor: historyStart(state),
   };

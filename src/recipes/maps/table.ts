@@ -54,7 +54,7 @@ export const setExpiring: Operation<Expiring, number | undefined> = laterOperati
   },
 );
 
-/** Like `setExpiring`, but an entry that expires and has this value only gets more time. */
+/** Like `setExpiring`, but if an expiring entry already has this value, only renews its timer. */
 export const keep: Operation<Expiring, number | undefined> = laterOperation(
   'map.keep',
   { ...anExpiring, ttlMs: aNumber(100, ttlMsMax) },
@@ -93,7 +93,10 @@ export const since: Operation<Range & { after: number }, ChangesPage | undefined
   changesAfter,
 );
 
-/** A live service must not drop out of a registry because memory is full. */
+/**
+ * `freeing` commands work while memory is full. `keep` is among them, so that a live service does
+ * not drop out of a registry.
+ */
 export const mapOperations: Operations = {
   commands: [set, setExpiring, keep, remove],
   freeing: [keep, remove],
@@ -117,6 +120,7 @@ function tryChange(
   map.delete(key);
   if (json !== undefined) map.set(key, change);
   state.maps.set(name, map);
+  // A map's horizon is the revision after which the history has all its changes.
   state.horizons.set(name, historyStartOf(state, name));
   if (map.size === 0) for (const table of [state.maps, state.horizons]) table.delete(name);
   recordChange(state, change);

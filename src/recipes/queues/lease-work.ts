@@ -56,7 +56,10 @@ export function noteGrant<Value>(
   noteChange(worker);
 }
 
-/** How many jobs the next exchange asks for. */
+/**
+ * How many jobs the next exchange asks for. `isWriting`: the exchange is sent anyway, so it asks
+ * even if the queue is thought to be empty.
+ */
 export function freeSlotsOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
   if (worker.stopping.aborted || !(worker.isReady || isWriting)) return 0;
   return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);

@@ -14,7 +14,7 @@ import type { PushOptions } from './types.ts';
 
 /** The pushes of one node or client. */
 interface Pushes {
-  /** By queue: those that wait for the end of the present microtasks. */
+  /** By queue: the batch that is being collected. A microtask writes it. */
   readonly gathered: Map<string, PushBatch>;
   isSwitched: boolean;
   /** When the partition was last asked whether it has switched. */
@@ -123,11 +123,11 @@ async function gather(
 }
 
 function writeGathered(context: Context, { gathered }: Pushes, name: string): void {
-  const found = gathered.get(name);
-  if (found === undefined) return;
+  const batch = gathered.get(name);
+  if (batch === undefined) return;
   gathered.delete(name);
-  const { resolve, reject } = found.ids;
-  send(context, addAll, { name, jobs: found.jobs }).then(resolve, (error: unknown) =>
+  const { resolve, reject } = batch.ids;
+  send(context, addAll, { name, jobs: batch.jobs }).then(resolve, (error: unknown) =>
     isKommanderError(error, 'ENTRY_TOO_LARGE') ? resolve([]) : reject(error),
   );
 }

@@ -1,6 +1,8 @@
 // Decides the next step of a caller (a process that has registered a schedule's task), from the due
 // times of a cron expression, and the policies for missed, overlapping and interrupted runs. It
-// reads no clock, and takes the time from the log.
+// reads no clock, and takes the time from the log. A step is the write that advances the schedule:
+// every due time up to its `throughMs` is begun or skipped, and it begins a run only if it has
+// `dueMs`.
 //
 // `croner` parses the expressions, because it knows time zones and has no dependencies.
 

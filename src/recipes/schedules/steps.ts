@@ -1,6 +1,8 @@
 // Validates and applies the steps that advance a stored schedule. The processes that run its task
 // compute them. Whatever they compute, a step cannot begin a due time early, begin it twice, or
-// repeat a run that still has its lease.
+// repeat a run that still has its lease. A step advances `throughMs`, up to which every due time
+// has been begun or skipped, and sets `nextMs`, the next due time. With `dueMs` it begins a run;
+// `replaces` is the token of an interrupted run that it repeats or gives up.
 
 import { addLease, type LeaseRequest } from '../leases/table.ts';
 import { KommanderError } from '../library.ts';
@@ -13,7 +15,11 @@ import {
 } from '../schedule-state.ts';
 import type { State } from '../state.ts';
 
-/** A new cron expression takes over from the moment at which the old one was last served. */
+/**
+ * The state of a schedule under a new cron expression. The new one takes over just before the old
+ * one's next due time, or at the time of the challenge (`doubtedMs`; without one, now) if that is
+ * earlier.
+ */
 export function successorOf(
   old: StoredSchedule | undefined,
   nowMs: number,
@@ -32,14 +38,14 @@ export function takeStep(
 ): ScheduleRun | undefined {
   const { throughMs, nextMs, dueMs, replaces } = step;
   const replaced = schedule.runs.find(({ token }) => token === replaces);
-  const others = schedule.runs.filter((each) => each !== replaced);
-  const isNew = dueMs === throughMs && throughMs > schedule.throughMs && others.length < runsMax;
+  const otherRuns = schedule.runs.filter((each) => each !== replaced);
+  const isNewDueTime = dueMs === throughMs && throughMs > schedule.throughMs && otherRuns.length < runsMax;
   const isValid =
     schedule.throughMs <= throughMs &&
     throughMs <= Math.max(schedule.nowMs, schedule.throughMs) &&
     throughMs < nextMs &&
     (replaced === undefined || !state.leases.has(replaced.token)) &&
-    (dueMs === undefined || (replaced === undefined ? isNew : dueMs === replaced.dueMs));
+    (dueMs === undefined || (replaced === undefined ? isNewDueTime : dueMs === replaced.dueMs));
   if (!isValid)
     throw new KommanderError('this step would run a due time early or twice; nothing was changed', {
       code: 'INVALID_ARGUMENT',
@@ -51,7 +57,7 @@ export function takeStep(
       ? undefined
       : { dueMs, attempt, token: addLease(state, lease), nodeId: lease.nodeId, startedMs };
   if (replaced !== undefined) schedule.last = { ...replaced, outcome: 'interrupted' };
-  schedule.runs = run === undefined ? others : [...others, run];
+  schedule.runs = run === undefined ? otherRuns : [...otherRuns, run];
   schedule.throughMs = throughMs;
   schedule.nextMs = nextMs;
   schedule.doubtedMs = undefined;

@@ -24,10 +24,12 @@ export function resizedKeys(context: {
     },
     splitterOf({ partitionId }, usage) {
       const machine = machines.get(partitionId);
-      const written = machine?.sampleWrites(isBusy(usage, limits, 1) ? sampleCount : 0);
+      const writtenKeys = machine?.sampleWrites(isBusy(usage, limits, 1) ? sampleCount : 0);
+      // An excess is a size or write rate above its limit. The result is the hash at which to
+      // split, or a string that says why no split helps.
       return (excess) => {
         const { keyRouting } = node.partitionMap();
-        const keys = excess.unit === 'bytes' ? machine?.sampleBytes(sampleCount) : written;
+        const keys = excess.unit === 'bytes' ? machine?.sampleBytes(sampleCount) : writtenKeys;
         const hashes = (keys ?? []).map((key) => hashOfKey(key, keyRouting));
         return medianHash(hashes, excess) ?? `most belong to one ${keyRouting}`;
       };

@@ -1,7 +1,10 @@
 // Measures the memory of this thread, for all its nodes. Far from the limits, the gauge only
 // watches V8's own collections. Near the limits it asks for more collections, because V8 by itself
 // may let the heap grow by half of the remaining space between two collections. A fullness of 1 is
-// the level at which writes are refused (`limits.ts`).
+// the level at which writes are refused (`limits.ts`). With a reading, a node may pass its
+// `MemoryNeeds`: its phase (`writing`, `snapshotting`, `restoring` a state, or `refusing` writes
+// until memory is freed), and the "spare" heap, the headroom that its state machines may suddenly
+// need.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
@@ -75,7 +78,7 @@ class ProcessGauge implements MemoryGauge {
   /** When a restore last ran with half of the heap in use, if that was recent. */
   #restoredAtMs: number | undefined;
   /** V8's abort on a nearly full heap is switched off (`tolerateFullHeap`). */
-  #isTolerated = false;
+  #isFullHeapTolerated = false;
   /** When the running collection was requested. */
   #requestedAtMs: number | undefined;
 
@@ -120,8 +123,8 @@ class ProcessGauge implements MemoryGauge {
     const isTolerated =
       this.#restoredAtMs !== undefined ||
       (share >= toleratedShares.min && share < toleratedShares.max);
-    if (isTolerated !== this.#isTolerated) tolerateFullHeap(isTolerated);
-    this.#isTolerated = isTolerated;
+    if (isTolerated !== this.#isFullHeapTolerated) tolerateFullHeap(isTolerated);
+    this.#isFullHeapTolerated = isTolerated;
   }
 
   #reading(needs: MemoryNeeds | undefined): MemoryReading {
@@ -163,14 +166,14 @@ class ProcessGauge implements MemoryGauge {
   #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
     const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#lastCollection ?? {};
     const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
-    const worst = (): MemoryReading => withGarbage(reading);
+    const worstCaseReading = (): MemoryReading => withGarbage(reading);
     const fullness = (): number => {
-      const { heap = 0, resident = 0 } = fullnessOf({ process: worst(), spareHeapBytes });
+      const { heap = 0, resident = 0 } = fullnessOf({ process: worstCaseReading(), spareHeapBytes });
       return Math.max(heap, resident);
     };
     const isUrgent = (): boolean =>
       phase === 'restoring'
-        ? exhaustedLimit(withGaps(worst()), imminentBytes) !== undefined
+        ? exhaustedLimit(withGaps(worstCaseReading()), imminentBytes) !== undefined
         : phase === 'writing' && fullness() >= urgentFullness;
     // Once writes are refused, they resume only well below the limit, so rule out garbage first.
     const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
@@ -179,7 +182,7 @@ class ProcessGauge implements MemoryGauge {
     const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
     if (this.#requestedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
     const isDue = isUrgent() && hasGrown();
-    if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
+    if (isDue && (phase === 'restoring' || exhaustedLimit(worstCaseReading(), 0) !== undefined))
       return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
     // The last measurement may include a large result that was refused and is garbage by now.

@@ -69,12 +69,12 @@ export class CallCounter {
   };
 }
 
-function meterOf({ meters }: Metering, machine: string, wanted: string): OperationMeter {
+function meterOf({ meters }: Metering, machine: string, operationName: string): OperationMeter {
   meters.services ??= [];
   const machineMeters = meters.services.filter((each) => each.machine === machine);
-  const name = machineMeters.length < meteredNamesMax ? wanted : '_OTHER';
-  const known = machineMeters.find((each) => each.name === wanted || each.name === name);
-  if (known !== undefined) return known;
+  const name = machineMeters.length < meteredNamesMax ? operationName : '_OTHER';
+  const existingMeter = machineMeters.find((each) => each.name === operationName || each.name === name);
+  if (existingMeter !== undefined) return existingMeter;
   const outcomes = { succeeded: 0, refused: 0, bug: 0, failed: 0 };
   const meter = { machine, name, outcomes, duration: newHistogram() };
   meters.services.push(meter);

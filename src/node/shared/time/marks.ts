@@ -79,8 +79,10 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   if (time.highest > now) meta.set(metaKeys.clockHighest, encodeNumber(time.highest));
   if (mark === now) time.leadingMark = undefined;
   const { start } = time;
-  // While this start's clock is unconfirmed and unused, do not store its time as the floor.
+  // `start` is present until a peer has confirmed the clock. Until then, store the clock's time as
+  // the floor only if an entry has been stamped with it.
   const floor = start === undefined || start.use === 'stamped' ? now : Math.min(start.floor, now);
+  // `clockSetBack` is stored while it is below the mark, and deleted afterwards.
   if (floor < mark) {
     meta.set(metaKeys.clockSetBack, encodeNumber(floor));
     time.hasSecondTime = true;

@@ -1,7 +1,7 @@
-// Deletes the keys of leases that have ended. The leader of each partition that has such keys asks
-// again and again whether their leases still exist. It remembers nothing between two sweeps, so an
-// election, a split or a restore needs no handover, and a renewal is one entry however many keys
-// the lease has.
+// Deletes the keys of leases that have ended. The leader of each partition that has such keys
+// periodically asks whether their leases still exist (a sweep). It remembers nothing between two
+// sweeps, so an election, a split or a restore needs no handover, and a renewal is one entry
+// however many keys the lease has.
 
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../../../base/codec.ts';

@@ -1,6 +1,6 @@
-// The operation `group` of a batch: writes to keys of one partition, which take effect as one list,
-// with one idempotency key. The client names the version of the range that has all the keys. After
-// a split or merge, a retry only learns whether the group has taken effect.
+// The operation `group` of a batch: writes to keys of one partition, which are replicated in one
+// call, with one idempotency key. The client names the version of the range that has all the keys.
+// After a split or merge, a retry only learns whether the group has taken effect.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
