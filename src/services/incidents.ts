@@ -12,8 +12,9 @@ export interface SlowStatement {
 }
 
 /**
- * Why a slow query cannot move to a reader process: its statements get other values in each run, it
- * reads too many rows or has too many slow statements to keep them, or no reader can be started.
+ * Why a slow query cannot move to a reader (a child process that runs slow statements). `values`:
+ * its statements get different parameters in each run. `rows`, `statements`: it reads too many
+ * rows, or has too many slow statements, to keep them. `process`: no reader can be started.
  */
 export type Unmovable = 'values' | 'rows' | 'statements' | 'process';
 

@@ -1,5 +1,5 @@
-// Refuses an address of `serve` whose spelling promises something that the other options do not
-// keep: `https://` without encryption, or `:PORT` where other hosts need a host.
+// Refuses misleading addresses in the options of `serve`: `https://` although encryption is off, or
+// a bare `:PORT` that other hosts would have to connect to.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import type { Endpoint } from '../../index.ts';
@@ -14,7 +14,7 @@ interface AddressOptions {
   readonly tlsPins?: string | undefined;
 }
 
-/** The first such address; undefined when there is none. */
+/** The problem with the first misleading address; undefined when there is none. */
 export function addressProblem(
   { listen, security, httpSecurity, tlsCa, tlsPins }: AddressOptions,
   given: ReadonlyMap<string, GivenOption>,

@@ -1,4 +1,4 @@
-// Validates how the node of `serve` gets into a cluster: as a listed first member, by joining, or
+// Validates how the node of `serve` gets into a cluster: as a listed initial member, by joining, or
 // by forming one with the nodes that it finds. The node checks the same combinations, but its
 // messages do not name flags.
 
@@ -38,10 +38,10 @@ export function clusterProblem(
   const { nodeId, members, join, joinAs, bootstrapExpect } = options;
   if (joinAs !== undefined && join === undefined && bootstrapExpect === undefined)
     return { name: 'joinAs', problem: `${shown('joinAs')} has no effect without --join` };
-  if (members === undefined) return searchProblem(options, shown);
-  const other = (['join', 'bootstrapExpect'] as const).find((name) => options[name] !== undefined);
-  if (other !== undefined) {
-    const problem = `${shown('members')} and ${shown(other)} are both given: --members only lists the first members of a new cluster; with ${flagOf(other)}, leave it out and give this node's address with --listen`;
+  if (members === undefined) return joinOrBootstrapProblem(options, shown);
+  const conflictingOption = (['join', 'bootstrapExpect'] as const).find((name) => options[name] !== undefined);
+  if (conflictingOption !== undefined) {
+    const problem = `${shown('members')} and ${shown(conflictingOption)} are both given: --members only lists the first members of a new cluster; with ${flagOf(conflictingOption)}, leave it out and give this node's address with --listen`;
     return { name: 'members', problem };
   }
   const ids = idsOf(members);
@@ -50,7 +50,8 @@ export function clusterProblem(
   return { name: 'nodeId', problem };
 }
 
-function searchProblem(
+/** Validates a node without `--members`, which must discover other nodes to join or bootstrap. */
+function joinOrBootstrapProblem(
   { join, joinAs = 'voter', bootstrapExpect, discovery, advertise }: ClusterOptions,
   shown: (name: string) => string,
 ): OptionProblem | undefined {
@@ -81,8 +82,9 @@ function searchProblem(
  */
 export function clusterOptionsOf(options: ClusterOptions): Partial<NodeOptions> {
   const { nodeId, advertise, members, join, joinAs, bootstrapExpect } = options;
-  const formsKeys = (members ?? bootstrapExpect) !== undefined && options.machines === undefined;
-  const partitions = options.partitions ?? (formsKeys ? usualPartitionCount : undefined);
+  // `machines` is the FILE of `serve FILE`. Without it, the server runs the key-value store.
+  const bootstrapsKeyStore = (members ?? bootstrapExpect) !== undefined && options.machines === undefined;
+  const partitions = options.partitions ?? (bootstrapsKeyStore ? usualPartitionCount : undefined);
   return {
     discovery: discoveryFor(options.discovery, members ?? { [nodeId]: advertise }),
     joinTimeoutMs,

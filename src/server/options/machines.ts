@@ -1,26 +1,31 @@
-// The options of `kommander serve FILE`: the defaults of a development node, and what does not fit
-// a server that runs services.
+// Defaults and validation for `kommander serve FILE`, which runs the services that the module FILE
+// exports instead of the key-value store. The option `machines` holds the path of FILE.
 
 import { developmentId } from '../../base/node-limits.ts';
 import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
 
 /** Where a node listens if neither its options nor the list of members give an address. */
 export const usualListen = '127.0.0.1:8001';
-const origin = 'the default for development';
-const clusterNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
-const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];
+/** The `origin` (where a value came from) of the options that this file fills in. */
+const developmentOrigin = 'the default for development';
+const clusterOptionNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
+const keyStoreOptionNames = ['watchesMax', 'watchHistoryBytes'];
 
 /** Given a file of services and no option for a cluster, the node becomes a cluster of one. */
 export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
-  if (!given.has('machines') || clusterNames.some((name) => given.has(name))) return;
-  const named = (given.get('advertise') ?? given.get('listen'))?.value;
-  const address = typeof named === 'string' ? named : usualListen;
-  given.set('nodeId', { value: developmentId, origin });
-  given.set('members', { value: `${developmentId}=${address}`, origin });
+  if (!given.has('machines') || clusterOptionNames.some((name) => given.has(name))) return;
+  const givenAddress = (given.get('advertise') ?? given.get('listen'))?.value;
+  const address = typeof givenAddress === 'string' ? givenAddress : usualListen;
+  given.set('nodeId', { value: developmentId, origin: developmentOrigin });
+  given.set('members', { value: `${developmentId}=${address}`, origin: developmentOrigin });
   if (!given.has('data') && given.get('wal')?.value !== 'memory')
-    given.set('data', { value: './data', origin });
+    given.set('data', { value: './data', origin: developmentOrigin });
 }
 
+/**
+ * Refuses key-value store options together with FILE. Also refuses `--watch`, except on a
+ * development node, which is recognized by having its `members` from `addDevelopmentDefaults`.
+ */
 export function machinesProblem(
   options: {
     readonly machines?: string | undefined;
@@ -34,10 +39,10 @@ export function machinesProblem(
     return watch
       ? { name, problem: '--watch needs a file: kommander serve ./shop.ts --watch' }
       : undefined;
-  const unused = keyStoreNames.find((each) => given.has(each));
-  if (unused !== undefined)
-    return { name: unused, problem: `${flagOf(unused)} has no effect without the key-value store` };
-  if (!watch || given.get('members')?.origin === origin) return undefined;
+  const unusedOption = keyStoreOptionNames.find((each) => given.has(each));
+  if (unusedOption !== undefined)
+    return { name: unusedOption, problem: `${flagOf(unusedOption)} has no effect without the key-value store` };
+  if (!watch || given.get('members')?.origin === developmentOrigin) return undefined;
   return {
     name,
     problem:

@@ -1,6 +1,5 @@
-// The rows that options of a command are declared in, and everything that follows from them: the
-// type of the checked options, the names of flags and variables, the help, and the checks with
-// their messages.
+// A command declares its options in a table, one row each. This file derives from that table the
+// type of the validated options, the names of flags and variables, the help, and the validation.
 
 import * as v from 'valibot';
 import { must } from '../../base/assert.ts';

@@ -118,21 +118,21 @@ export function choice<const Choices extends readonly string[]>(
 }
 
 /** The host that `:PORT` means in an address to connect to. */
-const thisMachine = '127.0.0.1';
+const loopbackHost = '127.0.0.1';
 
 /** An address to connect to. */
-export const connectEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
+export const connectEndpoint: OptionValue<Endpoint> = endpoint(loopbackHost, 1);
 
 /** An address to listen on. As in other servers, `:PORT` means all addresses of the host. */
 export function listenEndpoint(portMin: 0 | 1): OptionValue<Endpoint> {
   return endpoint('0.0.0.0', portMin);
 }
 
-function endpoint(usualHost: string, portMin: 0 | 1): OptionValue<Endpoint> {
+function endpoint(defaultHost: string, portMin: 0 | 1): OptionValue<Endpoint> {
   const expected = `expected host:port or [IPv6]:port${portMin === 0 ? '' : ' with a port above 0'}`;
   const schema = v.pipe(
     v.string(expected),
-    v.transform((text) => endpointIn(text, usualHost)),
+    v.transform((text) => endpointIn(text, defaultHost)),
     v.check(
       (text) => endpointProblem(text, portMin) === undefined,
       ({ input }) => `${expected}: ${endpointProblem(input, portMin)}`,
@@ -270,7 +270,7 @@ export const joinAddresses: OptionValue<readonly Endpoint[] | true | undefined> 
     v.transform((list) =>
       typeof list === 'boolean'
         ? list || undefined
-        : list.map((each) => endpointIn(each, thisMachine)),
+        : list.map((each) => endpointIn(each, loopbackHost)),
     ),
     v.check(
       (list) => joinProblem(list) === undefined,
@@ -309,14 +309,17 @@ export const members: OptionValue<MemberList> = {
   ),
 };
 
-/** @param given ids, items `id=host:port`, or endpoints by id */
+/**
+ * Returns an empty object if an id has two endpoints; `membersProblem` then reports that. `given`
+ * has ids, items `id=host:port`, or endpoints by id.
+ */
 function memberListOf(given: MemberList): MemberList {
   if (isIdList(given) && !given.some((item) => item.includes('='))) return given;
   const pairs = isIdList(given) ? given.map((item) => item.split('=')) : Object.entries(given);
   const endpoints = new Map<string, string>();
   for (const [id = '', ...rest] of pairs) {
     if (endpoints.has(id.trim())) return {};
-    endpoints.set(id.trim(), endpointIn(rest.join('=').trim(), thisMachine));
+    endpoints.set(id.trim(), endpointIn(rest.join('=').trim(), loopbackHost));
   }
   return Object.fromEntries(endpoints);
 }
@@ -329,8 +332,8 @@ export function idsOf(list: MemberList): readonly NodeId[] {
 function membersProblem(list: MemberList): string | undefined {
   const ids = idsOf(list);
   if (ids.length === 0) return 'it names no node, or one node twice';
-  const unnamed = ids.find((id) => !isNodeId(id));
-  if (unnamed !== undefined) return `${JSON.stringify(unnamed.slice(0, 64))} is not a node id`;
+  const invalidId = ids.find((id) => !isNodeId(id));
+  if (invalidId !== undefined) return `${JSON.stringify(invalidId.slice(0, 64))} is not a node id`;
   const endpoints = new Set<string>();
   for (const [id, each] of isIdList(list) ? [] : Object.entries(list)) {
     const problem = endpointProblem(each);

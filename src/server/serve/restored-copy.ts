@@ -1,5 +1,6 @@
-// A single node from `kommander restore` usually runs beside the cluster, which has since finished
-// the same workflows. A file in its directory keeps the server from repeating their steps.
+// Marks a data directory as a restored copy. A single node from `kommander restore` usually runs
+// beside the original cluster, which has since finished the workflows that were running at the
+// backup. The marker file keeps the server from repeating their steps.
 
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';

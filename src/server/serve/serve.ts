@@ -141,6 +141,10 @@ export async function openServer(
   return { node, http: api.endpoint, log, removed: removal.promise, close };
 }
 
+/**
+ * Imports the services of `serve FILE`; the option `machines` is that FILE. With `--watch`, a data
+ * directory that no longer fits the edited code is moved aside.
+ */
 async function servicesOf(
   { machines: file = '', watch, wal, data }: ServeOptions,
   observer: Observer,

@@ -50,8 +50,8 @@ export async function importMachines(file: string): Promise<Record<string, Machi
     throw refusal('is not a file: name the module that exports your services');
   const exported = (await import(pathToFileURL(resolve(file)).href).catch((error: unknown) => {
     // The stack of a missing module is that of Node.js, and tells nothing.
-    const isOfLoader = errorCodeOf(error)?.includes('NOT_FOUND') === true;
-    throw refusal(`cannot be imported: ${isOfLoader ? String(error) : stackOf(error)}`, error);
+    const isModuleNotFound = errorCodeOf(error)?.includes('NOT_FOUND') === true;
+    throw refusal(`cannot be imported: ${isModuleNotFound ? String(error) : stackOf(error)}`, error);
   })) as Readonly<Record<string, unknown>>;
   // `openNode` checks that this export is valid.
   if ('machines' in exported)
@@ -80,7 +80,7 @@ async function withWorkflows(
 ): Promise<Record<string, MachineFactory>> {
   if (workflowsIn(exported).length === 0) return machines;
   const { workflowMachine } = await import('../../workflows/index.ts');
-  const [name] = Object.entries(machines).find(([, each]) => keepsWorkflows(each)) ?? [];
+  const [name] = Object.entries(machines).find(([, each]) => isWorkflowService(each)) ?? [];
   // A bundled module brings the workflows' service of its own copy of the package, but the worker
   // needs that of this copy.
   return name === undefined
@@ -88,7 +88,7 @@ async function withWorkflows(
     : { ...machines, [name]: workflowMachine };
 }
 
-function keepsWorkflows(machine: unknown): boolean {
+function isWorkflowService(machine: unknown): boolean {
   return isDefined(machine) && Symbol.for('kommander.workflows') in machine.definition;
 }
 

@@ -54,7 +54,8 @@ export function asEdited(
 }
 
 /**
- * Moves a directory aside if the services no longer fit the states in it.
+ * Moves the data directory aside if the services no longer fit the states in it. A state's shape is
+ * by default the names and types of the top-level fields that `initial` returns.
  *
  * @returns the function that notes the present shapes, once the node has opened the directory
  */
@@ -64,7 +65,9 @@ export function fitDirectory(
   say: (line: string) => void,
 ): () => void {
   const file = join(data, shapesFile);
-  const present = Object.entries(machines).flatMap(([name, machine]) => {
+  // `_code` exists if the service is frozen (bundled by `kommander freeze`). Its `alias` is the
+  // number that names the bundle, called a build.
+  const currentServices = Object.entries(machines).flatMap(([name, machine]) => {
     if (!isDefined(machine)) return [];
     const { version = 1, initial, _code } = machine.definition;
     // Another branch may have frozen other code under the same version number.
@@ -79,9 +82,9 @@ export function fitDirectory(
     };
   });
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
-  const [changed] = lines.flatMap((line) => {
+  const [incompatibleName] = lines.flatMap((line) => {
     const [name, version, digest, build] = line.split(' ');
-    const current = present.find((each) => each.name === name);
+    const current = currentServices.find((each) => each.name === name);
     // Finds a service whose stored state no longer fits. A different frozen build is no problem,
     // because the node migrates to it. The exception is a service's first build: it counts as the
     // code from before it was frozen, so its shape is compared.
@@ -95,20 +98,20 @@ export function fitDirectory(
       return [];
     return current?.version === Number(version) && current.digest === digest ? [] : name;
   });
-  if (changed !== undefined) {
+  if (incompatibleName !== undefined) {
     let count = 1;
     while (existsSync(`${resolve(data)}.${count}`)) count += 1;
     const aside = `${resolve(data)}.${count}`;
     renameSync(data, aside);
     const advice =
-      present.find(({ name }) => name === changed)?.build === undefined
+      currentServices.find(({ name }) => name === incompatibleName)?.build === undefined
         ? 'add a version with migrate'
         : 'stop the server before such an edit, and run kommander freeze after it';
     say(
-      `The stored state of "${changed}" does not fit the edited code, so the node begins empty. Its earlier data is in ${aside}. To keep a state, ${advice}.`,
+      `The stored state of "${incompatibleName}" does not fit the edited code, so the node begins empty. Its earlier data is in ${aside}. To keep a state, ${advice}.`,
     );
   }
-  const text = present.map(
+  const text = currentServices.map(
     ({ name, version, digest, build }) =>
       `${name} ${version} ${digest}${build ? ` ${build}` : ''}\n`,
   );

@@ -152,11 +152,11 @@ function storedProperties(
       ? propertyOf(object, name)
       : descriptor?.value;
     if (property === undefined && !(descriptor !== undefined && 'value' in descriptor)) continue;
-    const { room } = walk;
+    const { room: budgetBefore } = walk;
     walk.room -= name.length;
     const isMessage = isTopLevel && name === 'message' && typeof property === 'string';
     const stored = isMessage ? reasonOf(property) : storedValue(property, walk);
-    if (walk.room < 0 && isTopLevel) walk.room = room;
+    if (walk.room < 0 && isTopLevel) walk.room = budgetBefore;
     else if (stored !== undefined)
       (descriptor?.enumerable === true ? value : hidden).push([name, stored]);
   }

@@ -1,6 +1,6 @@
-// The outcome of a command is its result or a failure. To the node both are results, so a failure
-// too is cached for retried writes and sent to other nodes. Only the typed handle turns a failure
-// into a rejection.
+// The outcome of a command is its result or a failure. The node treats both as results, so a
+// failure too is cached for retried writes and sent to other nodes. Only on the caller's side
+// (`resultOf`) does a failure become a thrown error.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { recogniseCopies } from '../../base/copies.ts';

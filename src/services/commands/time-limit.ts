@@ -4,7 +4,7 @@ import { type Context, createContext, Script } from 'node:vm';
 import { propertyOf } from './thrown.ts';
 
 /** Made at the first call. It holds nothing between calls, so all replicas share it. */
-let caller: { readonly script: Script; readonly context: Context } | undefined;
+let sandbox: { readonly script: Script; readonly context: Context } | undefined;
 
 /**
  * Runs `work`, which V8 breaks off after `timeoutMs`, wherever it is. The time limit costs a
@@ -13,8 +13,8 @@ let caller: { readonly script: Script; readonly context: Context } | undefined;
  * @returns whether it has finished
  */
 export function tryWithTimeout(timeoutMs: number, work: () => void): boolean {
-  caller ??= { script: new Script('work()'), context: createContext() };
-  const { script, context } = caller;
+  sandbox ??= { script: new Script('work()'), context: createContext() };
+  const { script, context } = sandbox;
   context.work = work;
   try {
     script.runInContext(context, { timeout: timeoutMs });

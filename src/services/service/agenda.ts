@@ -54,6 +54,7 @@ export function agendaOf(replica: Replica): Agenda {
   };
 }
 
+/** For each version still ahead of the partition: how its migration runs, and if it can fail. */
 function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
   const laterVersions = migrationPathFrom(versions, store.header.version);
   const kinds = laterVersions.map((each) => store.migrationKindOf(each));
@@ -73,7 +74,10 @@ function migrationPathFrom(versions: Versions, from: number): Version[] {
   }
 }
 
-/** Whether a version removes a command. Any write may then set a timer that it cannot fire. */
+/**
+ * Whether a version removes a command. Any write before the switch may then set a timer for that
+ * command, which the new version cannot fire.
+ */
 function dropsCommand({ former, commands }: Version): boolean {
   return [...(former?.commands.keys() ?? [])].some((name) => !commands.has(name));
 }
@@ -84,6 +88,7 @@ function journalStage({ store, isUpgradeAsked }: Replica, version: Version): Jou
   return isUpgradeAsked || isCrowdedByRefusals(store, version) ? 'wanted' : 'earlier';
 }
 
+/** Whether the partition leaves `version` only when a caller needs a later one. */
 function isOnDemand(versions: Versions, version: number): boolean {
   const { builds, newest } = versions;
   const isPastOrOnDemand = ({ number, definition }: Version): boolean =>

@@ -144,7 +144,7 @@ export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
     : { name, input };
 }
 
-/** Whether an entry is the library's own step of a consumer, which has no key. */
+/** Whether the entry is a consumer's bookkeeping (`consumers.ts`), which has no key. */
 export function isConsumerStep({ type, data }: ProposalInput): boolean {
   try {
     return type === callType && decodeCall(data).name === consumerCall;

@@ -52,7 +52,7 @@ export const consumerCountMax = 32;
 export const leaseMsMax = 86_400_000;
 
 export type ConsumerStep = { readonly name: string } & (
-  | /** Adds the consumer. If it exists, a hold moves here; others only gain missing positions. */
+  | /** Adds the consumer. An existing hold moves to the given positions; any other existing consumer only gains the positions that it lacks. */
   ({ readonly kind: 'open'; readonly isHold: boolean } & JournalCursor)
   /** Does nothing while another runner has a claim. */
   | { readonly kind: 'claim'; readonly runner: string; readonly leaseMs: number }
@@ -88,10 +88,12 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
     return invalid('the step of a consumer is not valid');
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
-  const isReader = consumer?.isHold === false || step.name === failedName;
+  // A failed record can be retried only for a consumer that is no hold, or if it is a failed
+  // message: those are stored under the pseudo-consumer `failedName`.
+  const canRetry = consumer?.isHold === false || step.name === failedName;
   if (step.kind === 'open') return openConsumer(marks, step);
   if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
-  else if (step.kind === 'settle' && (!step.isRetried || isReader))
+  else if (step.kind === 'settle' && (!step.isRetried || canRetry))
     retryOrRemoveFailed(context, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
@@ -110,18 +112,19 @@ function applyRunnerStep(
   const { runner } = step;
   const hadClaim = consumer.claims.some((claim) => claim.runner === runner);
   endClaims(consumer, runner, timeMs);
-  const isFree = consumer.claims.length === 0;
+  const isUnclaimed = consumer.claims.length === 0;
+  // Acknowledge: raise the position of each hash range. A range at 0 has no position, and stays so.
   if (step.kind !== 'claim')
     for (const range of ownedRanges(marks))
       overlay(consumer.positions, range, step.positions, (old, to) => old && Math.max(old, to));
-  else if (isFree) consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs });
+  else if (isUnclaimed) consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs });
   if (step.kind === 'exchange') {
     for (const failure of step.failures) noteFailure(context, consumer, failure);
     const taken = step.taken.map(({ fromHash, endHash, after, through }) => {
       return { fromHash, endHash, after, through };
     });
     // After a merge, the runners of both sides keep their claims until their handlers have ended.
-    if (step.leaseMs > 0 && (isFree || hadClaim))
+    if (step.leaseMs > 0 && (isUnclaimed || hadClaim))
       consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs, taken });
   }
   forgetFinished(consumer);

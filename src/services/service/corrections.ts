@@ -1,6 +1,7 @@
-// Applies the entries by which an operator changes or imports rows. They have no result, because a
-// result would go through the application's codec, which is made only for the results of its own
-// commands. Their failure is no bug of the service, and stops no replica.
+// Applies the entries by which an administrator changes or imports the rows of a service's SQL
+// tables. They have no result, because a result would go through the application's codec, which is
+// made only for the results of its own commands. Their failure is no bug of the service, and stops
+// no replica.
 
 import type { Call } from '../call.ts';
 import { codeOf, Failure } from '../commands/outcome.ts';
@@ -12,7 +13,7 @@ import { importCall, marksAfter, parseImportStep } from './imports.ts';
 import type { ServiceStore, Sources } from './store.ts';
 import { parseRowChanges, sqlCall } from './tables.ts';
 
-/** Whether an entry with this name is an operator's change of rows. */
+/** Whether an entry with this name is an administrator's change of rows. */
 export function isRowChange(name: string | undefined): boolean {
   return name === sqlCall || name === importCall;
 }

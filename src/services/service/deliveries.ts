@@ -129,6 +129,7 @@ export function noteFailure(
   report: FailureReport,
 ): void {
   const { hash, position, count, backoffMs } = report;
+  // `positions` maps each key hash to the journal position up to which it is acknowledged.
   const acknowledged = spanAt(consumer.positions, hash).value;
   if (acknowledged === 0 || acknowledged >= position) return;
   if (tryStoreAsFailed(context, consumer.name, report))
@@ -152,6 +153,7 @@ function tryStoreAsFailed(
   const { key, id, attempt, error } = final;
   const stored = recordAt(store, { position, key });
   if (stored === undefined || !isReadKind(stored.kind)) return false;
+  // `again` is set on the retry of a failed record, and has the time of the original.
   const { kind, name, data, again } = stored;
   const record = { kind, name, timeMs: again?.timeMs ?? stored.timeMs, data };
   const failed: Failed = { id, attempt, error, record };

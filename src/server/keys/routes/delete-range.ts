@@ -20,7 +20,10 @@ import { requireExtended } from './extended-writes.ts';
 import { withSession } from './own-sessions.ts';
 import type { KeyWriter } from './state.ts';
 
-/** The steps of one request. Those with an idempotency key must end within a client's attempt. */
+/**
+ * The most steps of one request. A request with an idempotency key (`repeatable`) gets fewer,
+ * because it must end within one attempt of the client.
+ */
 export const deleteStepsMax = { repeatable: 32, plain: 4_096 } as const;
 
 export type DeletedRange = Omit<RangeDelete, 'kind' | 'endHash'>;
@@ -49,6 +52,7 @@ export async function deleteKeys(
         deleteAt(writer, hash, range, { ...sessionOptions, ...fingerprint }),
       );
       deleted += result.count;
+      // `after` is set while the partition may have more keys to delete; the step is then repeated.
       if (result.after === undefined) hash = must(result.endHash, 'the machine repeats it');
     }
   } catch (error) {

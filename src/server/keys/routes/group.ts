@@ -1,4 +1,6 @@
-// The routes of the key-value store, the most frequent first.
+// The routes of the key-value store, the most frequent first. `hasTags` marks the routes that
+// evaluate `If-Match` and `If-None-Match` themselves. Without `openTo`, a route would need a token
+// with full access.
 
 import { runBatch } from '../../../http/batch.ts';
 import type { RouteGroup } from '../../../http/group.ts';

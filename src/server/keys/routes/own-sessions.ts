@@ -1,5 +1,6 @@
-// Sessions of the server, for writes that need an idempotency key although their request has none.
-// Each is reused with a rising sequence, so there are only as many as such writes run at once.
+// A pool of sessions (an idempotency key with a sequence number), for writes that need
+// deduplication although their request has no idempotency key. A session is reused with a rising
+// sequence, so the pool grows only to the number of concurrent writes.
 
 import { writeTimeoutMs } from '../../../http/idempotency.ts';
 import type { WriteOptions } from '../../../index.ts';

@@ -9,8 +9,8 @@ import { failureEvent } from '../watch/events.ts';
 import type { ServedKeys } from './state.ts';
 
 /**
- * A revision is the cursor from which a watch resumes. That of the largest cluster is too long for
- * a header, so a POST sends it as a body of up to this size.
+ * A revision is the cursor from which a watch resumes. In the largest clusters a revision is too
+ * long for a header, so a POST can send it as a body of up to this size.
  */
 const revisionBytesMax = 1_048_576;
 

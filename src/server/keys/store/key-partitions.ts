@@ -1,5 +1,6 @@
-// Which partitions belong to the key-value store. The partition of the recipes has a range too, but
-// in a hash space of its own, and it holds no keys.
+// Which partitions belong to the key-value store. They are those without a named `machine`. The
+// partition of the recipes has a hash range too, but in a separate hash space, and it holds no
+// keys.
 
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../../../base/codec.ts';
@@ -17,10 +18,10 @@ import { requestCodec, type StateSize, sizeCodec } from './requests.ts';
 /** The node's map, with only the partitions of the key-value store. */
 export function keyMapOf(node: Pick<KommanderNode, 'partitionMap'>): PartitionMapInfo {
   const map = node.partitionMap();
-  return { ...map, partitions: map.partitions.filter(isOfKeys) };
+  return { ...map, partitions: map.partitions.filter(isKeyStorePartition) };
 }
 
-function isOfKeys({ machine }: PartitionInfo): boolean {
+function isKeyStorePartition({ machine }: PartitionInfo): boolean {
   return machine === undefined;
 }
 
@@ -49,17 +50,17 @@ export async function visitRanges(
 ): Promise<void> {
   // Each open query adds a listener to the signal, which Node.js would report as a leak.
   setMaxListeners(0, signal);
-  const askedVersions = new Map<PartitionId, number>();
+  const visitedVersions = new Map<PartitionId, number>();
   for (let round = 0; ; round++) {
-    const missing = keyMapOf(node).partitions.filter(
-      (each) => each.range && askedVersions.get(each.partitionId) !== each.rangeVersion,
+    const unvisited = keyMapOf(node).partitions.filter(
+      (each) => each.range && visitedVersions.get(each.partitionId) !== each.rangeVersion,
     );
-    if (missing[0] === undefined) break;
-    if (round === movesMax) throw tooManyMovesError(missing[0].partitionId);
-    await askEach(missing, async ({ partitionId, rangeVersion }) => {
+    if (unvisited[0] === undefined) break;
+    if (round === movesMax) throw tooManyMovesError(unvisited[0].partitionId);
+    await askEach(unvisited, async ({ partitionId, rangeVersion }) => {
       try {
         await visit(partitionId);
-        askedVersions.set(partitionId, rangeVersion);
+        visitedVersions.set(partitionId, rangeVersion);
       } catch (error) {
         if (!isKommanderError(error) || ownsKeys(node, partitionId)) throw error;
       }

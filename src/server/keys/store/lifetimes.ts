@@ -99,7 +99,7 @@ export class Lifetimes {
   renew(lease: string, timestamp: Timestamp): void {
     const record = this.#find(kinds.lease, lease);
     if (record === undefined) return;
-    if (record.index <= this.#advance(timestamp)) this.revoke(lease);
+    if (record.index <= this.#advanceLogTime(timestamp)) this.revoke(lease);
     else this.grant(lease, record.term, timestamp);
   }
 
@@ -112,8 +112,8 @@ export class Lifetimes {
    * @returns the keys among them, which the caller deletes
    */
   takeDue(timestamp: Timestamp, countMax: number): string[] {
-    const end = timerName(this.#advance(timestamp) + 1, '');
-    return this.#names(this.#firstTimer, end, countMax).flatMap((name) => {
+    const end = timerName(this.#advanceLogTime(timestamp) + 1, '');
+    return this.#namesBetween(this.#firstTimer, end, countMax).flatMap((name) => {
       const subject = routingKeyOf(name);
       if (name[1 + timeLength] === kinds.key) return [subject];
       this.revoke(subject);
@@ -124,14 +124,14 @@ export class Lifetimes {
   /** The first keys of this partition that are attached to a lease. */
   keysOf(lease: string, countMax: number): string[] {
     const from = kinds.attachment + lease;
-    return this.#names(from, afterLease(lease), countMax).map(routingKeyOf);
+    return this.#namesBetween(from, afterLease(lease), countMax).map(routingKeyOf);
   }
 
   /** The first leases after `after` that have keys in this partition; none during a move. */
   attachedLeases(after: string | undefined, countMax: number): string[] {
     const leases: string[] = [];
     const { state } = this.records;
-    if (this.#isUnused || !(state instanceof KeyTable)) return leases;
+    if (this.#hasNoRecords || !(state instanceof KeyTable)) return leases;
     for (let last = after; leases.length < countMax; leases.push(last)) {
       const { key } = state.cursor(last === undefined ? kinds.attachment : afterLease(last));
       if (key?.[0] !== kinds.attachment) break;
@@ -171,7 +171,8 @@ export class Lifetimes {
     this.#firstTimer = kinds.timer;
   }
 
-  #advance(timestamp: Timestamp): number {
+  /** Advances the log time to an entry's timestamp, and returns it. */
+  #advanceLogTime(timestamp: Timestamp): number {
     const stampMs = timestampWallMs(timestamp);
     if (stampMs < this.#time.timeMs) this.#time = this.time;
     return advanceTime(this.#time, stampMs);
@@ -182,19 +183,19 @@ export class Lifetimes {
   }
 
   #setTimed(subject: string, ttlMs: number, timestamp: Timestamp): void {
-    const dueMs = this.#advance(timestamp) + ttlMs;
+    const dueMs = this.#advanceLogTime(timestamp) + ttlMs;
     const name = putTimed(this.records.writable(), subject, dueMs, ttlMs);
     if (name < this.#firstTimer) this.#firstTimer = name;
   }
 
   /** Most partitions have no records, and must not pay for a search. */
-  get #isUnused(): boolean {
+  get #hasNoRecords(): boolean {
     const { state } = this.records;
     return state instanceof KeyTable && state.totals.keyCount === 0;
   }
 
   #find(kind: string, id: string): StoredValue | undefined {
-    const place = this.#isUnused ? undefined : this.records.state.find(kind + id);
+    const place = this.#hasNoRecords ? undefined : this.records.state.find(kind + id);
     return place && storedOf(place);
   }
 
@@ -210,14 +211,14 @@ export class Lifetimes {
   }
 
   #firstDueMs(): number | undefined {
-    const [first] = this.#names(this.#firstTimer, timersEnd, 1);
+    const [first] = this.#namesBetween(this.#firstTimer, timersEnd, 1);
     this.#firstTimer = first ?? timersEnd;
     return first === undefined ? undefined : Number.parseInt(first.slice(1, 1 + timeLength), 36);
   }
 
-  #names(from: string, end: string, countMax: number): string[] {
+  #namesBetween(from: string, end: string, countMax: number): string[] {
     const names: string[] = [];
-    if (this.#isUnused) return names;
+    if (this.#hasNoRecords) return names;
     this.records.state.scan(from, (name) => name < end && names.push(name) < countMax);
     return names;
   }
@@ -284,11 +285,12 @@ function routingKeyOf(name: string): string {
   return name.slice(name[0] === kinds.timer ? 2 + timeLength : 1);
 }
 
+/** Layout: `t`, the deadline in `timeLength` digits, then the name of the subject's record. */
 function timerName(dueMs: number, subject: string): string {
   return kinds.timer + dueMs.toString(36).padStart(timeLength, '0') + subject;
 }
 
-/** After the attachments of this lease, and not after those of the next one. */
+/** The exclusive upper bound of the names of this lease's `attachment` records. */
 function afterLease(lease: string): string {
   return (
     kinds.attachment +

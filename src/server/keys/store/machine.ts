@@ -100,8 +100,8 @@ type KeyWrite = Partial<Pick<PutCommand, 'value' | 'lifetime'>> & Pick<Change, '
 /** What watches need of a machine. */
 interface WatchHooks {
   /**
-   * Called for every change, and without one for an entry that has none. The changes of one entry
-   * have the same version. The value is a view of the entry.
+   * Called once for every change. For an entry that changes nothing, `change` is undefined. The
+   * changes of one entry have the same version. The value is a view of the entry.
    */
   note(version: number, change: Change | undefined): void;
   answer(request: Uint8Array): Uint8Array;
@@ -176,8 +176,9 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Tells the node the machine's versions and its next timer. A cluster that uses no extended
-   * command stays at version 1, which earlier releases read.
+   * Tells the node the machine's versions and its next timer. `isOnDemand`: a partition moves to
+   * version 2 only when a caller asks for it. A cluster that uses no extended command stays at
+   * version 1, which earlier releases read.
    */
   agenda(): Agenda {
     const version = this.#machineVersion;
@@ -314,7 +315,7 @@ export class KeyValueMachine implements StateMachine {
   snapshot(): SnapshotBytes {
     return stateSnapshot(
       this.#tables.map(({ state }) => state),
-      this.#head,
+      this.#snapshotHeader,
     );
   }
 
@@ -324,7 +325,7 @@ export class KeyValueMachine implements StateMachine {
       await this.#keys.partIn(range),
       await this.#lifetimes.records.partIn(recordRange(range)),
     ];
-    const snapshot = stateSnapshot(tables, this.#head);
+    const snapshot = stateSnapshot(tables, this.#snapshotHeader);
     for (const table of tables) table.abandon();
     return snapshot;
   }
@@ -337,8 +338,8 @@ export class KeyValueMachine implements StateMachine {
    */
   async restore(data: SnapshotData): Promise<void> {
     await this.#awaitMoves();
-    const isKept = this.stateBytes <= keptBytesMax && this.#restoring === undefined;
-    if (!isKept) for (const each of this.#tables) each.adopt(new KeyTable());
+    const keepsOldState = this.stateBytes <= keptBytesMax && this.#restoring === undefined;
+    if (!keepsOldState) for (const each of this.#tables) each.adopt(new KeyTable());
     const restoring = readState(data).then(
       ({ table, lifetimes, time, versionFloor, machineVersion }) => {
         this.#keys.adopt(table);
@@ -348,7 +349,7 @@ export class KeyValueMachine implements StateMachine {
         this.#restoring = undefined;
       },
     );
-    if (!isKept) this.#restoring = restoring;
+    if (!keepsOldState) this.#restoring = restoring;
     await restoring;
   }
 
@@ -398,7 +399,7 @@ export class KeyValueMachine implements StateMachine {
     for (const each of this.#tables) await each.move?.done;
   }
 
-  get #head(): StateHead {
+  get #snapshotHeader(): StateHead {
     return {
       versionFloor: this.#versionFloor,
       machineVersion: this.#machineVersion,
@@ -434,7 +435,7 @@ export class KeyValueMachine implements StateMachine {
     const presentIndex = isPlainPut ? 0 : this.versionOf(key);
     const isFailed = ifIndex !== undefined && ifIndex !== presentIndex;
     if (isFailed || (command.operation === 'delete' && presentIndex === 0)) {
-      this.#commit(entry, []);
+      this.#applyWrites(entry, []);
       return isFailed ? { outcome: 'conditionFailed', presentIndex } : { outcome: 'notFound' };
     }
     const index = this.#takeVersion(entry);
@@ -449,7 +450,7 @@ export class KeyValueMachine implements StateMachine {
     if (command.kind === 'transaction') {
       this.#noteWrite(keysOf(command)[0] ?? '');
       const { writes, result } = planTransaction(this, command, this.#nextVersion(entry));
-      this.#commit(entry, writes);
+      this.#applyWrites(entry, writes);
       return result;
     }
     if (command.kind === 'put') return this.#applyCommand({ ...command, operation: 'put' }, entry);
@@ -460,7 +461,7 @@ export class KeyValueMachine implements StateMachine {
     }
     if (command.kind !== 'deleteRange') return this.#applyLease(command, entry);
     const listed = this.list({ ...command, after: undefined, limit: entryChangesMax });
-    this.#commit(
+    this.#applyWrites(
       entry,
       listed.map(({ key }) => ({ kind: 'delete', key })),
     );
@@ -474,10 +475,11 @@ export class KeyValueMachine implements StateMachine {
     if (command.kind === 'grant') this.#lifetimes.grant(lease, command.ttlMs, entry.timestamp);
     else if (command.kind === 'renew') this.#lifetimes.renew(lease, entry.timestamp);
     else this.#lifetimes.revoke(lease);
-    this.#commit(entry, []);
+    this.#applyWrites(entry, []);
     return { outcome: 'lease', state: this.#lifetimes.leaseOf(lease) };
   }
 
+  /** Applies an entry of the leader that switches to version 2, or fires the due expiry timers. */
   #applyServiceStep(entry: CommittedEntry): undefined {
     const step = serviceStepOf(entry);
     if (step === undefined) throw foreignEntry(entry);
@@ -489,14 +491,14 @@ export class KeyValueMachine implements StateMachine {
   }
 
   #expire(entry: CommittedEntry, keys: readonly string[]): void {
-    this.#commit(
+    this.#applyWrites(
       entry,
       keys.map((key) => ({ key, isExpiry: true })),
     );
   }
 
-  /** Makes all writes of an entry with one version. Each names another key, and has an effect. */
-  #commit(entry: CommittedEntry, writes: readonly KeyWrite[]): void {
+  /** Applies an entry's writes with one version. Each must change a different key. */
+  #applyWrites(entry: CommittedEntry, writes: readonly KeyWrite[]): void {
     assert(writes.length <= entryChangesMax, 'a page of a watch holds the changes of an entry');
     if (writes.length === 0) return this.#watching?.note(entry.index, undefined);
     const index = this.#takeVersion(entry);

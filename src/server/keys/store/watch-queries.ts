@@ -64,7 +64,7 @@ export const watchQueryCodec: Codec<WatchQuery> = versioned(
   }),
 );
 
-/** Earlier releases know the first two, and never encounter the third. */
+/** Earlier releases know only `delete` and `put`, and never encounter `expiry`. */
 const changeKind = choice(['delete', 'put', 'expiry']);
 
 const changeCodec: Codec<Change> = {

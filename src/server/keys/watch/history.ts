@@ -28,6 +28,7 @@ export interface Track {
   addresses: number[];
   /** The log has dropped this many at the beginning of `addresses`. */
   droppedCount: number;
+  /** Changes up to this version may be missing, so a watch cannot resume before it. */
   keptAfter: number;
   /** Invariant: no change so far has a higher version, and every later change has a higher one. */
   version: number;
@@ -138,35 +139,36 @@ export class History {
 }
 
 /**
- * The next changes of hashes that the track's partition owns now; undefined if some are not known.
+ * The next page of changes for key hashes that the partition of `owner` owns now. Undefined if the
+ * history lacks some of these changes.
  */
 export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefined {
   const { fromHash, after = owner.version } = query;
   let { endHash } = query;
   let track = owner;
-  let followed: Handover | undefined;
+  let followedHandover: Handover | undefined;
   /** From this version on, an entry may also change hashes that the page leaves out. */
   let joinedVersion = Number.POSITIVE_INFINITY;
   // Follow the handovers backwards to the partition that owned `fromHash` at version `after`. On
   // the way, lower `endHash` so that all hashes of the page have that same history.
   for (;;) {
-    const rangeVersionBound = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
-    let latest: Handover | undefined;
+    const rangeVersionBound = followedHandover?.rangeVersion ?? Number.POSITIVE_INFINITY;
+    let latestHandover: Handover | undefined;
     for (const handover of track.handovers) {
       const { version, rangeVersion, range } = handover;
       if (version <= after || rangeVersion >= rangeVersionBound || range.endHash <= fromHash)
         continue;
-      if (range.fromHash <= fromHash) latest = handover;
+      if (range.fromHash <= fromHash) latestHandover = handover;
       else if (range.fromHash < endHash) joinedVersion = Math.min(joinedVersion, version);
-      endHash = Math.min(endHash, latest === handover ? range.endHash : range.fromHash);
+      endHash = Math.min(endHash, latestHandover === handover ? range.endHash : range.fromHash);
     }
-    if (latest === undefined) break;
-    if (latest.source === undefined) return undefined;
-    followed = latest;
-    track = latest.source;
+    if (latestHandover === undefined) break;
+    if (latestHandover.source === undefined) return undefined;
+    followedHandover = latestHandover;
+    track = latestHandover.source;
   }
   if (after < track.keptAfter) return undefined;
-  const version = Math.min((followed ?? owner).version, joinedVersion);
+  const version = Math.min((followedHandover ?? owner).version, joinedVersion);
   const first = countThrough(track, after);
   const end = countThrough(track, version);
   const changes: Change[] = [];
@@ -178,7 +180,7 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
     bytes += changeBytes(change);
   }
   const cutAt = first + changes.length < end ? changes.at(-1)?.version : undefined;
-  const isLast = cutAt === undefined && followed === undefined && version === owner.version;
+  const isLast = cutAt === undefined && followedHandover === undefined && version === owner.version;
   return { endHash, through: cutAt ?? version, changes, isLast };
 }
 

@@ -35,9 +35,9 @@ export function formatRevision(revision: Revision, { clusterId, roster }: Issuer
   const writer = new ByteWriter(64);
   writer.uint8(format);
   writer.uint32(hashOfKey(clusterId));
-  const named = roster.find(({ directoryId }) => directoryId !== undefined);
-  writer.varint(named?.replicaId ?? 0);
-  writer.uint32(named?.directoryId ?? 0);
+  const namedMember = roster.find(({ directoryId }) => directoryId !== undefined);
+  writer.varint(namedMember?.replicaId ?? 0);
+  writer.uint32(namedMember?.directoryId ?? 0);
   writeSpans(writer, revision);
   return Buffer.from(writer.finish()).toString('base64url');
 }
@@ -52,10 +52,10 @@ export function parseRevision(text: string, { clusterId, roster }: Issuer): Revi
       throw new MalformedBytesError('unknown format');
     const isOwn = reader.uint32() === hashOfKey(clusterId);
     const [replicaId, directoryId] = [reader.varint(), reader.uint32()];
-    const named = roster.find((member) => member.replicaId === replicaId);
+    const namedMember = roster.find((member) => member.replicaId === replicaId);
     const revision = readSpans(reader);
     if (reader.remaining > 0) throw new MalformedBytesError('bytes follow the spans');
-    if (isOwn && (named?.directoryId ?? directoryId) === directoryId) return revision;
+    if (isOwn && (namedMember?.directoryId ?? directoryId) === directoryId) return revision;
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     throw invalidArgument('from', 'a revision is the id of an event of a watch, or 0');

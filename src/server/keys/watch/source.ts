@@ -1,6 +1,7 @@
-// Gets changes by their hashes from the partitions that own them now, for all watchers of a server.
-// Watchers that ask for the same changes at the same time share the answer. For each partition, one
-// subscription to its log (an alarm) signals new changes.
+// Fetches pages of changes for all watchers of a server. A watcher asks by a range of key hashes,
+// and the query goes to the partition that owns the range now. Watchers that ask for the same
+// changes at the same time share the answer. For each partition, one subscription to its log (an
+// alarm) signals new changes.
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../../base/assert.ts';
@@ -119,7 +120,7 @@ export class ChangeSource {
     return this.#withOwner(range, async (owner, endHash) => {
       const { answer } = await this.#query(owner, { kind: 'values', ...selection }, {});
       const all = decode(changesCodec, answer);
-      return { endHash, changes: this.#within({ ...range, endHash }, all), after: all.at(-1)?.key };
+      return { endHash, changes: this.#changesWithin({ ...range, endHash }, all), after: all.at(-1)?.key };
     });
   }
 
@@ -158,10 +159,10 @@ export class ChangeSource {
         { consistency },
       );
       let page = decode(pageCodec, answer);
-      if (consistency !== 'local') page ??= await this.#pageElsewhere(owner, query);
+      if (consistency !== 'local') page ??= await this.#pageFromOtherReplicas(owner, query);
       if (page === undefined || page.through < (query.after ?? 0)) continue;
       if (page.isLast) void this.#setAlarm(owner, index);
-      return { ...page, changes: this.#within({ ...query, endHash: page.endHash }, page.changes) };
+      return { ...page, changes: this.#changesWithin({ ...query, endHash: page.endHash }, page.changes) };
     }
     throw revisionGone('the cluster has not reached it');
   }
@@ -170,7 +171,7 @@ export class ChangeSource {
    * Asks every replica in turn, because one that has restarted or installed a snapshot has a
    * shorter history than others.
    */
-  async #pageElsewhere(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
+  async #pageFromOtherReplicas(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
     let failure = revisionGone('the changes after it are no longer kept');
     for (const { nodeId: replica } of this.#options.node.status({ limit: 0 }).roster) {
       try {
@@ -225,7 +226,7 @@ export class ChangeSource {
     onChange(owner);
   }
 
-  #within({ fromHash, endHash }: Hashes, changes: readonly Change[]): readonly Change[] {
+  #changesWithin({ fromHash, endHash }: Hashes, changes: readonly Change[]): readonly Change[] {
     return changes.filter(({ key }) => {
       const hash = this.hashOf(key);
       return fromHash <= hash && hash < endHash;

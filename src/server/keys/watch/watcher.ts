@@ -30,6 +30,7 @@ export interface Watcher {
   readonly due: Ranges;
   /** The initial listing of keys, if any, is complete. From now on events have ids (revisions). */
   isReady: boolean;
+  /** A `progress` event, the keep-alive, is to be sent. */
   isProgressDue: boolean;
   /** Aborted with the reason why the watch ends. */
   readonly ending: AbortController;
@@ -50,7 +51,7 @@ export function skipToPresent(watcher: Watcher): Promise<void> {
   });
 }
 
-/** @throws REVISION_GONE */
+/** Checks that the changes after the revision are still retained. @throws REVISION_GONE */
 export function checkKept(watcher: Watcher): Promise<void> {
   return visitAll(watcher, async (range) => (await nextPage(watcher, range)).endHash);
 }
@@ -93,11 +94,11 @@ function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): 
 async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
   const { source, prefix, revision } = watcher;
   yield controlEvent('reset');
-  const rest: (Hashes & { after?: string })[] = [{ fromHash: 0, endHash: hashEnd }];
-  for (let part = rest.pop(); part !== undefined; part = rest.pop()) {
+  const unlistedRanges: (Hashes & { after?: string })[] = [{ fromHash: 0, endHash: hashEnd }];
+  for (let part = unlistedRanges.pop(); part !== undefined; part = unlistedRanges.pop()) {
     const { endHash, changes, after } = await source.values(part, { prefix, after: part.after });
-    if (endHash < part.endHash) rest.push({ ...part, fromHash: endHash });
-    if (after !== undefined) rest.push({ ...part, endHash, after });
+    if (endHash < part.endHash) unlistedRanges.push({ ...part, fromHash: endHash });
+    if (after !== undefined) unlistedRanges.push({ ...part, endHash, after });
     yield changes
       .filter(({ key, version }) => version <= spanAt(revision, source.hashOf(key)).value)
       .map((change) => changeEvent(change))

@@ -148,65 +148,65 @@ export class TableMove {
   }
 
   #advance(stepCount: number): void {
-    let left = stepCount;
-    if (this.#former !== undefined) left = this.#copyKeys(this.#former, left);
-    while (left > 0 && this.#layers[0] !== undefined)
-      left = this.#applyWrites(this.#layers[0], left);
+    let stepsLeft = stepCount;
+    if (this.#former !== undefined) stepsLeft = this.#copyKeys(this.#former, stepsLeft);
+    while (stepsLeft > 0 && this.#layers[0] !== undefined)
+      stepsLeft = this.#applyWrites(this.#layers[0], stepsLeft);
   }
 
   /** @returns the steps that are left */
   #copyKeys({ range, inside, outside }: FormerTables, stepCount: number): number {
     const cursors = [inside.cursor(this.#progress.from), outside.cursor(this.#progress.from)];
-    const left = this.#pass(cursors, stepCount, (key, cursor) => {
+    const stepsLeft = this.#visitRecords(cursors, stepCount, (key, cursor) => {
       this.#passedKeyCount += 1;
       if (range.has(key) === (cursor === cursors[0])) this.table.copy(key, cursor);
     });
     for (const table of [inside, outside]) {
-      if (left === undefined) table.trim();
+      if (stepsLeft === undefined) table.trim();
       else table.removeReader(this.#progress);
     }
-    if (left !== undefined) this.#former = undefined;
-    return left ?? 0;
+    if (stepsLeft !== undefined) this.#former = undefined;
+    return stepsLeft ?? 0;
   }
 
   /** @returns the steps that are left */
   #applyWrites({ writes, onReached }: Layer, stepCount: number): number {
-    const left = this.#pass([writes.cursor(this.#progress.from)], stepCount, (key, cursor) => {
+    const stepsLeft = this.#visitRecords([writes.cursor(this.#progress.from)], stepCount, (key, cursor) => {
       if (versionOf(cursor) === absent.index) this.table.remove(key);
       else this.table.copy(key, cursor);
     });
-    if (left === undefined) return 0;
+    if (stepsLeft === undefined) return 0;
     this.#layers.shift();
     writes.abandon();
     for (const inspect of onReached) inspect();
-    return left;
+    return stepsLeft;
   }
 
   /**
-   * Visits the next records.
-   * @returns the steps that are left at the end of the cursors; undefined before it
+   * Visits the next records in key order. Returns the unused steps if the cursors have reached
+   * their end, and undefined if the steps ran out first.
    */
-  #pass(
+  #visitRecords(
     cursors: readonly Cursor[],
     stepCount: number,
     visit: (key: string, cursor: Cursor) => void,
   ): number | undefined {
-    let left = stepCount;
+    let stepsLeft = stepCount;
     let passed: string | undefined;
     for (let cursor = lowestOf(cursors); cursor?.key !== undefined; cursor = lowestOf(cursors)) {
       const { key } = cursor;
       // A pass never stops between two records of one key.
-      if (left <= 0 && key !== passed) {
+      if (stepsLeft <= 0 && key !== passed) {
         this.#progress.from = key;
         return undefined;
       }
-      left -= stepsOf(lengthOf(cursor.page, cursor.position));
+      stepsLeft -= stepsOf(lengthOf(cursor.page, cursor.position));
       visit(key, cursor);
       cursor.skip(1);
       passed = key;
     }
     this.#progress.from = '';
-    return Math.max(0, left);
+    return Math.max(0, stepsLeft);
   }
 }
 

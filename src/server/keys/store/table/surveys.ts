@@ -18,21 +18,21 @@ const addedBytes = recordOverheadBytes - 4;
  */
 export function sampleKeys(table: KeyTable, count: number): string[] {
   const { recordBytes, keyCount } = table.totals;
-  const share = (recordBytes + keyCount * addedBytes) / count;
+  const bytesPerSample = (recordBytes + keyCount * addedBytes) / count;
   const keys: string[] = [];
-  let passed = 0;
-  const isDue = (weight: number): boolean => (keys.length + 0.5) * share < passed + weight;
+  let passedBytes = 0;
+  const reachesNextSample = (weight: number): boolean => (keys.length + 0.5) * bytesPerSample < passedBytes + weight;
   const samplePage = (page: Page): void => {
     for (let position = 0; position < page.count; position++) {
-      passed += lengthOf(page, position) + addedBytes;
-      while (isDue(0)) keys.push(keyAt(page.segment.bytes, startOf(page, position)));
+      passedBytes += lengthOf(page, position) + addedBytes;
+      while (reachesNextSample(0)) keys.push(keyAt(page.segment.bytes, startOf(page, position)));
     }
   };
   for (const pages of table.branches()) {
     for (const page of pages) {
       const weight = page.usedBytes + page.count * addedBytes;
-      if (isDue(weight)) samplePage(page);
-      else passed += weight;
+      if (reachesNextSample(weight)) samplePage(page);
+      else passedBytes += weight;
     }
   }
   return keys;
