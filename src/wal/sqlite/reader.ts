@@ -46,7 +46,7 @@ export async function readSqliteStore(path: string): Promise<StoreReader> {
   return {
     async *items(only) {
       if (database !== undefined) yield* itemsOf({ path, database }, only);
-      else if (hasOnlyJournal) yield lost('the file is empty or missing, but its journal is there');
+      else if (hasOnlyJournal) yield unlocatedDamage('the file is empty or missing, but its journal is there');
     },
     close,
   };
@@ -93,13 +93,13 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
   // with their index. The check reads all pages, so it comes last: a caller that needs only some
   // entries does not have to wait.
   for (const step of stepsOf(source, `PRAGMA integrity_check(${pageFindingsMax})`)) {
-    if (step.kind === 'gap') yield lost(step.what);
-    else if (step.row.integrity_check !== 'ok') yield lost(String(step.row.integrity_check));
+    if (step.kind === 'gap') yield unlocatedDamage(step.what);
+    else if (step.row.integrity_check !== 'ok') yield unlocatedDamage(String(step.row.integrity_check));
   }
 }
 
 /** Damage that may have affected anything. */
-function lost(what: string, file: string = databaseName): StoreItem {
+function unlocatedDamage(what: string, file: string = databaseName): StoreItem {
   return damageItem(what, { file });
 }
 
@@ -111,14 +111,17 @@ function schemaOf(source: SqliteSource): 'known' | 'none' | StoreItem {
   const sql =
     'SELECT user_version AS version, (SELECT count(*) FROM sqlite_schema) AS count FROM pragma_user_version';
   const [step] = stepsOf(source, sql);
-  if (step?.kind !== 'row') return lost(step?.what ?? 'it has no version');
+  if (step?.kind !== 'row') return unlocatedDamage(step?.what ?? 'it has no version');
   const { version, count } = step.row;
   if (version === BigInt(schemaVersion)) return 'known';
   if (version === 0n && count === 0n) return 'none';
-  return lost(`it has ${String(count)} tables of version ${String(version)}`);
+  return unlocatedDamage(`it has ${String(count)} tables of version ${String(version)}`);
 }
 
-/** Compares the last batch with the one that the journal proves to have been acknowledged. */
+/**
+ * Reports lost batches: compares the number of the last recovered batch with the highest one that
+ * SQLite's write-ahead log (the journal) proves to have been synced. See `recovery.ts`.
+ */
 function* batchItems(source: SqliteSource): Generator<StoreItem> {
   let isFound = false;
   yield* itemsInRows(stepsOf(source, 'SELECT mark FROM batch'), function* (row) {
@@ -127,29 +130,29 @@ function* batchItems(source: SqliteSource): Generator<StoreItem> {
       { record: 'batch mark in table batch' },
       () => decodeBatchMark(blob(row.mark)),
     );
-    const proven = provenBatch(source.path, identity);
-    if (proven <= batchNumber) return;
-    const batches = `acknowledged batches ${batchNumber + 1} … ${proven} are lost`;
-    yield lost(`${batches}: the journal is damaged in the middle`, journalName);
+    const lastSyncedBatch = provenBatch(source.path, identity);
+    if (lastSyncedBatch <= batchNumber) return;
+    const batches = `acknowledged batches ${batchNumber + 1} … ${lastSyncedBatch} are lost`;
+    yield unlocatedDamage(`${batches}: the journal is damaged in the middle`, journalName);
   });
-  if (!isFound) yield lost('the row of table batch is missing');
+  if (!isFound) yield unlocatedDamage('the row of table batch is missing');
 }
 
-/** The items in the rows. A row without valid content may have been anything. */
+/** The items in the rows. An invalid row is reported as damage of unknown extent. */
 function* itemsInRows(
   steps: Iterable<SqliteStep>,
   itemsOfRow: (row: SqliteRow) => Iterable<StoreItem>,
 ): Generator<StoreItem> {
   for (const step of steps) {
     if (step.kind === 'gap') {
-      yield lost(step.what);
+      yield unlocatedDamage(step.what);
       continue;
     }
     try {
       yield* itemsOfRow(step.row);
     } catch (error) {
       if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-      yield lost(error.message);
+      yield unlocatedDamage(error.message);
     }
   }
 }
@@ -210,9 +213,9 @@ function* logItems(
     // A damaged run normally ends where the next one begins. The last run has no successor, so use
     // the last index from the partition's row.
     const isLast = position === rowIds.length - 1;
-    const reach = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
-    yield { kind: 'damage', damage: { ...item.damage, lastIndex: reach } };
-    lastIndex = Math.max(lastIndex, reach ?? 0);
+    const lastDamagedIndex = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
+    yield { kind: 'damage', damage: { ...item.damage, lastIndex: lastDamagedIndex } };
+    lastIndex = Math.max(lastIndex, lastDamagedIndex ?? 0);
   }
   if (bounds === undefined || lastIndex === bounds.lastIndex) return;
   if (lastIndex < bounds.lastIndex) {

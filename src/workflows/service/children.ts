@@ -64,8 +64,10 @@ function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
   const { parent, hasUndo = false, force = false, followsUndone } = request;
   const retryOptions = { version: turn.version, isForced: force, followsUndone };
   const hasStopped = run.status === 'failed' || run.status === 'cancelled';
-  const isChecked = !force && (hasStopped || (run.status === 'completed' && followsUndone));
-  const obstacle = isChecked ? obstacleToRetry(run, retryOptions) : undefined;
+  // `followsUndone`: the child had begun after a step of its parent that was then undone. Its
+  // result may rely on that step, so even a completed child is checked.
+  const mustCheckRetry = !force && (hasStopped || (run.status === 'completed' && followsUndone));
+  const obstacle = mustCheckRetry ? obstacleToRetry(run, retryOptions) : undefined;
   if (obstacle !== undefined) return refuse(turn, request, `cannot be retried: ${obstacle}`);
   run.parent = parent;
   if (hasStopped) resume(turn, run, retryOptions);

@@ -19,7 +19,10 @@ export interface Follower {
   readonly kept: string | undefined;
 }
 
-/** The entries of one name. A round is the number of outcomes that the function had got. */
+/**
+ * The history entries of one step or wait (its span). Time is counted in rounds: a round is the
+ * number of outcomes that the workflow's function had received by then.
+ */
 interface NameHistory {
   readonly name: string;
   readonly entries: Entry[];
@@ -41,7 +44,7 @@ interface Threshold {
 }
 
 /**
- * In the order of the history.
+ * Lists what has followed an undone step, in the order of the history.
  *
  * @param dropped the names that run again in any case
  * @param followsUndone all of the run has followed something that its parent has undone
@@ -53,19 +56,22 @@ export function followersIn(
 ): Follower[] {
   const accounts = accountsOf(run.history);
   const spans = spansIn(run.history);
-  const repeated = spans.filter(({ name }) => dropped.has(name));
-  const undone = spans.filter(({ name }) => accounts.get(name)?.isUndone);
-  const results = undone.filter(({ name }) => dropped.has(name));
+  const repeatedSpans = spans.filter(({ name }) => dropped.has(name));
+  const undoneSpans = spans.filter(({ name }) => accounts.get(name)?.isUndone);
+  const undoneResults = undoneSpans.filter(({ name }) => dropped.has(name));
   // A child that has not completed has given no result, but its steps may have caused signals.
-  const stopped = repeated.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
+  const stoppedChildren = repeatedSpans.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
   const wholeRun = followsUndone ? { round: 0, after: undefined } : undefined;
-  const effectThreshold = wholeRun ?? earliest(results, ({ endRound }) => endRound + 1);
-  const waitThreshold = wholeRun ?? firstBegun([...undone, ...stopped]);
-  // A stop without `version` was written before version 3 of the service. For such a run the old
-  // rule holds: a retry keeps the results that have followed an undone step.
+  const effectThreshold = wholeRun ?? earliest(undoneResults, ({ endRound }) => endRound + 1);
+  const waitThreshold = wholeRun ?? firstBegun([...undoneSpans, ...stoppedChildren]);
+  // A stop (the entry of a failure or cancellation) without `version` was written before version 3
+  // of the service. For such a run the old rule holds: a retry keeps the results that have followed
+  // an undone step.
   const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
   const followers = spans.flatMap((span): Follower[] => {
     const { name, askedRound, endRound } = span;
+    // Steps, calls and children have an account of their side effect. Sleeps and signal waits have
+    // none.
     const account = accounts.get(name);
     const { round, after } = account === undefined ? waitThreshold : effectThreshold;
     if (round === Infinity || (account === undefined ? endRound : askedRound) < round) return [];

@@ -50,9 +50,8 @@ const statusLetters = { completed: 'c', failed: 'f', cancelled: 'x' } as const;
 const partialLetter = 'p';
 
 /**
- * Where the fields of a line begin. A line has a line feed, 96 bits of the key's hash, 36 bits of
- * the input's hash, the second at which the id expires in base 36, a letter for the status, and the
- * result.
+ * The offsets of the fields in a line. Layout: line feed, 96 bits of the key's hash (base64), 36
+ * bits of the input's hash (base64), expiry time (seconds, base 36), status letter, result.
  */
 const fieldOffsets = { input: 17, until: 23, status: 30, result: 31 } as const;
 
@@ -67,22 +66,24 @@ export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
   if (run.untilMs <= timeMs) return;
   const { page, head } = pageAndPrefixOf(run.key);
   const line = lineOf(head, run);
-  const before = ids.pages.get(page) ?? '';
-  let from = 0;
-  for (; from < before.length; from = endOf(before, from)) {
-    const untilMs = untilMsAt(before, from);
+  const oldPage = ids.pages.get(page) ?? '';
+  // Drop lines from the front: the expired ones, then unexpired ones while `sizeMax` is exceeded.
+  let keptFrom = 0;
+  for (; keptFrom < oldPage.length; keptFrom = endOf(oldPage, keptFrom)) {
+    const untilMs = untilMsAt(oldPage, keptFrom);
     if (untilMs <= timeMs) continue;
-    if (ids.size - from + line.length <= idLimits.sizeMax) break;
+    if (ids.size - keptFrom + line.length <= idLimits.sizeMax) break;
     ids.dropped = { atMs: timeMs, untilMs };
   }
-  let at = before.length;
-  for (const untilMs = untilMsAt(line, 0); at > from; ) {
-    const previous = before.lastIndexOf('\n', at - 1);
-    if (untilMsAt(before, previous) <= untilMs) break;
-    at = previous;
+  // Search backwards for the position that keeps the page sorted by expiry.
+  let insertAt = oldPage.length;
+  for (const untilMs = untilMsAt(line, 0); insertAt > keptFrom; ) {
+    const previous = oldPage.lastIndexOf('\n', insertAt - 1);
+    if (untilMsAt(oldPage, previous) <= untilMs) break;
+    insertAt = previous;
   }
   // Unlike `+`, this makes a string that does not keep the former page alive.
-  setPage(ids, page, [before.slice(from, at), line, before.slice(at)].join(''));
+  setPage(ids, page, [oldPage.slice(keptFrom, insertAt), line, oldPage.slice(insertAt)].join(''));
 }
 
 /** Looks up a remembered id. Undefined if it is unknown or has expired. */

@@ -31,7 +31,8 @@ type Fields = [
 ];
 
 /**
- * The run as a string; undefined if it must stay an object. In the text, times count from the run's
+ * The run as a string; undefined if it must stay an object. Layout: three lines of JSON, with the
+ * `uid`, the name of the first wait, and the `Fields`. In the text, times count from the run's
  * start, and waits are positions in its history.
  */
 export function packRun(run: Run): PackedRun | undefined {

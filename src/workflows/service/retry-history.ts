@@ -89,10 +89,11 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
   const children = new Set(
     run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
   );
-  const isOfUndone = ({ target = '' }: Entry): boolean =>
+  // The notes about a step that was undone and runs again are obsolete.
+  const isAboutUndoneStep = ({ target = '' }: Entry): boolean =>
     dropped.has(stepOf(target)) && accounts.get(stepOf(target))?.isUndone === true;
   dropEntries(run, (entry) => {
-    if (isEffectNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
+    if (isEffectNote(entry)) return entry.kind === 'unused' || isAboutUndoneStep(entry);
     return isStop(entry) || dropped.has(entry.name);
   });
   const addNote = (note: Change): void => {
@@ -123,9 +124,9 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
 }
 
 /**
- * Without these notes, `flow.hasPassed` would treat a name that has left the history as one that
- * the run has skipped. A child gets one at every retry, because the number of its notes is its
- * `retryCount`.
+ * The notes `reached` for the dropped names. Without them, `flow.hasPassed` would treat a name that
+ * has left the history as one that the run has skipped. A child gets one at every retry, because
+ * the number of its notes is its `retryCount`.
  */
 function reachedNotesOf(
   { history }: Run,
@@ -156,8 +157,11 @@ function failedUndosIn(history: readonly Entry[]): Set<string> {
   return new Set(undos.filter(({ state }) => state !== 'done').map(({ name }) => name));
 }
 
-/** The names that run again when the run goes forward. */
+/**
+ * The names of the steps and waits that a retry removes from the history, so that they run again.
+ */
 function droppedIn(history: readonly Entry[]): Set<string> {
+  // The stop is the entry of the failure or cancellation. Its `target` is the step that failed.
   const stopAt = history.findIndex(isStop);
   const dropped = new Set<string>();
   const { target } = history[stopAt] ?? {};
@@ -206,6 +210,10 @@ function reactionsToFailureIn(history: readonly Entry[]): string[] {
   });
 }
 
+/**
+ * Removes entries. All entries after the first removed one become optional, because the function
+ * may now take another path. Their `since`, a position in the history, is renumbered.
+ */
 function dropEntries(run: Run, isDropped: (entry: Entry) => boolean): void {
   const history: Entry[] = [];
   /** For each old position, the new one. */

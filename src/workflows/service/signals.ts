@@ -41,7 +41,7 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
     return context.refuse('TOO_MANY_SIGNALS');
   if (number !== undefined) run.signalCount = number.number;
   if (wait !== undefined) {
-    endWith(turn, run, { signal: accepted, wait });
+    endWaitWithSignal(turn, run, { signal: accepted, wait });
     return undefined;
   }
   run.signals ??= [];
@@ -123,7 +123,7 @@ export function updateAwaitedSignals({ waits, listening }: Run): void {
 /** The wait that takes a new signal at once. */
 function takerOf(run: Run, signal: UnreadSignal): Entry | undefined {
   if (!isAtRest(run)) return undefined;
-  return listenerOf(run, signal, { isOldest: !run.signals?.length });
+  return listeningWaitFor(run, signal, { isOldest: !run.signals?.length });
 }
 
 /** Whether the function has seen its whole history, so that the list `listening` is up to date. */
@@ -131,7 +131,7 @@ function isAtRest({ status, lossCount }: Run): boolean {
   return status === 'waiting' && lossCount === 0;
 }
 
-function listenerOf(
+function listeningWaitFor(
   { waits, listening }: Run,
   { name, atMs = 0 }: UnreadSignal,
   { isOldest }: { readonly isOldest: boolean },
@@ -140,6 +140,7 @@ function listenerOf(
   // A `waitForAny` takes no signal that came after its deadline. That can happen even to a new
   // wait, whose deadline may be in the past.
   if (wait?.signals !== undefined && atMs > (wait.dueMs ?? Infinity)) return undefined;
+  // A `yielding` wait must not overtake an older unread signal of another name.
   return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
@@ -155,11 +156,14 @@ export function notifyWorker({ shard, context }: Turn, run: Run): void {
   context.emit('arrived', run.key);
 }
 
-/** Ends a sleep or a timeout, unless a signal that came before it may have to be read first. */
+/**
+ * Ends a sleep or a timeout. If an earlier signal may have to be read first, the timer is only
+ * marked as overdue (`hasOverdue`), and `serveBacklog` ends it after the worker's next write.
+ */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
   const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
   const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
-  if (!mayWait || !hasEarlier) return endTimed(turn, run, wait);
+  if (!mayWait || !hasEarlier) return endWaitByTimer(turn, run, wait);
   run.hasOverdue = true;
   notifyWorker(turn, run);
 }
@@ -216,7 +220,7 @@ function nextMatch(run: Run): Match | undefined {
   const tried = new Set<string>();
   for (const signal of run.signals ?? []) {
     if (tried.has(signal.name)) continue;
-    const wait = listenerOf(run, signal, { isOldest: tried.size === 0 });
+    const wait = listeningWaitFor(run, signal, { isOldest: tried.size === 0 });
     if (wait !== undefined) return { signal, wait };
     tried.add(signal.name);
   }
@@ -226,10 +230,10 @@ function nextMatch(run: Run): Match | undefined {
 function deliverSignal(turn: Turn, run: Run, { signal, wait }: Match): void {
   run.signals?.splice(run.signals.indexOf(signal), 1);
   run.size -= signal.size;
-  endWith(turn, run, { signal, wait });
+  endWaitWithSignal(turn, run, { signal, wait });
 }
 
-function endWith(turn: Turn, run: Run, { signal, wait }: Match): void {
+function endWaitWithSignal(turn: Turn, run: Run, { signal, wait }: Match): void {
   const { name, value, size, number } = signal;
   const more = { ...(wait.signals && { target: name }), ...(number && { signalNumber: number }) };
   endWait(turn, run, wait, { state: 'done', value, size, ...more });
@@ -243,12 +247,12 @@ function endOverdue(turn: Turn, run: Run, beforeMs: number): boolean {
     .filter((wait) => wait.kind !== 'step' && dueOf(wait) <= turn.context.timeMs)
     .sort((one, other) => dueOf(one) - dueOf(other));
   const ending = overdue.filter((wait) => dueOf(wait) < beforeMs).slice(0, limits.batchCountMax);
-  for (const wait of ending) endTimed(turn, run, wait);
+  for (const wait of ending) endWaitByTimer(turn, run, wait);
   run.hasOverdue = ending.length < overdue.length;
   return ending.length > 0;
 }
 
-function endTimed(turn: Turn, run: Run, wait: Entry): void {
+function endWaitByTimer(turn: Turn, run: Run, wait: Entry): void {
   const { name, kind, target, signals } = wait;
   if (kind === 'sleep' || signals !== undefined)
     return endWait(turn, run, wait, { state: 'done', size: sizeOf(name) });

@@ -112,6 +112,7 @@ export function onTimerDue(turn: Turn, { run: key, name }: Pick<Address, 'run' |
     setStatus(turn, run, 'ready');
   const wait = run?.waits?.find((each) => each.name === name);
   if (run === undefined || wait === undefined) return;
+  // For an early call (see `postpone`), the timer means that it is time to send the call again.
   const early = run.earlyCalls?.get(name);
   if (early?.isSent === false) {
     early.isSent = true;
@@ -193,11 +194,11 @@ function storableOutcomeOf(given: AddressedOutcome): WaitOutcome & { size: numbe
     ...(given.kept && { kept: given.kept }),
     ...(hasUndone && { hasUndone }),
   };
-  const kept = { state, error, ...(left && { left }), ...forRetry };
+  const withoutValue = { state, error, ...(left && { left }), ...forRetry };
   try {
-    return { ...kept, ...storableCopy('the result', value) };
+    return { ...withoutValue, ...storableCopy('the result', value) };
   } catch {
-    return { ...kept, error: error ?? resultUnavailable, size: 0 };
+    return { ...withoutValue, error: error ?? resultUnavailable, size: 0 };
   }
 }
 

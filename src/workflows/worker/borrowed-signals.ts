@@ -23,6 +23,7 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
   const hasFailed = (replay.isOver && !replay.hasReturned) || replay.records.stop !== undefined;
   if (hasFailed || replay.mismatch() !== undefined) return [];
   for (;;) {
+    // A loan is due once the function has come back for its signal (in `dueRound`), or has ended.
     const due = replay.waits.loans.due(replay.hasReturned).slice(0, returnedCountMax);
     const [first] = due;
     if (first === undefined) return [];
@@ -35,13 +36,17 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
   }
 }
 
+/**
+ * The entries that requeue these signals. If the function may have acted on one of them after all,
+ * there are none, and the run gets stuck instead (`noteUnclear`).
+ */
 function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
-  const mayBeRead = (loan: Loan): boolean =>
+  const mayHaveBeenRead = (loan: Loan): boolean =>
     replay.nextInput !== undefined &&
     !loan.isLost &&
     loan.dueRound === undefined &&
     hasBegunStepSince(replay, loan);
-  const unclearLoan = loans.find((loan) => loan.answer === 'begun' || mayBeRead(loan));
+  const unclearLoan = loans.find((loan) => loan.answer === 'begun' || mayHaveBeenRead(loan));
   if (unclearLoan === undefined) return loans.toReversed().map(unreadNoteOf);
   const next = unclearLoan.dueRound === undefined ? 'continues as new' : 'waits for it again';
   replay.waits.noteUnclear(
@@ -50,6 +55,7 @@ function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
   return [];
 }
 
+/** `value: true` records that the losing branch asked for a step or wait, and was refused. */
 function unreadNoteOf({ name, answer }: Loan): Change {
   return { ...noteOf('unread', name), ...(answer === 'declined' && { value: true }) };
 }
@@ -59,11 +65,14 @@ function hasBegunStepSince({ effects }: Replay, loan: Loan): boolean {
   return effects.some(({ task, round }) => task.kind === 'step' && round >= loan.round);
 }
 
+/**
+ * Replays the function without these signals. True if it gets just as far, so has not used them.
+ */
 async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise<boolean> {
   const { signal, isLost, dueRound, answer } = must(loans[0], 'a signal is to return');
   // A run that completes has used its signals, except those that came to nothing in a lost race.
-  const isIdle = isLost && answer !== 'begun';
-  if (replay.result !== undefined && dueRound === undefined && !isIdle) return false;
+  const hadNoEffect = isLost && answer !== 'begun';
+  if (replay.result !== undefined && dueRound === undefined && !hadNoEffect) return false;
   const trialReplay = new Replay(replay.workflow, replay.script);
   trialReplay.version = replay.version;
   const names = new Set(loans.map(({ name }) => name));
@@ -76,14 +85,14 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
   if (changedInputOf(trialReplay) !== changedInputOf(replay)) return false;
   if (dueRound === undefined) return trialReplay.hasReturned && endsAlike(replay, trialReplay);
   // These steps may be running, although the history lacks them.
-  const earlier = [...replay.open.values()].filter(
+  const earlierTasks = [...replay.open.values()].filter(
     (requested) => requested.round < dueRound && !(answer === 'begun' && hasLost(requested)),
   );
-  if (trialReplay.isOver || !earlier.every(({ task }) => trialReplay.open.has(task.name)))
+  if (trialReplay.isOver || !earlierTasks.every(({ task }) => trialReplay.open.has(task.name)))
     return false;
-  const wants = (requested: RequestedTask): boolean =>
+  const awaitsSignal = (requested: RequestedTask): boolean =>
     signalsOf(requested.task).includes(signal) && !hasLost(requested);
-  return answer === 'declined' || [...trialReplay.open.values()].some(wants);
+  return answer === 'declined' || [...trialReplay.open.values()].some(awaitsSignal);
 }
 
 function endsAlike(one: Replay, trialReplay: Replay): boolean {

@@ -26,15 +26,18 @@ export function sequelsOf(replay: Replay): string[] {
     .map(({ task }) => task.name);
 }
 
-/** `mistake` is a misuse of `flow`; `target` is the step or wait that a retry runs again. */
+/**
+ * The first round whose outcome a retry would replace; Infinity if there is none. `mistake` is a
+ * misuse of `flow`; `target` is the step or wait that a retry runs again.
+ */
 function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay): number {
   const { target } = mistake ?? thrown ?? {};
   if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
   if (mistake !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
   // The function has decided to fail, perhaps because of the result of a step with an undo, which a
   // retry will run again. From version 3 on, the service sees that by itself.
-  const undone = effects.filter(({ task }) => task.undo !== undefined);
-  return Math.min(...undone.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
+  const undoableEffects = effects.filter(({ task }) => task.undo !== undefined);
+  return Math.min(...undoableEffects.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }
 
 function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {

@@ -65,12 +65,12 @@ export class Listeners {
   /** By the name of their signal, oldest first. */
   readonly #waits = new LazyMap<string, Map<RequestedTask, Listener>>();
   /** The newest wait for each signal. */
-  readonly #newest = new LazyMap<string, Listener>();
+  readonly #newestListeners = new LazyMap<string, Listener>();
   /** By the name of their signal. */
   readonly #unheeded = new LazyMap<string, UnheededSignal>();
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
-  #last: { readonly round: number; readonly asked: RequestedTask } | undefined;
+  #lastEndedWait: { readonly round: number; readonly asked: RequestedTask } | undefined;
   /**
    * The last round in which a signal wait has ended and the function has then asked for a step or
    * wait.
@@ -103,16 +103,16 @@ export class Listeners {
    * a signal.
    */
   add(requested: RequestedTask): Change | undefined {
-    if (this.#last?.round === requested.round) {
+    if (this.#lastEndedWait?.round === requested.round) {
       this.#reactionRound = requested.round;
-      this.#unheeded.delete(signalOf(this.#last.asked));
+      this.#unheeded.delete(signalOf(this.#lastEndedWait.asked));
     }
     if (requested.task.kind !== 'signal') return undefined;
     for (const signal of signalsOf(requested.task)) {
-      const before = this.#newest.get(signal);
+      const before = this.#newestListeners.get(signal);
       const listener = { sleepCount: this.#sleepCount, isReplaced: false, isFirst: !before };
       if (before !== undefined) before.isReplaced = true;
-      this.#newest.set(signal, listener);
+      this.#newestListeners.set(signal, listener);
       const signalWaits = this.#waits.get(signal) ?? new Map<RequestedTask, Listener>();
       this.#waits.set(signal, signalWaits.set(requested, listener));
     }
@@ -139,7 +139,7 @@ export class Listeners {
     const { round } = this.#tracer;
     const { attention, traces } = standingOf(requested.answer.trace);
     for (const signal of signalsOf(requested.task)) this.#waits.get(signal)?.delete(requested);
-    this.#last = { round, asked: requested };
+    this.#lastEndedWait = { round, asked: requested };
     if (attention === 'lost' && outcome.state === 'done')
       this.#unheeded.set(signalOf(requested), { outcome, round, traces });
   }
@@ -163,16 +163,19 @@ export class Listeners {
 
   #stanceOf(requested: RequestedTask, listener: Listener, activity: Activity): Stance {
     const { task, answer } = requested;
+    // `attention` says how strongly the wait's promise is awaited: `unused`, `lost` (a race),
+    // `detached` (by a branch that nothing awaits yet) or `awaited` (by the function).
     const { attention, traces } = standingOf(answer.trace);
     if (attention === 'lost') return this.#stanceOfLoser(requested, listener, activity);
     listener.sleepCount = this.#sleepCount;
+    // Only a `waitForAny` has `signals`.
     if (task.wait?.signals !== undefined) return 'listens';
     // Nothing uses this wait yet, so older signals go first. A wait with a timeout is exempt,
     // because it might otherwise time out although its signal has come.
     if (answer.trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
     const { busyRound } = activity;
     const usedRound = lastUseOf(traces);
-    const heldRounds = this.#tracer.round - Math.max(usedRound, this.#last?.round ?? 0);
+    const heldRounds = this.#tracer.round - Math.max(usedRound, this.#lastEndedWait?.round ?? 0);
     if (busyRound === undefined || heldRounds >= holdBackLimits.roundsMax) return 'listens';
     // After its present steps, the function may race this wait against a wait for an older signal.
     if (attention !== 'awaited') return 'yields';

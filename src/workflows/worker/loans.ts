@@ -61,21 +61,26 @@ export class Loans {
 
   /** The function has asked for a step or wait of any kind. */
   noteAsked({ task, round }: RequestedTask): void {
-    const isNew = !this.#records.has(task.name);
-    const isByLoser = isLost(this.#tracer.caller);
+    const isNewTask = !this.#records.has(task.name);
+    const isFromLosingBranch = isLost(this.#tracer.caller);
     const newest = this.#all.at(-1);
+    // The request comes in the round of the newest loan, so it is a reaction to that signal. Unless
+    // it comes from a branch that has lost a race, the function has seen the signal and the loan
+    // ends.
     if (newest?.round === round) {
-      // A wait that is named after its signal is the only one for it, and so it may answer.
+      // A wait that is named after its signal is the only one for it, so its request is not
+      // declined.
       const isOneOfSeveral = newest.name !== newest.signal;
-      const mayDecline = isNew && isOneOfSeveral && !this.#records.declined.has(newest.name);
-      if (!newest.isLost || !isByLoser) this.#all.pop();
+      const mayDecline = isNewTask && isOneOfSeveral && !this.#records.declined.has(newest.name);
+      if (!newest.isLost || !isFromLosingBranch) this.#all.pop();
       else if (mayDecline) Object.assign(newest, { answer: 'declined', dueRound: round });
       else newest.answer = 'begun';
     }
-    if (isByLoser) return;
-    const wanted = this.#all.filter(({ signal }) => signalsOf(task).includes(signal));
-    if (isNew) for (const loan of wanted) loan.dueRound ??= round;
-    else this.forget(wanted);
+    if (isFromLosingBranch) return;
+    // A new wait for a lent signal makes the loan due. A wait that the history already has ends it.
+    const requestedLoans = this.#all.filter(({ signal }) => signalsOf(task).includes(signal));
+    if (isNewTask) for (const loan of requestedLoans) loan.dueRound ??= round;
+    else this.forget(requestedLoans);
   }
 
   /**

@@ -21,19 +21,21 @@ export async function lostStepsOf(
 ): Promise<Task[]> {
   // `fresh` has the tasks that are due to begin next.
   const tasks = [...replay.fresh];
-  const tryWith = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
-    const other = new Replay(workflow, script, assumed);
-    for (const entry of replay.records.entries) other.note(entry);
-    await other.advance();
-    if (other.mismatch() === undefined) tasks.push(...other.fresh);
-    return other;
+  const replayWithGuards = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
+    const trialReplay = new Replay(workflow, script, assumed);
+    for (const entry of replay.records.entries) trialReplay.note(entry);
+    await trialReplay.advance();
+    if (trialReplay.mismatch() === undefined) tasks.push(...trialReplay.fresh);
+    return trialReplay;
   };
-  for (const name of guardsOf(replay, true).slice(-triedGuardsMax))
-    await tryWith(new Map([[name, false]]));
+  // The previous worker may have run a step that now looks passed: try each such guard with false.
+  for (const name of guardsThatAnswered(replay, true).slice(-triedGuardsMax))
+    await replayWithGuards(new Map([[name, false]]));
+  // Its code may have lacked guarded steps: skip one more of them in each replay.
   const skipped = new Map<string, boolean>();
-  let [next] = guardsOf(replay, false);
+  let [next] = guardsThatAnswered(replay, false);
   while (next !== undefined && skipped.size < triedGuardsMax)
-    [next] = guardsOf(await tryWith(skipped.set(next, true)), false);
+    [next] = guardsThatAnswered(await replayWithGuards(skipped.set(next, true)), false);
   const steps = tasks.filter(({ work }) => work !== undefined);
   return [...new Map(steps.map((task) => [task.name, task])).values()];
 }
@@ -65,6 +67,6 @@ export function otherLostStepsOf(
   return codeMarks.every((mark) => mark === localCodeMark) ? listed : [...listed, undefined];
 }
 
-function guardsOf({ guards }: Replay, hasPassed: boolean): string[] {
+function guardsThatAnswered({ guards }: Replay, hasPassed: boolean): string[] {
   return [...guards.keys()].filter((name) => guards.get(name) === hasPassed);
 }

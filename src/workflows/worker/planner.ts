@@ -110,6 +110,8 @@ export class Planner {
     const failure = replay.mistake ?? replay.thrown;
     if (failure === undefined) return;
     const { error, target } = failure;
+    // The effects without an undo that the function began because of outcomes which a retry would
+    // replace. The service refuses an unforced retry if there are any.
     const value = sequelsOf(replay);
     const size = sizeOf(value.join(), 0, error);
     unsaved.record({ name: '', kind: 'failure', state: 'failed', error, target, value, size });
@@ -119,6 +121,7 @@ export class Planner {
     const { replay, unsaved, steps } = this.#parts;
     for (const task of replay.fresh) {
       const { name, kind, wait, undo } = task;
+      // The wait may inherit a signal that an earlier wait took after it had lost a race.
       const inherited = replay.inherited.get(task);
       if (inherited !== undefined) steps.endAtOnce(task, inherited);
       else if (wait !== undefined && unsaved.hasRoom)

@@ -103,7 +103,7 @@ export class Replay {
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
   onNews: (() => void) | undefined;
 
-  readonly #assumed: ReadonlyMap<string, boolean> | undefined;
+  readonly #assumedGuards: ReadonlyMap<string, boolean> | undefined;
   /** `outdated`: the function has got an outcome that has since left the history. */
   #stage: 'new' | 'begun' | 'outdated' = 'new';
   #tracer = this.#newTracer();
@@ -111,7 +111,7 @@ export class Replay {
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
-  readonly #unasked = new LazySet<string>();
+  readonly #unaskedNames = new LazySet<string>();
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
   readonly #errors = new LazyMap<unknown, string>();
@@ -119,16 +119,16 @@ export class Replay {
   readonly #unawaited: RequestedTask[] = [];
   #lastFailed: string | undefined;
   #kindMismatch: string | undefined;
-  /** The guards that answer false only for their note `reached`. */
+  /** The guards that look passed, but answer false because the history has their note `reached`. */
   readonly #reachedGuards = new Set<string>();
   /** The `#reachedGuards` that were replayed with true, and whether that has fitted the history. */
-  readonly #skipped = new LazyMap<string, boolean>();
-  /** See `RequestedTask.since`. */
+  readonly #skippedGuards = new LazyMap<string, boolean>();
+  /** The length of the history up to the last outcome that the function has received. */
   #seenLength = 0;
 
   /** @param assumed answers of `hasPassed` that replace those which follow from the history */
   constructor(workflow: Workflow, script: Script, assumed?: ReadonlyMap<string, boolean>) {
-    this.#assumed = assumed;
+    this.#assumedGuards = assumed;
     this.workflow = workflow;
     this.script = script;
   }
@@ -161,7 +161,7 @@ export class Replay {
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
     await this.#giveOutcomes();
-    if (this.#unasked.size > 0 && this.#skipped.size === 0) await this.#skipPassedGuards();
+    if (this.#unaskedNames.size > 0 && this.#skippedGuards.size === 0) await this.#skipPassedGuards();
   }
 
   /**
@@ -172,17 +172,17 @@ export class Replay {
    */
   async #skipPassedGuards(): Promise<void> {
     for (const name of this.#reachedGuards)
-      if (this.#unasked.size > 0 && this.#skipped.size < triedGuardsMax)
+      if (this.#unaskedNames.size > 0 && this.#skippedGuards.size < triedGuardsMax)
         await this.#replayWith(name, true);
-    const unaskedCount = this.#unasked.size;
-    for (const name of [...this.#skipped.keys()]) {
+    const unaskedCount = this.#unaskedNames.size;
+    for (const name of [...this.#skippedGuards.keys()]) {
       await this.#replayWith(name, false);
-      if (this.#unasked.size > unaskedCount) await this.#replayWith(name, true);
+      if (this.#unaskedNames.size > unaskedCount) await this.#replayWith(name, true);
     }
   }
 
   #replayWith(guard: string, isSkipped: boolean): Promise<void> {
-    this.#skipped.set(guard, isSkipped);
+    this.#skippedGuards.set(guard, isSkipped);
     this.#stage = 'outdated';
     return this.#giveOutcomes();
   }
@@ -198,7 +198,7 @@ export class Replay {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
-        if (this.#unasked.size === 0 || !(await this.#tryBeginExtraItem())) break;
+        if (this.#unaskedNames.size === 0 || !(await this.#tryBeginExtraItem())) break;
       } else if (entry.state === 'failed') await this.#deliverError(entry);
       else if (entry.error !== undefined) this.fail(`"${entry.name}": ${entry.error.message}`);
       else if (lacksResult(entry))
@@ -214,8 +214,8 @@ export class Replay {
 
   /** Why this code cannot continue with the history. Call it after `advance`. */
   mismatch(): string | undefined {
-    if (this.#unasked.size === 0 && this.#kindMismatch === undefined) return undefined;
-    const [missing] = this.#unasked;
+    if (this.#unaskedNames.size === 0 && this.#kindMismatch === undefined) return undefined;
+    const [missing] = this.#unaskedNames;
     const problem =
       this.#kindMismatch ??
       `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
@@ -260,7 +260,7 @@ export class Replay {
     if (isUndo(name)) return;
     const isOptional =
       entry.isOptional || name === concurrencyWaitName || this.workflow.removed?.includes(name);
-    if (!isOptional && !this.#names.has(name)) this.#unasked.add(name);
+    if (!isOptional && !this.#names.has(name)) this.#unaskedNames.add(name);
     if (isFinal(entry) && !hasStopped) this.#undelivered.set(name, entry);
   }
 
@@ -274,7 +274,7 @@ export class Replay {
     const isRunning = (task: Task): boolean =>
       !fresh.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
     const begun = [...open.values()].filter(({ task }) => isRunning(task));
-    const byName = [this.#names, this.#unasked, this.#undelivered, this.outcomeRounds, this.guards];
+    const byName = [this.#names, this.#unaskedNames, this.#undelivered, this.outcomeRounds, this.guards];
     for (const each of [open, fresh, this.inherited, this.#errors, ...byName]) each.clear();
     for (const each of [this.effects, this.unnotedGuards, this.#fanOuts, this.#unawaited])
       each.length = 0;
@@ -380,7 +380,7 @@ export class Replay {
     const task = make();
     if (!this.records.has(name)) this.#checkNew(task);
     this.#names.add(name);
-    this.#unasked.delete(name);
+    this.#unaskedNames.delete(name);
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
     const inherited = this.#waits.noteAsked(asked);
@@ -392,10 +392,12 @@ export class Replay {
     const { records } = this;
     if (records.has(name)) return false;
     const isReached = records.reached.has(name);
-    const looksPassed = this.#unasked.size > 0;
+    // The history has entries that the function has not asked for yet, so the run got further than
+    // this point without the guarded step.
+    const looksPassed = this.#unaskedNames.size > 0;
     if (isReached && looksPassed) this.#reachedGuards.add(name);
     const hasPassed =
-      this.#assumed?.get(name) ?? (isReached ? this.#skipped.get(name) === true : looksPassed);
+      this.#assumedGuards?.get(name) ?? (isReached ? this.#skippedGuards.get(name) === true : looksPassed);
     const isNew = !hasPassed && !isReached && !this.guards.has(name);
     if (isNew && name !== concurrencyWaitName && v.is(stepName, name))
       this.unnotedGuards.push(name);
