@@ -1,5 +1,5 @@
-// How the rows of a statement reach the application: as plain objects or as arrays, from its own
-// connection or from whoever runs the statements of a query in its place.
+// How the rows of a statement reach the application: as plain objects or as arrays, either directly
+// from the connection or through a `SelectRunner` (see `queries/`).
 
 import type { SQLInputValue, StatementSync } from 'node:sqlite';
 

@@ -1,5 +1,7 @@
-// Whether code that was written for one schema can work on the tables to which later migrations
-// have led. It finds what must fail; like any database, it cannot know what the data means.
+// Checks whether code that was written for an older schema can run on the tables that later
+// migrations have produced. It finds only structural breaks: a removed column, a new required
+// column, or an INSERT without column names into a changed table. It cannot know what the data
+// means.
 
 import { Connection } from './connection.ts';
 import { firstStage, runStages } from './migration-stages.ts';
@@ -35,11 +37,11 @@ export function incompatibilityOf(
   code: string,
 ): string | undefined {
   const [expectedColumns, presentColumns] = [columnsOf(codeSchema), columnsOf(presentSchema)];
-  const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
-  const [knownTitles, foundTitles] = [expectedColumns, presentColumns].map(
-    (all) => new Set(all.map(titleOf)),
+  const qualifiedNameOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
+  const [expectedNames, presentNames] = [expectedColumns, presentColumns].map(
+    (all) => new Set(all.map(qualifiedNameOf)),
   );
-  const removedColumn = expectedColumns.find((each) => !foundTitles?.has(titleOf(each)));
+  const removedColumn = expectedColumns.find((each) => !presentNames?.has(qualifiedNameOf(each)));
   if (removedColumn !== undefined)
     return `it needs the column ${removedColumn.table}.${removedColumn.name}, which a later migration has removed. ${advice}`;
   const namesIn = (all: readonly Column[], table: string): string =>
@@ -55,7 +57,7 @@ export function incompatibilityOf(
   const tables = new Set(expectedColumns.map(({ table }) => table.toLowerCase()));
   const newRequiredColumn = presentColumns.find(
     (each) =>
-      each.isRequired && tables.has(each.table.toLowerCase()) && !knownTitles?.has(titleOf(each)),
+      each.isRequired && tables.has(each.table.toLowerCase()) && !expectedNames?.has(qualifiedNameOf(each)),
   );
   return (
     newRequiredColumn &&

@@ -185,16 +185,16 @@ export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stag
     const changes = new Changes(before.definitions.values());
     const counters = isDryRun ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {
-      const broken = references.filter((each) => changes.mayBreak(each));
-      const changed = (isDryRun && version.number === to ? tables : []).filter(({ name }) =>
+      const possiblyBroken = references.filter((each) => changes.mayBreak(each));
+      const changedTables = (isDryRun && version.number === to ? tables : []).filter(({ name }) =>
         stages.some((each) => each.changes.concerns(name)),
       );
       return [
         temporaryCheck,
         definitionsCheck(version),
         ...(counters === undefined ? [] : [counters.after]),
-        ...[...new Set(broken.map(({ child }) => child.table))].map(foreignKeyCheck),
-        ...changed.flatMap(rowChecks),
+        ...[...new Set(possiblyBroken.map(({ child }) => child.table))].map(foreignKeyCheck),
+        ...changedTables.flatMap(rowChecks),
       ];
     };
     return { step: version.definition.migrate ?? '', changes, before: counters?.before, checks };
@@ -339,7 +339,11 @@ function columnsOf(connection: Connection, table: string): (NameRow & { readonly
   return rows(connection, 'SELECT name, pk FROM pragma_table_info(?)', table);
 }
 
-/** With these rules, rows of different keys neither collide in a merge nor need each other. */
+/**
+ * Validates the option `keys`, which names each table's partition key column. Every unique index
+ * must include that column, and every foreign key must pair the key columns. Then rows of different
+ * keys neither collide in a merge of partitions nor refer to each other across a split.
+ */
 function checkKeys(connection: Connection, keys: Readonly<Record<string, string>>): void {
   const mistake = (problem: string): Error => invalidOption('keys', `of sqlite() ${problem}`);
   const sql = `SELECT name, type ${tableList} AND type IN ('table', 'virtual')`;
@@ -364,11 +368,11 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
     );
     const primary = columns.filter(({ pk }) => pk > 0).map(({ name }) => name);
     if (primary.length > 0 && !primary.includes(key))
-      throw mistake(collision({ table, key, origin: 'pk', name: '' }, primary));
+      throw mistake(collisionMessage({ table, key, origin: 'pk', name: '' }, primary));
     if (violation !== undefined) {
       const parts = "SELECT coalesce(name, '…') AS name FROM pragma_index_info(?)";
       const names = rows<NameRow>(connection, parts, violation.name).map(({ name }) => name);
-      throw mistake(collision({ table, key, ...violation }, names));
+      throw mistake(collisionMessage({ table, key, ...violation }, names));
     }
     const parent = unpairedParent(connection, keys, table);
     if (parent !== undefined)
@@ -386,7 +390,7 @@ interface Index extends NameRow {
 }
 
 /** What is wrong with a unique index of these columns, and what to write instead. */
-function collision(
+function collisionMessage(
   { table, key, origin, name }: Index & { readonly table: string; readonly key: string },
   columns: readonly string[],
 ): string {
@@ -398,6 +402,7 @@ function collision(
   return `cannot keep ${index} without the key column "${key}", because ${reason}. For values that are unique within each key, write (${[key, ...columns].join(', ')}). For values that are unique among all keys, reserve each by a command of its own, in a table whose key is that value`;
 }
 
+/** The parent table of a foreign key of `table` that does not pair the two key columns, if any. */
 function unpairedParent(
   connection: Connection,
   keys: Readonly<Record<string, string>>,

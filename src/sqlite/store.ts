@@ -3,6 +3,9 @@
 //
 // `own` holds the library's tables in the database, such as the summary with the applied index.
 // `log` is SQLite's write-ahead log. A switch is the entry that upgrades the service's version.
+// Version 0 means that the partition has no version yet. `#file.found()` opens the database if its
+// file exists, `created()` creates it if necessary, and `insist()` retries on a full disk or a
+// lock.
 
 import { UntypedKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
@@ -47,18 +50,18 @@ import { checkStored, dryRunSources, migrate, schemaOf } from './schema.ts';
 import type { EntryApplier } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
-interface Blank {
+interface BlankDatabase {
   readonly connection: Connection;
   readonly own: OwnTables;
 }
 
 /** A cache: a version never changes, and queries write nothing. */
-const blanks = new WeakMap<Version, Blank>();
+const blanks = new WeakMap<Version, BlankDatabase>();
 const hashEnd = 2 ** 32;
 
 export class SqliteStore implements ServiceStore {
   readonly isAtomic = true;
-  readonly state: Database = databaseOf(() => this.#active);
+  readonly state: Database = databaseOf(() => this.#activeConnection);
   readonly methods: StoreMethods;
   durableBytes: number | undefined;
   readonly #versions: Versions;
@@ -69,9 +72,9 @@ export class SqliteStore implements ServiceStore {
   /** Made at the first query, unless the clock is that of a test. */
   #queries: Queries | undefined;
   /** The initial state for `#queries`, whose time limits need a connection of its own. */
-  #blankForQueries: Blank | undefined;
+  #blankForQueries: BlankDatabase | undefined;
   /** The connection on which the application's code runs. */
-  #active: Connection | undefined;
+  #activeConnection: Connection | undefined;
   /** No entry up to this index is given to `applying` again. */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
@@ -183,6 +186,7 @@ export class SqliteStore implements ServiceStore {
     const database = this.#file.created();
     const { log, transaction } = database;
     transaction.mend();
+    // Writes are paused, or earlier entries still wait for their commit.
     const obstacle = log.hold ?? transaction.stall;
     // A failed batch must be undone at once, before a query can see its partial changes.
     if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
@@ -301,6 +305,8 @@ export class SqliteStore implements ServiceStore {
     const { own, files, connection, transaction } = this.#file.created();
     const run: EntryApplier = (database, entry, isRepeated) =>
       this.#applyEntry(database, entry, outcomeOf, isRepeated);
+    // A durable (`isKept`) file may already have some of these entries, as after a restart. They
+    // are not run again; their stored results are returned.
     const lastIndex = files.isKept ? own.summary.index : 0;
     if ((entries[0]?.index ?? 0) > lastIndex) return transaction.apply(entries, run);
     const appliedEntries = entries.filter(({ index }) => index <= lastIndex);
@@ -333,7 +339,7 @@ export class SqliteStore implements ServiceStore {
       // A number or boolean is immutable, so it can be encoded at the commit, which is quicker in
       // bulk.
       const isEncodedLater = typeof outcome === 'number' || typeof outcome === 'boolean';
-      const encoded = (): Uint8Array => this.#encoded(index, outcome);
+      const encoded = (): Uint8Array => this.#encodeOutcome(index, outcome);
       own.keepResult(index, isEncodedLater ? encoded : encoded());
     }
     if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
@@ -341,12 +347,12 @@ export class SqliteStore implements ServiceStore {
   }
 
   #within<Result>(connection: Connection, scope: Scope, run: () => Result): Result {
-    const outer = this.#active;
-    this.#active = connection;
+    const outer = this.#activeConnection;
+    this.#activeConnection = connection;
     try {
       return connection.within(scope, run);
     } finally {
-      this.#active = outer;
+      this.#activeConnection = outer;
     }
   }
 
@@ -356,7 +362,7 @@ export class SqliteStore implements ServiceStore {
     this.#file.found()?.transaction.checkCurrent();
   }
 
-  #blank(): Blank {
+  #blank(): BlankDatabase {
     const blank = blanks.get(this.#versions.newest) ?? blankOf(this.#versions);
     blanks.set(this.#versions.newest, blank);
     return blank;
@@ -421,7 +427,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   /** The command has taken effect, so the replica continues even if its result cannot be kept. */
-  #encoded(index: LogIndex, outcome: unknown): Uint8Array {
+  #encodeOutcome(index: LogIndex, outcome: unknown): Uint8Array {
     try {
       return this.#outcomes.encode(outcome);
     } catch {
@@ -516,7 +522,10 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
-  /** The digest, or with `focus` an outline, of an object with the hash of each table. */
+  /**
+   * For comparing replicas: hashes each table, and yields the digest of those hashes or, with
+   * `focus`, an outline of them.
+   */
   *#digestOrOutline(focus: Uint8Array | undefined): Generator<Uint8Array> {
     const { connection, own } = this.#file.found() ?? this.#blank();
     this.#check();
@@ -538,7 +547,7 @@ export class SqliteStore implements ServiceStore {
   }
 }
 
-function blankOf(versions: Versions): Blank {
+function blankOf(versions: Versions): BlankDatabase {
   const connection = new Connection(':memory:');
   const blank = { connection, own: new OwnTables(connection, '') };
   const sources = dryRunSources();

@@ -1,7 +1,7 @@
 // Decides whether SQLite keeps a connection's temporary data in files or in memory. With files, a
 // busy database writes more undo data than anything else. With memory, SQLite puts no bound on undo
-// data or sorts. So memory is used only while all commands are small, and one that is not begins
-// again with files (docs/internals/state-machines.md#memory).
+// data or sorts. So memory is used only while all commands are small, and a large command is
+// restarted with files (docs/internals/state-machines.md#memory).
 
 import type { DatabaseSync } from 'node:sqlite';
 import { doubled } from '../base/backoff.ts';
@@ -18,8 +18,8 @@ export const tempStoreLimits = {
   /** The new statements that one transaction may examine, each at the cost of two preparations. */
   examinedCountMax: 256,
   /**
-   * The transactions that use files after large work. The number doubles each time that memory has
-   * to be given up.
+   * How many transactions use files after a large command or read. The number doubles each time
+   * that memory has to be given up.
    */
   fileCountMin: 4,
   fileCountMax: 4_096,
@@ -28,7 +28,7 @@ export const tempStoreLimits = {
 /** The instructions that open a sorter, a temporary table or a virtual table. */
 const temporaryOpcodes = /^(?:SorterOpen|OpenAutoindex|OpenEphemeral|VOpen|VUpdate)$/;
 /** A step of a plan that finds rows by equal values, or in the statement's text. */
-const narrowStep = /^SEARCH [^<>]*$|^SCAN (?:\d+ )?CONSTANT ROW|^SCAN \d+-ROW VALUES/;
+const equalityLookupStep = /^SEARCH [^<>]*$|^SCAN (?:\d+ )?CONSTANT ROW|^SCAN \d+-ROW VALUES/;
 
 export class TempStore {
   /** What `PRAGMA temp_store` is set to. */
@@ -38,14 +38,14 @@ export class TempStore {
   /** The commands since the last choice that would have gained from memory. */
   #commandCount = 0;
   /** The transactions that must still use files. */
-  #fileCount: number = tempStoreLimits.fileCountMin;
-  #exitCount = 0;
+  #fileTransactionsLeft: number = tempStoreLimits.fileCountMin;
+  #fallbackCount = 0;
 
   /** Called before each transaction of entries. @returns whether it should use memory */
   choose(): boolean {
     const isUseful = this.isInMemory || this.#commandCount >= tempStoreLimits.commandCountMin;
-    const isWanted = isUseful && this.#fileCount === 0;
-    this.#fileCount = Math.max(0, this.#fileCount - 1);
+    const isWanted = isUseful && this.#fileTransactionsLeft === 0;
+    this.#fileTransactionsLeft = Math.max(0, this.#fileTransactionsLeft - 1);
     this.#commandCount = 0;
     this.#examinedCount = 0;
     return isWanted;
@@ -67,8 +67,8 @@ export class TempStore {
   /** Keeps the next transactions in files, for longer each time that memory has to be given up. */
   noteLargeWork(): void {
     const { fileCountMin, fileCountMax } = tempStoreLimits;
-    if (this.isInMemory && this.#fileCount === 0) this.#exitCount += 1;
-    this.#fileCount = doubled(fileCountMin, this.#exitCount, fileCountMax);
+    if (this.isInMemory && this.#fileTransactionsLeft === 0) this.#fallbackCount += 1;
+    this.#fileTransactionsLeft = doubled(fileCountMin, this.#fallbackCount, fileCountMax);
   }
 
   /**
@@ -87,7 +87,7 @@ export class TempStore {
       hasEphemeralTable = true;
     }
     if (!hasEphemeralTable) return true;
-    return !copiesRows(sql) && planOf(database, sql).every((step) => narrowStep.test(step));
+    return !copiesRows(sql) && planOf(database, sql).every((step) => equalityLookupStep.test(step));
   }
 }
 

@@ -14,7 +14,7 @@ import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 let settingConnection: DatabaseSync | undefined;
 let currentDirectory: string | undefined;
 
-/** The directory for the temporary files of a database, unless the operator has chosen one. */
+/** The directory for the temporary files of a database, unless SQLITE_TMPDIR names one. */
 export function temporaryDirectoryOf(path: string): string | undefined {
   return path === ':memory:' || process.env.SQLITE_TMPDIR ? undefined : dirname(resolve(path));
 }

@@ -1,8 +1,9 @@
 // The transaction in which a database applies its entries. It may span several batches, and SQLite
 // may undo it as a whole: on a full disk, even during a query, and after a full-text search that
-// has spoiled it. By then, the results of its entries have already been returned to their callers
-// (the entries are "answered"). So the entries are kept until the commit, and after such a rollback
-// they are run again before anything reads the state (docs/internals/state-machines.md#commits).
+// has "spoiled" it (SQLite then refuses to commit). By then, the results of its entries have
+// already been returned to their callers (the entries are "answered"). So the entries are kept
+// until the commit, and after such a rollback they are run again before anything reads the state
+// (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
@@ -67,7 +68,7 @@ export class Transaction {
   readonly #host: Host;
   readonly #pace: CommitPace;
   #database: open.OpenDatabase;
-  #run: EntryApplier | undefined;
+  #applyEntry: EntryApplier | undefined;
   /** The entries since the last commit. Between batches, all of them are answered. */
   #entries: CommittedEntry[] = [];
   #byteCount = 0;
@@ -83,7 +84,7 @@ export class Transaction {
    * Set while the connection lacks the answered entries, because even running them again without a
    * commit has hit a full disk. Queries wait meanwhile.
    */
-  #behind: PromiseWithResolvers<void> | undefined;
+  #awaitingCatchUp: PromiseWithResolvers<void> | undefined;
 
   constructor(database: open.OpenDatabase, host: Host) {
     this.#database = database;
@@ -97,8 +98,8 @@ export class Transaction {
   }
 
   /**
-   * Applies a batch, after `mend` and while there is no `stall`. If that throws, the connection has
-   * failed, and the batch is undone. @returns the outcomes
+   * Applies a batch. The caller must first call `mend`, and wait for any `stall` to end. If that
+   * throws, the connection has failed, and the batch is undone. @returns the outcomes
    */
   apply(entries: readonly CommittedEntry[], run: EntryApplier): unknown[] {
     assert(this.stall === undefined, 'entries wait for the commit of earlier ones');
@@ -107,7 +108,7 @@ export class Transaction {
     const { version } = own.summary.header;
     const answeredCount = this.#entries.length;
     const outcomes: unknown[] = [];
-    this.#run = run;
+    this.#applyEntry = run;
     this.#isApplying = true;
     try {
       if (answeredCount === 0) this.#begin();
@@ -152,7 +153,7 @@ export class Transaction {
 
   /** Runs the entries again if an error of a read has undone or spoiled the transaction. */
   mend(): void {
-    if (this.#entries.length === 0 || this.#isApplying || this.#behind !== undefined) return;
+    if (this.#entries.length === 0 || this.#isApplying || this.#awaitingCatchUp !== undefined) return;
     const { connection, files } = this.#database;
     const { failure, isSpoiled, raw } = connection;
     if (failure === undefined && raw.isTransaction && !isSpoiled) return;
@@ -163,7 +164,7 @@ export class Transaction {
   /** Called before a read. @throws DISK_FULL the connection lacks entries that are answered */
   checkCurrent(): void {
     this.mend();
-    if (this.#behind !== undefined) throw this.#diskFullError();
+    if (this.#awaitingCatchUp !== undefined) throw this.#diskFullError();
   }
 
   /**
@@ -194,14 +195,14 @@ export class Transaction {
     this.mend();
     const { connection } = this.#database;
     try {
-      if (this.isOpen && this.#behind === undefined && connection.failure === undefined)
+      if (this.isOpen && this.#awaitingCatchUp === undefined && connection.failure === undefined)
         open.commit(this.#database);
     } catch (error) {
       abandonTransaction(connection, error);
     }
     this.#entries = [];
     this.#pace.end();
-    this.#endBehind();
+    this.#endCatchUpWait();
   }
 
   /**
@@ -237,7 +238,7 @@ export class Transaction {
     const { connection } = this.#database;
     connection.refusesRankedSearch = this.#rankedSearchIndexes.has(entry.index);
     try {
-      return must(this.#run, 'a batch has been applied')(this.#database, entry, isRepeated);
+      return must(this.#applyEntry, 'a batch has been applied')(this.#database, entry, isRepeated);
     } finally {
       connection.refusesRankedSearch = false;
     }
@@ -282,7 +283,7 @@ export class Transaction {
     open.commit(this.#database);
     this.#entries = [];
     this.#byteCount = 0;
-    this.#run = undefined;
+    this.#applyEntry = undefined;
     if (this.#rankedSearchIndexes.size > 0) this.#rankedSearchIndexes.clear();
     this.#pace.end();
     this.#host.onCommit();
@@ -354,19 +355,19 @@ export class Transaction {
    * Runs the answered entries again without a commit. If even that hits a full disk, queries wait.
    */
   #catchUp(): void {
-    if (this.#try(() => this.#runAgain())) return this.#endBehind();
+    if (this.#try(() => this.#runAgain())) return this.#endCatchUpWait();
     this.#try(() => this.#rollBack());
     if (this.#database.connection.failure !== undefined) return;
-    this.#behind ??= Promise.withResolvers();
-    this.#host.instance.restoring ??= this.#behind.promise;
+    this.#awaitingCatchUp ??= Promise.withResolvers();
+    this.#host.instance.restoring ??= this.#awaitingCatchUp.promise;
   }
 
-  #endBehind(): void {
+  #endCatchUpWait(): void {
     const { instance } = this.#host;
-    if (this.#behind === undefined) return;
-    if (instance.restoring === this.#behind.promise) instance.restoring = undefined;
-    this.#behind.resolve();
-    this.#behind = undefined;
+    if (this.#awaitingCatchUp === undefined) return;
+    if (instance.restoring === this.#awaitingCatchUp.promise) instance.restoring = undefined;
+    this.#awaitingCatchUp.resolve();
+    this.#awaitingCatchUp = undefined;
   }
 
   async #awaitCommit(): Promise<void> {
@@ -380,7 +381,7 @@ export class Transaction {
       this.#catchUp();
     }
     this.stall = undefined;
-    this.#endBehind();
+    this.#endCatchUpWait();
     health.end('full', 'locked');
   }
 

@@ -19,7 +19,7 @@ export const upkeepLimits = {
   scanBytesPerMs: 10_000,
   /** Between the end of a database's scan and its next one. */
   scanPauseMs: 60_000,
-  /** The scans of a node rest so many times as long as they have worked. */
+  /** After a scan, all scans of the node pause for this many times its duration. */
   scanRestFactor: 100,
   /**
    * Free pages are given back when they are at least this many, and an eighth of the file. A
@@ -29,11 +29,11 @@ export const upkeepLimits = {
   /** The free pages that one turn of the event loop gives back. */
   pagesPerTurn: 128,
   /**
-   * A database that cannot shrink is rewritten while its entries wait. If its rows have more bytes
-   * than this, that is left to the next start.
+   * A database without auto-vacuum can shrink only by a rewrite, during which its entries wait. If
+   * its rows have more bytes than this, that is left to the next start.
    */
   rewriteBytesMax: 67_108_864,
-  /** For how long the deletion of the write-ahead log is reported. */
+  /** For how long a database is reported as reopened after its write-ahead log was deleted. */
   reopenedMs: 600_000,
 };
 
@@ -49,7 +49,7 @@ export class Upkeep {
   #timer: Timer | undefined;
   #scanDueMs: number;
   /** The tables that the present scan has yet to read. */
-  #tables: string[] = [];
+  #unscannedTables: string[] = [];
   #shrinking: Promise<void> | undefined;
   #shrinkDueMs = 0;
 
@@ -85,11 +85,11 @@ export class Upkeep {
     const freeCount = log.pragma('freelist_count');
     if (freeCount < upkeepLimits.freePagesMin) return undefined;
     if (this.#health.isDamaged || this.#clock.monotonicMs() < this.#shrinkDueMs) return undefined;
-    const share = freeCount / log.pragma('page_count');
-    const isShrinkable = log.pragma('auto_vacuum') > 0;
-    if (isShrinkable ? share < 1 / 8 : share < 1 / 4 || log.usedBytes() > bytesMax)
+    const freeShare = freeCount / log.pragma('page_count');
+    const hasAutoVacuum = log.pragma('auto_vacuum') > 0;
+    if (hasAutoVacuum ? freeShare < 1 / 8 : freeShare < 1 / 4 || log.usedBytes() > bytesMax)
       return undefined;
-    this.#shrinking = (isShrinkable ? this.#releaseFreePages() : log.rewrite())
+    this.#shrinking = (hasAutoVacuum ? this.#releaseFreePages() : log.rewrite())
       .then(
         () => void log.checkpoint(),
         (error: unknown) => {
@@ -100,7 +100,7 @@ export class Upkeep {
       .finally(() => {
         this.#shrinking = undefined;
       });
-    return isShrinkable ? undefined : this.#shrinking;
+    return hasAutoVacuum ? undefined : this.#shrinking;
   }
 
   #cacheKib(): number {
@@ -134,21 +134,21 @@ export class Upkeep {
     const restMs = (): number => scanRestFactor * (this.#clock.monotonicMs() - sinceMs);
     this.#home.scanDueMs = Number.POSITIVE_INFINITY;
     try {
-      if (this.#tables.length === 0) {
+      if (this.#unscannedTables.length === 0) {
         const sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
         const rows = connection.own(sql).all();
-        this.#tables = ['sqlite_schema', ...rows.map(({ name }) => name as string)];
+        this.#unscannedTables = ['sqlite_schema', ...rows.map(({ name }) => name as string)];
       }
       do {
-        const table = this.#tables.pop();
+        const table = this.#unscannedTables.pop();
         await log.reading(() => checkPages(diskForFullRead(files).scan, files.path, table));
-      } while (this.#tables.length > 0 && restMs() < tickMs);
+      } while (this.#unscannedTables.length > 0 && restMs() < tickMs);
     } catch (error) {
       this.#noteError(error);
     }
     const nowMs = this.#clock.monotonicMs();
     this.#home.scanDueMs = nowMs + restMs();
-    if (this.#tables.length === 0) this.#scanDueMs = nowMs + scanPauseMs;
+    if (this.#unscannedTables.length === 0) this.#scanDueMs = nowMs + scanPauseMs;
   }
 
   async #releaseFreePages(): Promise<void> {

@@ -80,7 +80,7 @@ export function walSettings(
 }
 
 export class WriteAheadLog {
-  /** Set while the connection must not write. It never rejects. */
+  /** Set while writes are paused; resolves when they may resume. It never rejects. */
   hold: Promise<unknown> | undefined;
   listener: LogListener | undefined;
   readonly #files: Files;
@@ -93,11 +93,11 @@ export class WriteAheadLog {
   #lockQueue: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
   /** The size to which a checkpoint cuts the log's file. */
-  #keptBytes: number = walLimits.usualBytes;
-  #dueBytes: number = walLimits.usualBytes;
+  #logSizeLimitBytes: number = walLimits.usualBytes;
+  #checkpointDueBytes: number = walLimits.usualBytes;
   /** The size of the log when the running checkpoint began; undefined while none is running. */
-  #firstBytes: number | undefined;
-  /** The log's file has no commit beyond this. */
+  #bytesAtCheckpointStart: number | undefined;
+  /** The log's file has no commit beyond this offset. */
   #committedBytes: number;
   #commitCount = 0;
   #reviewedCommitCount = 0;
@@ -167,11 +167,11 @@ export class WriteAheadLog {
     this.#commitCount += 1;
     const { size, nlink } = fstatSync(this.#logDescriptor);
     this.#committedBytes = size;
-    if ((nlink === 0 && !this.isAttached()) || size <= this.#dueBytes) return;
+    if ((nlink === 0 && !this.isAttached()) || size <= this.#checkpointDueBytes) return;
     const checkpointing = this.checkpoint();
     if (size <= walLimits.bytesMax) return;
     const isTooLong =
-      size > 2 * (this.#firstBytes ?? size) || freeBytesOf(this.#files) < walLimits.freeBytesMin;
+      size > 2 * (this.#bytesAtCheckpointStart ?? size) || freeBytesOf(this.#files) < walLimits.freeBytesMin;
     if (isTooLong) this.holdUntil(checkpointing);
   }
 
@@ -180,9 +180,9 @@ export class WriteAheadLog {
    * without commits.
    */
   checkpointIfLong(): void {
-    if (this.#reviewedCommitCount === this.#commitCount) this.#keptBytes = walLimits.usualBytes;
+    if (this.#reviewedCommitCount === this.#commitCount) this.#logSizeLimitBytes = walLimits.usualBytes;
     this.#reviewedCommitCount = this.#commitCount;
-    if (this.#dueBytes > this.#keptBytes) void this.checkpoint();
+    if (this.#checkpointDueBytes > this.#logSizeLimitBytes) void this.checkpoint();
   }
 
   /** Never rejects. A later checkpoint does what a full disk, a lock or a deleted log prevents. */
@@ -191,7 +191,7 @@ export class WriteAheadLog {
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
         if (!isTransientError(error, this.#files)) this.#fail(error);
-        else this.#dueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
+        else this.#checkpointDueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
       })
       .finally(() => {
         this.#checkpointing = undefined;
@@ -247,7 +247,7 @@ export class WriteAheadLog {
     };
   }
 
-  /** Runs `work` on other files of the database. `close` waits for it. */
+  /** Runs `work` on other files of the database, and makes `close` wait for it. */
   beside(work: () => Promise<void>): Promise<void> {
     return this.#track(work);
   }
@@ -294,7 +294,7 @@ export class WriteAheadLog {
       const uri = `${pathToFileURL(sourcePath).href}?immutable=1`;
       const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
       const byteCount = fstatSync(descriptor).size;
-      const progress = yield* this.#tryPages({ uri, descriptor, byteCount, read });
+      const progress = yield* this.#tryCheckedPages({ uri, descriptor, byteCount, read });
       if (progress === 'all') return;
       const isCopied = await this.#tryCopy(uri);
       if (!isCopied) await this.#track(() => checkPages(diskForFullRead(files).copy, sourcePath));
@@ -383,7 +383,7 @@ export class WriteAheadLog {
   }
 
   /** @returns how much of the file it has given */
-  async *#tryPages(file: FrozenFile): AsyncGenerator<Uint8Array, 'none' | 'some' | 'all'> {
+  async *#tryCheckedPages(file: FrozenFile): AsyncGenerator<Uint8Array, 'none' | 'some' | 'all'> {
     if (this.#isSuspect) return 'none';
     let hasBegun = false;
     try {
@@ -438,18 +438,18 @@ export class WriteAheadLog {
 
   async #checkpoint(): Promise<void> {
     this.#connection.check();
-    this.#firstBytes = fstatSync(this.#logDescriptor).size;
-    const isDue = this.#firstBytes > this.#dueBytes;
+    this.#bytesAtCheckpointStart = fstatSync(this.#logDescriptor).size;
+    const isDue = this.#bytesAtCheckpointStart > this.#checkpointDueBytes;
     try {
-      const mayEnd = await this.#copyBesideWrites();
-      this.#keptBytes = keptBytesAfter(this.#files, {
-        grownBytes: fstatSync(this.#logDescriptor).size - this.#firstBytes,
+      const canComplete = await this.#copyBesideWrites();
+      this.#logSizeLimitBytes = nextLogSizeLimit(this.#files, {
+        grownBytes: fstatSync(this.#logDescriptor).size - this.#bytesAtCheckpointStart,
         busyFileBytes: isDue ? this.fileBytes() : 0,
       });
-      await this.#finishCheckpoint(mayEnd);
+      await this.#finishCheckpoint(canComplete);
     } finally {
       this.#unpin();
-      this.#firstBytes = undefined;
+      this.#bytesAtCheckpointStart = undefined;
     }
   }
 
@@ -461,7 +461,7 @@ export class WriteAheadLog {
       // Without the pinned connection, the next commit could reset the log, and sync on the
       // event loop.
       this.#pin();
-      const { log, checkpointed } = await this.#copy([]);
+      const { log, checkpointed } = await this.#runPassiveCheckpoint([]);
       // SQLite syncs the file only in the pass that reaches the end of the log.
       await this.#track(() => this.#files.disk.sync(this.#fileDescriptor));
       this.#unpin();
@@ -472,24 +472,24 @@ export class WriteAheadLog {
     return true;
   }
 
-  /** Copies the rest while the writes wait. @returns whether the file has all commits */
-  async #finishCheckpoint(mayEnd = true): Promise<boolean> {
+  /** Copies the last pages with writes paused. @returns whether the file has all commits */
+  async #finishCheckpoint(canComplete = true): Promise<boolean> {
     const { promise: hold, resolve } = Promise.withResolvers<void>();
     const wasReading = this.#readingCount > 0;
     try {
       // This no-op write makes SQLite reset the log to its start.
-      const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
-      const { busy, log, checkpointed } = await this.#copy(write, () => {
+      const write = canComplete ? ['PRAGMA user_version = 0'] : [];
+      const { busy, log, checkpointed } = await this.#runPassiveCheckpoint(write, () => {
         this.commitEntries();
         this.holdUntil(hold);
       }).catch((error: unknown) => {
         // Only that write needs the lock.
         if (!isLocked(error)) throw error;
-        return this.#copy([]);
+        return this.#runPassiveCheckpoint([]);
       });
       const { size } = fstatSync(this.#logDescriptor);
       const hasAllCommits = busy === 0 && log === checkpointed;
-      this.#dueBytes = size > this.#keptBytes ? size + walLimits.usualBytes : this.#keptBytes;
+      this.#checkpointDueBytes = size > this.#logSizeLimitBytes ? size + walLimits.usualBytes : this.#logSizeLimitBytes;
       if (size <= walLimits.heldBytes) this.listener?.held(undefined);
       else if (!hasAllCommits && !wasReading && this.#readingCount === 0) this.listener?.held(size);
       return hasAllCommits;
@@ -499,12 +499,12 @@ export class WriteAheadLog {
     }
   }
 
-  async #copy(
+  async #runPassiveCheckpoint(
     then: readonly string[],
     onTurn?: () => void,
   ): Promise<Record<'busy' | 'log' | 'checkpointed', number>> {
     const { disk, path } = this.#files;
-    const settings = walSettings(this.#files, this.#keptBytes);
+    const settings = walSettings(this.#files, this.#logSizeLimitBytes);
     const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...then];
     const begin = (): void => {
       this.checkAttached();
@@ -558,7 +558,7 @@ export class WriteAheadLog {
 }
 
 /** `busyFileBytes` is the size of the database, or 0 unless writes have caused the checkpoint. */
-function keptBytesAfter(
+function nextLogSizeLimit(
   files: Files,
   { grownBytes, busyFileBytes }: Readonly<Record<'grownBytes' | 'busyFileBytes', number>>,
 ): number {

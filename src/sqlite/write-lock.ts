@@ -12,7 +12,10 @@ export const lockLimits = {
   busyMs: 50,
   /** The interval for polling a lock. A poll does not wait. */
   pollMs: 50,
-  /** The node is told after so long. A program that only opens the file holds a lock briefly. */
+  /**
+   * A lock is reported to the node only after this time. A program that only opens the file holds a
+   * lock briefly.
+   */
   quietMs: 1_000,
 };
 

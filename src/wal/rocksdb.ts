@@ -92,14 +92,14 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const location: StorePlace = { path, directory, reserveBytes };
   let lock: WriterLock | undefined;
 
-  async function claim(): Promise<RocksDbLibrary> {
+  async function loadLibraryAndClaimDirectory(): Promise<RocksDbLibrary> {
     const library = options.library ?? (await libraryFor(path));
     await directory.claim();
     return library;
   }
 
   async function open(events: WalEvents): ReturnType<typeof openStore> {
-    const library = await claim();
+    const library = await loadLibraryAndClaimDirectory();
     lock = await directory.lock?.();
     try {
       const end = await directory.unreadableEnd?.();
@@ -119,6 +119,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   }
 
   /** Opens the store again. @throws DISK_FULL there is not enough space for that yet */
+  // An `Interruption` lasts from RocksDB's refusal of a write on a full disk until this succeeds.
   async function resume(store: OpenStore, interruption: Interruption): Promise<void> {
     // On opening, RocksDB removes its write-ahead logs only after it has written them to tables,
     // which in the worst case are a little larger.
@@ -129,7 +130,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       await store.handle.close();
     }
     const before = store.lastBatch;
-    const library = await claim();
+    const library = await loadLibraryAndClaimDirectory();
     const { handle, partitions, lastBatch, syncedBatch } = (await openStore(library, location))
       .store;
     Object.assign(store, { handle, partitions, lastBatch, syncedBatch, openedBatch: lastBatch });

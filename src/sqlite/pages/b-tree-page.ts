@@ -10,7 +10,10 @@ export const pageBytes = 4_096;
 /** The payload of an overflow page, which begins with the number of the next one. */
 export const overflowBytes: number = pageBytes - 4;
 
-/** The payload in a cell: at most, by the kind of tree, and at least, if it overflows. */
+/**
+ * The payload bytes that a cell keeps in its own page: the maximum for each kind of tree, and the
+ * minimum if the rest goes to overflow pages.
+ */
 const localBytes = { tableMax: 4_061, indexMax: 1_002, min: 489 };
 /** With so many columns, the header of a record never overflows: a type takes up to 5 bytes. */
 export const columnsMax: number = Math.floor((localBytes.min - 2) / 5);
@@ -109,9 +112,9 @@ function skipPayload(
   const start = cursor.at;
   const fittedBytes = localBytes.min + ((payloadBytes - localBytes.min) % overflowBytes);
   const keptBytes = fittedBytes <= localMax ? fittedBytes : localBytes.min;
-  const isWhole = payloadBytes <= localMax;
-  const localEnd = start + (isWhole ? payloadBytes : keptBytes);
-  const cellEnd = isWhole ? localEnd : localEnd + 4;
+  const fitsInPage = payloadBytes <= localMax;
+  const localEnd = start + (fitsInPage ? payloadBytes : keptBytes);
+  const cellEnd = fitsInPage ? localEnd : localEnd + 4;
   requireRule(cellEnd <= pageBytes, 'a cell ends within its page');
   let recordBytes = nextSize(cursor);
   const headerEnd = start + recordBytes;
@@ -125,7 +128,7 @@ function skipPayload(
     'a record fills its payload',
   );
   cursor.at = cellEnd;
-  if (isWhole) return undefined;
+  if (fitsInPage) return undefined;
   return { number: cursor.page.readUInt32BE(localEnd), byteCount: payloadBytes - keptBytes };
 }
 
@@ -158,7 +161,7 @@ function eraseBetweenCells(
   requireRule(fragmentBytes === page[header + 7], 'a page counts its fragments');
 }
 
-/** A varint below 2^31. */
+/** Reads a varint below 2^31. */
 function nextSize(cursor: Cursor): number {
   let size = 0;
   for (let count = 1; ; count++) {

@@ -28,7 +28,7 @@ export interface FrozenFile {
 }
 
 /** The size of pages, write-ahead logging, no reserved bytes, and the usual sizes of payloads. */
-const usualFormat = Buffer.from([pageBytes >> 8, 0, 2, 2, 0, 64, 32, 32]);
+const expectedFormat = Buffer.from([pageBytes >> 8, 0, 2, 2, 0, 64, 32, 32]);
 
 /** A table without rowids is described as an index too. */
 const treesQuery = `
@@ -50,7 +50,7 @@ const treesQuery = `
 export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array> {
   const pageCount = file.byteCount / pageBytes;
   const readPage = (number: number): Promise<Buffer> =>
-    filled(file, Buffer.allocUnsafe(pageBytes), number);
+    readPagesInto(file, Buffer.allocUnsafe(pageBytes), number);
   const header = await readPage(1);
   const trees = isSuitable(header, pageCount) ? await treesOf(file.uri) : undefined;
   if (trees === undefined) return;
@@ -59,7 +59,7 @@ export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array
   const buffer = Buffer.allocUnsafeSlow(Math.min(pageLimits.chunkPages, pageCount) * pageBytes);
   for (let number = 1; number <= pageCount; ) {
     const count = Math.min(pageLimits.chunkPages, pageCount + 1 - number);
-    const chunk = await filled(file, buffer.subarray(0, count * pageBytes), number);
+    const chunk = await readPagesInto(file, buffer.subarray(0, count * pageBytes), number);
     await graph.pass(chunk, number);
     number += count;
     if (number > pageCount) graph.end();
@@ -73,7 +73,7 @@ export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array
  */
 function isSuitable(header: Buffer, pageCount: number): boolean {
   return (
-    usualFormat.equals(header.subarray(16, 24)) &&
+    expectedFormat.equals(header.subarray(16, 24)) &&
     header.readUInt32BE(28) === pageCount &&
     pageCount <= pageLimits.pagesMax &&
     header.readUInt32BE(36) <= pageLimits.freeShareMax * pageCount &&
@@ -96,7 +96,7 @@ async function treesOf(uri: string): Promise<Tree[] | undefined> {
   return trees;
 }
 
-async function filled(file: FrozenFile, buffer: Buffer, firstNumber: number): Promise<Buffer> {
+async function readPagesInto(file: FrozenFile, buffer: Buffer, firstNumber: number): Promise<Buffer> {
   assert(firstNumber >= 1, 'pages are numbered from 1');
   for (let at = 0; at < buffer.byteLength; ) {
     const position = (firstNumber - 1) * pageBytes + at;

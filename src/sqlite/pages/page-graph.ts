@@ -32,6 +32,7 @@ interface TreeTally extends Tree {
 
 /** The types in a pointer map. It has no entry for itself, nor for the page with SQLite's locks. */
 const kinds = { none: 0, root: 1, free: 2, firstOverflow: 3, laterOverflow: 4, child: 5 };
+/** A page is `referenced` once a pointer to it is seen, and `visited` once it is checked. */
 const stages = { unreferenced: 0, referenced: 1, visited: 2 };
 const entriesPerMap = Math.floor(pageBytes / 5);
 const lockPage = 2 ** 30 / pageBytes + 1;
@@ -75,7 +76,7 @@ export class PageGraph {
     requireRule(lastRoot === header.readUInt32BE(52), 'the header names the last root');
     for (const tree of trees) {
       this.#trees.set(tree.root, { ...tree, leafDepth: undefined, entryCount: 0 });
-      this.#refer(tree.root, { kind: kinds.root, parent: 0, rowids: allRowids });
+      this.#notePointerTo(tree.root, { kind: kinds.root, parent: 0, rowids: allRowids });
       await this.#loadInterior(tree.root);
     }
   }
@@ -95,7 +96,7 @@ export class PageGraph {
       this.#unchainedCount += 1;
       const next = page.readUInt32BE(0);
       if (next === 0) page.fill(0, 4 + (await this.#endChain(number)));
-      else this.#refer(next, { kind: kinds.laterOverflow, parent: number });
+      else this.#notePointerTo(next, { kind: kinds.laterOverflow, parent: number });
     }
   }
 
@@ -128,11 +129,11 @@ export class PageGraph {
     const free = { kind: kinds.free, parent: 0 };
     let freeCount = 0;
     for (let number = header.readUInt32BE(32); number !== 0; ) {
-      this.#refer(number, free);
+      this.#notePointerTo(number, free);
       this.#stages[number] = stages.visited;
       const trunk = await this.#read(number);
       const end = this.#usedBytesOfFree(trunk, number);
-      for (let at = 8; at < end; at += 4) this.#refer(trunk.readUInt32BE(at), free);
+      for (let at = 8; at < end; at += 4) this.#notePointerTo(trunk.readUInt32BE(at), free);
       freeCount += 1 + trunk.readUInt32BE(4);
       number = trunk.readUInt32BE(0);
     }
@@ -172,11 +173,11 @@ export class PageGraph {
     this.#stages[number] = stages.visited;
     if (isLeaf || !tree.hasRowids) tree.entryCount += cellCount;
     for (const overflow of overflows) {
-      this.#refer(overflow.number, { kind: kinds.firstOverflow, parent: number });
+      this.#notePointerTo(overflow.number, { kind: kinds.firstOverflow, parent: number });
       this.#chainBytes[overflow.number] = overflow.byteCount;
     }
     for (const child of children)
-      this.#refer(child.number, { kind: kinds.child, parent: number, rowids: child.rowids });
+      this.#notePointerTo(child.number, { kind: kinds.child, parent: number, rowids: child.rowids });
     return depth + 1 === tree.leafDepth ? [] : children.map((child) => child.number);
   }
 
@@ -212,7 +213,7 @@ export class PageGraph {
     return lastBytes;
   }
 
-  #refer(
+  #notePointerTo(
     number: number,
     { kind, parent, rowids }: { kind: number; parent: number; rowids?: RowidRange | undefined },
   ): void {

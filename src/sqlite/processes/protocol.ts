@@ -1,6 +1,9 @@
 // What a node and its child processes (`../programs`) must agree on.
 
-/** The statement whose one value tells the states of a database apart. */
+/**
+ * Selects the summary row, which includes the applied index. Comparing it shows whether two
+ * connections see the same state.
+ */
 export const stateSql = 'SELECT json FROM _kommander_summary WHERE id = 1';
 
 /** What `thrownOf` gives. The error itself would lose its codes when it is sent to the node. */
@@ -11,7 +14,7 @@ export interface Thrown {
   readonly errcode: number | undefined;
 }
 
-/** Makes an error fit for an answer. */
+/** Converts an error to a plain object that a child process can send to the node. */
 export function thrownOf(error: unknown): Thrown {
   const { name, message, code, errcode } = error as Thrown;
   return { name, message, code, errcode };

@@ -1,6 +1,6 @@
-// The pool of readers: child processes that read databases for slow queries and for operators. It
-// queues the callers who wait for one. All nodes of a process share the pool, because they share
-// its processors.
+// The pool of readers: child processes that read databases for slow queries and for administrators'
+// SQL. It queues the callers who wait for one. All nodes of a process share the pool, because they
+// share its processors.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -21,8 +21,8 @@ export const readerLimits = {
   idleMs: 30_000,
 };
 
-/** Those who wait under one name: the callers of one query, or all operators. */
-interface Party {
+/** The callers that share a queue and its name: those of one query, or all administrators. */
+interface CallerQueue {
   /** The oldest first. Each function gives its caller a reader. */
   readonly waiting: Set<() => void>;
   runningCount: number;
@@ -34,7 +34,7 @@ class Readers {
    * In the order of their next turns. The names come from the code, so there are few, and none is
    * removed.
    */
-  readonly #parties = new Map<string, Party>();
+  readonly #queues = new Map<string, CallerQueue>();
   /** The most recently used reader is at the end. */
   readonly #idle: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
   #runningCount = 0;
@@ -46,13 +46,13 @@ class Readers {
 
   /** The callers of a name that have a reader, or wait for one. */
   countOf(name: string): number {
-    const party = this.#parties.get(name);
-    return party === undefined ? 0 : party.runningCount + party.waiting.size;
+    const queue = this.#queues.get(name);
+    return queue === undefined ? 0 : queue.runningCount + queue.waiting.size;
   }
 
   /** Whether the last caller of a name has kept its reader for long. */
   isSlow(name: string): boolean {
-    return this.#parties.get(name)?.isSlow ?? false;
+    return this.#queues.get(name)?.isSlow ?? false;
   }
 
   /**
@@ -64,9 +64,9 @@ class Readers {
     signal: AbortSignal,
     use: (reader: SqlProcess) => Promise<Result>,
   ): Promise<Result> {
-    const party = this.#parties.get(name) ?? { waiting: new Set(), runningCount: 0, isSlow: false };
-    this.#parties.set(name, party);
-    await this.#awaitTurn(party, signal);
+    const queue = this.#queues.get(name) ?? { waiting: new Set(), runningCount: 0, isSlow: false };
+    this.#queues.set(name, queue);
+    await this.#awaitTurn(queue, signal);
     const beganMs = systemClock.monotonicMs();
     let reader: SqlProcess | undefined;
     try {
@@ -76,16 +76,16 @@ class Readers {
     } finally {
       const isSlow = systemClock.monotonicMs() - beganMs > readerLimits.briefMs;
       // An aborted call may have been quick only because it was aborted, so it keeps the flag.
-      party.isSlow = isSlow || (party.isSlow && signal.aborted);
-      if (reader?.isAlive === true) this.#keep(reader);
+      queue.isSlow = isSlow || (queue.isSlow && signal.aborted);
+      if (reader?.isAlive === true) this.#addIdle(reader);
       else await reader?.end();
-      party.runningCount -= 1;
+      queue.runningCount -= 1;
       this.#runningCount -= 1;
       this.#assignReaders();
     }
   }
 
-  #awaitTurn({ waiting }: Party, signal: AbortSignal): Promise<void> {
+  #awaitTurn({ waiting }: CallerQueue, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const { waitingCountMax: callsMax } = readerLimits;
     if (waiting.size >= callsMax)
@@ -109,24 +109,24 @@ class Readers {
   }
 
   /**
-   * Gives free readers to the parties in turn. The last reader is reserved for a quick query that
-   * has no reader yet, so that such a query never waits behind slow ones.
+   * Gives free readers to the queues, round-robin. The last reader is reserved for a quick query
+   * that has no reader yet, so that such a query never waits behind slow ones.
    */
   #assignReaders(): void {
     while (this.#runningCount < readerLimits.countMax) {
       const isLast = this.#runningCount > 0 && this.#runningCount === readerLimits.countMax - 1;
-      const [name, party] =
-        [...this.#parties].find(
+      const [name, queue] =
+        [...this.#queues].find(
           ([, { waiting, runningCount, isSlow }]) =>
             waiting.size > 0 && !(isLast && (isSlow || runningCount > 0)),
         ) ?? [];
-      const [grantReader] = party?.waiting ?? [];
-      if (name === undefined || party === undefined || grantReader === undefined) return;
-      party.waiting.delete(grantReader);
-      party.runningCount += 1;
+      const [grantReader] = queue?.waiting ?? [];
+      if (name === undefined || queue === undefined || grantReader === undefined) return;
+      queue.waiting.delete(grantReader);
+      queue.runningCount += 1;
       this.#runningCount += 1;
-      this.#parties.delete(name);
-      this.#parties.set(name, party);
+      this.#queues.delete(name);
+      this.#queues.set(name, queue);
       grantReader();
     }
   }
@@ -139,7 +139,7 @@ class Readers {
     return new SqlProcess(readerProgram, readerLimits.residentBytesMax);
   }
 
-  #keep(reader: SqlProcess): void {
+  #addIdle(reader: SqlProcess): void {
     const timer = systemClock.setTimer(readerLimits.idleMs, () => {
       this.#idle.splice(this.#idle.indexOf(idle), 1);
       void reader.end();

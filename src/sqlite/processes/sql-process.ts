@@ -38,7 +38,7 @@ export class SqlProcess {
   readonly #exited = Promise.withResolvers<void>();
   #failure: ProcessFailure | undefined;
   #hasAnswered = false;
-  #asking: PromiseWithResolvers<unknown> | undefined;
+  #pendingAnswer: PromiseWithResolvers<unknown> | undefined;
 
   /**
    * @param program one of `../generated/programs.ts`. It is a string, so that it needs no file of
@@ -48,12 +48,12 @@ export class SqlProcess {
    * @throws ProcessFailure
    */
   constructor(program: string, residentBytesMax: number) {
-    this.#child = started(program, residentBytesMax);
+    this.#child = spawnChild(program, residentBytesMax);
     const ended = `its process has ended, most likely because it needed more than ${sizeText(residentBytesMax)} of memory`;
     this.#child
       .on('message', (answer) => {
         this.#hasAnswered = true;
-        this.#asking?.resolve(answer);
+        this.#pendingAnswer?.resolve(answer);
       })
       .on('exit', () => this.#noteEnd(new ProcessFailure(ended, true)))
       .on('error', (error) => {
@@ -83,7 +83,7 @@ export class SqlProcess {
    * @throws ProcessFailure, or the reason of the signal
    */
   async ask<Answer>(request: object, signal?: AbortSignal): Promise<Answer> {
-    assert(this.#asking === undefined, 'a process answers one request at a time');
+    assert(this.#pendingAnswer === undefined, 'a process answers one request at a time');
     signal?.throwIfAborted();
     if (this.#failure !== undefined) throw this.#failure;
     const asking = Promise.withResolvers<unknown>();
@@ -91,7 +91,7 @@ export class SqlProcess {
       asking.reject(signal?.reason);
       void this.end();
     };
-    this.#asking = asking;
+    this.#pendingAnswer = asking;
     signal?.addEventListener('abort', abort);
     this.#child.channel?.ref();
     // The channel closes a moment before the exit is reported, so the channel alone would not keep
@@ -102,7 +102,7 @@ export class SqlProcess {
       if (this.#child.connected) this.#child.send(request, () => {});
       return (await asking.promise) as Answer;
     } finally {
-      this.#asking = undefined;
+      this.#pendingAnswer = undefined;
       signal?.removeEventListener('abort', abort);
       this.#child.channel?.unref();
       if (this.isAlive) this.#child.unref();
@@ -121,12 +121,12 @@ export class SqlProcess {
 
   #noteEnd(failure: ProcessFailure): void {
     this.#failure ??= failure;
-    this.#asking?.reject(this.#failure);
+    this.#pendingAnswer?.reject(this.#failure);
     this.#exited.resolve();
   }
 }
 
-function started(program: string, residentBytesMax: number): ChildProcess {
+function spawnChild(program: string, residentBytesMax: number): ChildProcess {
   const obstacle = processObstacle();
   if (obstacle !== undefined) throw notStarted(obstacle);
   const limits = [process.pid, residentBytesMax].map(String);

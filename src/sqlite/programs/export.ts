@@ -18,7 +18,7 @@ interface Opening {
 
 type Table = { readonly name: string; readonly type: string; readonly wr: number };
 type Column = { readonly name: string; readonly hidden: number; readonly pk: number };
-/** What `exact` selects. */
+/** What `losslessColumnSql` selects. */
 type Value = null | bigint | number | Uint8Array;
 
 const tablesSql = `SELECT name, type, wr FROM pragma_table_list
@@ -27,7 +27,7 @@ const tablesSql = `SELECT name, type, wr FROM pragma_table_list
 
 let lines: Iterator<object>;
 /** The bytes that did not fit into the last page. */
-let rest: Buffer = Buffer.alloc(0);
+let leftoverBytes: Buffer = Buffer.alloc(0);
 
 serve((request: { readonly open: Opening } | { readonly bytesMax: number }) => {
   try {
@@ -47,19 +47,19 @@ function open({ path, schema, scope }: Opening): object {
   const tables = database.prepare(tablesSql).all() as Table[];
   const wanted = tables.filter(({ name }) => name === (scope.table ?? name));
   lines = linesOf(database, wanted, scope);
-  return { lines: rest, isLast: false };
+  return { lines: leftoverBytes, isLast: false };
 }
 
 function page(bytesMax: number): object {
   let [text, isDone] = ['', false];
-  while (rest.length + text.length < bytesMax && !isDone) {
+  while (leftoverBytes.length + text.length < bytesMax && !isDone) {
     const next = lines.next();
     if (next.done === true) isDone = true;
     else text += `${JSON.stringify(next.value)}\n`;
   }
-  const all = text === '' ? rest : Buffer.concat([rest, Buffer.from(text)]);
-  rest = all.subarray(bytesMax);
-  return { lines: all.subarray(0, bytesMax), isLast: isDone && rest.length === 0 };
+  const all = text === '' ? leftoverBytes : Buffer.concat([leftoverBytes, Buffer.from(text)]);
+  leftoverBytes = all.subarray(bytesMax);
+  return { lines: all.subarray(0, bytesMax), isLast: isDone && leftoverBytes.length === 0 };
 }
 
 function* linesOf(database: DatabaseSync, tables: Table[], scope: ExportScope): Generator<object> {
@@ -67,7 +67,7 @@ function* linesOf(database: DatabaseSync, tables: Table[], scope: ExportScope): 
     const { name, type } = table;
     const columns = columnsOf(database, table, scope);
     yield { table: name, columns, isInternal: type === 'shadow' || name === 'sqlite_sequence' };
-    const selected = columns.map(quoted).map(exact).join();
+    const selected = columns.map(quoted).map(losslessColumnSql).join();
     const statement = database.prepare(`SELECT ${selected} FROM ${quoted(name)} NOT INDEXED`);
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
@@ -77,6 +77,7 @@ function* linesOf(database: DatabaseSync, tables: Table[], scope: ExportScope): 
   }
 }
 
+/** `wr` is SQLite's flag for a table WITHOUT ROWID. */
 function columnsOf(database: DatabaseSync, { name, wr }: Table, scope: ExportScope): string[] {
   const columnsSql = 'SELECT name, hidden, pk FROM pragma_table_xinfo(?)';
   const all = database.prepare(columnsSql).all(name) as Column[];
@@ -96,7 +97,7 @@ function columnsOf(database: DatabaseSync, { name, wr }: Table, scope: ExportSco
  * Selects a string or blob as bytes, prefixed with `t` or `b`. Otherwise Node.js would cut a string
  * at a NUL, and replace invalid UTF-8.
  */
-function exact(name: string): string {
+function losslessColumnSql(name: string): string {
   return `CASE typeof(${name}) WHEN 'text' THEN CAST('t' || ${name} AS BLOB)
     WHEN 'blob' THEN CAST('b' || ${name} AS BLOB) ELSE ${name} END`;
 }

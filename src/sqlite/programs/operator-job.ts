@@ -1,5 +1,6 @@
-// Runs the statement of an operator in a reader (a child process that only reads), and gives its
-// rows as lines of JSON.
+// Runs an administrator's SQL statement in a reader (a child process that only reads), and returns
+// its rows as lines of JSON. The statement reads either a database file, or a scratch database in
+// memory that is first filled from the job's `definitions` and `inserts`.
 
 import { DatabaseSync, type SQLInputValue, type SQLOutputValue } from 'node:sqlite';
 import type { Job } from '../operators/process.ts';
@@ -13,20 +14,21 @@ type Cell =
   | { readonly real: string }
   | { readonly blob: string };
 
+/** An empty blob with memory behind it. Without any, some versions of Node.js would bind NULL. */
 export const noBytes: Uint8Array = new Uint8Array(new ArrayBuffer(1), 0, 0);
 
-export function job(given: Job): object {
-  const { path } = given;
+export function job(request: Job): object {
+  const { path } = request;
   const database = new DatabaseSync(path ?? ':memory:', { readOnly: path !== undefined });
   try {
-    fill(database, given);
-    return linesOf(database, given);
+    loadTables(database, request);
+    return linesOf(database, request);
   } finally {
     database.close();
   }
 }
 
-function fill(database: DatabaseSync, { definitions = [], inserts = [] }: Job): void {
+function loadTables(database: DatabaseSync, { definitions = [], inserts = [] }: Job): void {
   database.exec('PRAGMA busy_timeout = 1000; PRAGMA temp_store = MEMORY; BEGIN');
   for (const definition of definitions) database.exec(definition);
   for (const insert of inserts) {
@@ -39,8 +41,8 @@ function fill(database: DatabaseSync, { definitions = [], inserts = [] }: Job): 
   }
 }
 
-function linesOf(database: DatabaseSync, given: Job): object {
-  const { sql, bytesMax, lastCount, label, isOnlyPrepared } = given;
+function linesOf(database: DatabaseSync, request: Job): object {
+  const { sql, bytesMax, lastCount, label, isOnlyPrepared } = request;
   const statement = database.prepare(sql);
   statement.setReadBigInts(true);
   statement.setReturnArrays(true);

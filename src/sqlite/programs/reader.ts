@@ -1,5 +1,5 @@
 // The program of a reader: a child process that runs statements which would block the node. It runs
-// the SQL of an operator in one step. For a slow query, it opens the database, begins one
+// an administrator's SQL in one step. For a slow query, it opens the database, begins one
 // transaction, runs any number of statements, and closes it (see `Session` in
 // `queries/session.ts`).
 
@@ -46,10 +46,10 @@ serve((request: { readonly step: keyof typeof steps }) => {
   }
 });
 
-function open(given: { readonly path: string; readonly temporaryDirectory?: string }): object {
-  opened = new DatabaseSync(given.path, { readOnly: true });
+function open(request: { readonly path: string; readonly temporaryDirectory?: string }): object {
+  opened = new DatabaseSync(request.path, { readOnly: true });
   opened.exec('PRAGMA busy_timeout = 1000');
-  const directory = given.temporaryDirectory?.replaceAll("'", "''");
+  const directory = request.temporaryDirectory?.replaceAll("'", "''");
   try {
     if (directory) opened.exec(`PRAGMA temp_store_directory = '${directory}'`);
   } catch {
@@ -65,28 +65,28 @@ function begin(): object {
   return { state: database.prepare(stateSql).get()?.json };
 }
 
-function select(given: Selection): object {
-  const statement = (opened as DatabaseSync).prepare(given.sql);
-  statement.setReadBigInts(given.readsBigInts);
+function select(request: Selection): object {
+  const statement = (opened as DatabaseSync).prepare(request.sql);
+  statement.setReadBigInts(request.readsBigInts);
   statement.setReturnArrays(true);
-  const found = statement.iterate(...given.values.map(bound));
-  selecting = { ...given, statement, found, rowCount: 0 };
+  const found = statement.iterate(...request.values.map(bindableValue));
+  selecting = { ...request, statement, found, rowCount: 0 };
   return more();
 }
 
-/** The next piece of the rows. */
+/** Returns the next chunk of rows, of about `pieceBytes`. */
 function more(): object {
-  const present = selecting as Selecting;
+  const current = selecting as Selecting;
   const rows: unknown[][] = [];
   let [byteCount, isLast] = [0, false];
-  while (!isLast && byteCount < present.pieceBytes) {
-    const next = present.found.next();
-    isLast = next.done === true || ++present.rowCount === present.rowCountMax;
+  while (!isLast && byteCount < current.pieceBytes) {
+    const next = current.found.next();
+    isLast = next.done === true || ++current.rowCount === current.rowCountMax;
     if (next.done === true) break;
     rows.push(next.value as unknown[]);
     byteCount += bytesOf(next.value as unknown[]);
   }
-  if (isLast) present.found.return?.();
+  if (isLast) current.found.return?.();
   return { serialized: serialize(rows), byteCount, isLast };
 }
 
@@ -98,9 +98,9 @@ function close(): object {
 }
 
 /** The copy of an empty array has no memory, for which some versions of Node.js would bind NULL. */
-function bound(value: SQLInputValue): SQLInputValue {
+function bindableValue(value: SQLInputValue): SQLInputValue {
   if (typeof value !== 'object' || value === null) return value;
   if (ArrayBuffer.isView(value)) return value.byteLength === 0 ? noBytes : value;
-  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, bound(each)]);
+  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, bindableValue(each)]);
   return Object.fromEntries(fields) as never;
 }

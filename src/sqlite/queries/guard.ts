@@ -47,7 +47,7 @@ export const queryStoppedError: Error = new Error(
   'the query is slow, and begins again in another process',
 );
 
-/** A statement of the application as the guard runs it. */
+/** A statement of the application, prepared with its ticks. */
 interface Guarded {
   /** With ticks, unless it can have none. */
   readonly prepared: Prepared;
@@ -65,8 +65,8 @@ interface Guarded {
 export class Guard implements SelectRunner {
   readonly connection: Connection;
   /**
-   * Set once the present run is stopped: at a statement, or else between two. `shortage` says that
-   * it was stopped for lack of memory, and not of time.
+   * Set once the present run is stopped: at a statement, or else between two. `select` is undefined
+   * in the second case. `shortage` says that it was stopped for lack of memory, and not of time.
    */
   stop: { readonly select: Select | undefined; readonly shortage?: KommanderError } | undefined;
   trust: Trust;
@@ -184,8 +184,8 @@ export class Guard implements SelectRunner {
     const isQuick = cpuMs <= trustLimits.quickMs;
     if (isQuick) this.trust.overruns.delete(select.sql);
     if (guarded.gap === 'none') return;
-    if (isQuick) this.trust.grant(keyOf(guarded, select));
-    else this.trust.withdraw(keyOf(guarded, select));
+    if (isQuick) this.trust.grant(trustKeyOf(guarded, select));
+    else this.trust.withdraw(trustKeyOf(guarded, select));
   }
 
   /**
@@ -213,11 +213,15 @@ export class Guard implements SelectRunner {
     return guarded;
   }
 
+  /**
+   * Whether the statement may start on the event loop: it has ticks throughout, or is trusted, or
+   * has some ticks and the database is small. One that has run long between ticks may not.
+   */
   #mayBegin(guarded: Guarded, select: Select): boolean {
     const { overruns } = this.trust;
     if (overruns.size > 0 && overruns.has(select.sql)) return false;
     const hasNoTicks = guarded.gap === 'any';
-    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select), hasNoTicks)) return true;
+    if (guarded.gap === 'none' || this.trust.has(trustKeyOf(guarded, select), hasNoTicks)) return true;
     if (hasNoTicks || !this.trust.isSmall()) return false;
     if (guarded.gap === 'pass') this.trust.grant(select.sql);
     return true;
@@ -237,7 +241,7 @@ export class Guard implements SelectRunner {
       // One slow run may be due to a pause of the process, so trust is lost only at the second.
       const isSlow = elapsedMs > 2 * trustLimits.quickMs;
       if (isSlow && guarded.wasSlow && guarded.gap !== 'none')
-        this.trust.withdraw(keyOf(guarded, select));
+        this.trust.withdraw(trustKeyOf(guarded, select));
       guarded.wasSlow = isSlow;
       if (elapsedMs > this.#budgetMs + guardLimits.pauseMs) this.trust.noteOverrun(select.sql);
     }
@@ -276,6 +280,7 @@ export class Guard implements SelectRunner {
   }
 }
 
+/** Adds ticks to a statement where possible, and determines its `gap`. */
 function guardedOf(connection: Connection, original: Prepared): Guarded {
   const { raw } = connection;
   const relations = new Map<string, Relation | undefined>();
@@ -304,12 +309,12 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   // Use the rewritten statement only if its plan is unchanged: it then gives the same rows in the
   // same order, and is as fast.
   if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return unmodified;
-  const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
-  const ownGap = hasPass ? 'pass' : 'none';
+  const hasUntickedScan = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
+  const scanGap = hasUntickedScan ? 'pass' : 'none';
   assert(statement.columns().length === original.columnNames.length, 'ticks add no column');
   return {
     prepared: { ...original, statement, readsBigInts: undefined },
-    gap: ticked.hasSearch ? 'search' : ownGap,
+    gap: ticked.hasSearch ? 'search' : scanGap,
   };
 }
 
@@ -341,7 +346,7 @@ function relationOf(connection: Connection, name: string): Relation | undefined 
  * values of the parameters: a quick search for a rare word says nothing about one for a common
  * word.
  */
-function keyOf({ gap }: Guarded, { sql, values }: Select): string {
+function trustKeyOf({ gap }: Guarded, { sql, values }: Select): string {
   if (gap === 'pass') return sql;
   return JSON.stringify([sql, values], (_, value: unknown) =>
     typeof value === 'bigint' ? [String(value)] : value,

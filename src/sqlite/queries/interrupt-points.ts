@@ -1,7 +1,7 @@
 // Rewrites a SELECT so that it can be stopped, which node:sqlite does not offer. Each of its loops
 // gets an interrupt point, called a tick: a condition that is always true, and that now and then
-// calls a function which may throw. SQLite has the last word: `guard.ts` uses the new text only if
-// its plan is the same.
+// calls a function which may throw. `guard.ts` uses the rewritten statement only if SQLite gives it
+// the same plan as the original.
 
 import { isSign, libraryPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
@@ -118,11 +118,11 @@ function tryTickSelect(draft: StatementDraft, select: number): boolean {
     if (tick === undefined) return false;
     const on = find(draft, source, (at) => wordOf(tokens[at]) === 'on');
     // WHERE sees only those rows of an outer join that have matched.
-    if (source.isOuter && on < source.end) putFirst(draft, { start: on, end: source.end }, [tick]);
+    if (source.isOuter && on < source.end) prependTicks(draft, { start: on, end: source.end }, [tick]);
     else ticks.add(tick);
     if (source.isOuter && on === source.end) ticks.add(outerTick);
   }
-  if (where < end) putFirst(draft, { start: where, end }, [...ticks]);
+  if (where < end) prependTicks(draft, { start: where, end }, [...ticks]);
   else append(draft, end - 1, ` WHERE ${conditionOf([...ticks])} `);
   return true;
 }
@@ -213,7 +213,7 @@ function bodyOf(definition: string): string | undefined {
  * Puts the ticks before a condition, because SQLite tests conditions in their order, and stops at
  * the first that fails.
  */
-function putFirst(draft: StatementDraft, { start, end }: Span, ticks: readonly string[]): void {
+function prependTicks(draft: StatementDraft, { start, end }: Span, ticks: readonly string[]): void {
   append(draft, start, ` ${conditionOf(ticks)} AND (`);
   append(draft, end - 1, ') ');
 }

@@ -16,10 +16,10 @@ export const memoryLimits = {
   keptBytesMax: 268_435_456,
 };
 
-/** As `Instance.checkHeap`. */
+/** Throws MEMORY_FULL if the heap cannot take so many more bytes (`Instance.checkHeap`). */
 export type CheckHeap = (imminentBytes: number) => void;
 
-/** The MEMORY_FULL of a node that has no memory for so many further bytes. */
+/** Returns the MEMORY_FULL error if the heap cannot take `byteCount` more bytes. */
 export function memoryShortageOf(
   checkHeap: CheckHeap,
   byteCount: number,

@@ -47,7 +47,7 @@ export interface Runner {
   readonly within: <Result>(connection: Connection, scope: Scope, run: () => Result) => Result;
 }
 
-/** A call, in the state that its session keeps. */
+/** One call of a query, with the session that pins the database state which it reads. */
 export interface Start<Result> {
   readonly job: QueryJob<Result>;
   readonly run: QueryRun<Result>;
@@ -79,8 +79,8 @@ export class MovedQuery<Result> {
   #reportAtMs: number;
   /** The statement that the reader runs, and since when. */
   #running: { readonly sql: string; readonly sinceMs: number } | undefined;
-  /** The time of the longest run. */
-  #heldMs = 0;
+  /** The longest time for which one run has blocked the event loop. */
+  #longestRunMs = 0;
 
   constructor(runner: Runner, start: Start<Result>) {
     const { clock, checkHeap } = runner;
@@ -99,16 +99,16 @@ export class MovedQuery<Result> {
       const beganMs = clock.monotonicMs();
       const { result, stop } = this.#runOnce();
       if (stop === undefined) return result;
-      const heldMs = clock.monotonicMs() - beganMs;
+      const runMs = clock.monotonicMs() - beganMs;
       // All slow queries together get at most half of the event loop's time.
       assert(readers.runningCount > 0, 'a moved query has a reader');
       const pausing =
-        heldMs < 1 ? undefined : sleep(clock, heldMs * (2 * readers.runningCount - 1));
+        runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
       if (stop.wanted === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.wanted);
-        const again = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
-        if (again !== undefined && again.stop === undefined) return again.result;
+        const recheck = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
+        if (recheck !== undefined && recheck.stop === undefined) return recheck.result;
         this.#addFetched(stop, await fetching);
         await pausing;
       }
@@ -126,14 +126,14 @@ export class MovedQuery<Result> {
     replay.beginRun();
     const scope: Scope = { role: 'query', sources: { timeMs: run.timeMs }, runner: replay };
     const result = within(session.connection, scope, run.read);
-    this.#heldMs = Math.max(this.#heldMs, clock.monotonicMs() - beganMs);
+    this.#longestRunMs = Math.max(this.#longestRunMs, clock.monotonicMs() - beganMs);
     const { stop } = replay;
     if (stop?.isInVain === true) throw new CannotMove('values');
-    if (stop !== undefined && !this.#mayKeep(replay.byteCount)) throw new CannotMove('rows');
+    if (stop !== undefined && !this.#canCacheRows(replay.byteCount)) throw new CannotMove('rows');
     return { result, stop };
   }
 
-  #mayKeep(byteCount: number): boolean {
+  #canCacheRows(byteCount: number): boolean {
     if (byteCount > memoryLimits.keptBytesMax) return false;
     if (byteCount < memoryLimits.pieceBytes) return true;
     return memoryShortageOf(this.#runner.checkHeap, byteCount) === undefined;
@@ -149,7 +149,7 @@ export class MovedQuery<Result> {
       // If the rows of an iterator are too large to keep, the query falls back to the event loop,
       // where an iterator holds only one row at a time.
       const isIterated = wanted.rowCountMax > 1 && wanted.rowCountMax < Infinity;
-      if (isIterated && !this.#mayKeep(keptBytes + statementBytes + pieceBytes))
+      if (isIterated && !this.#canCacheRows(keptBytes + statementBytes + pieceBytes))
         throw new CannotMove('rows');
       if (isIterated || statementBytes < memoryLimits.pieceBytes) return;
       // If this statement's rows do not fit even without the rows kept for replay, they would not
@@ -206,7 +206,7 @@ export class MovedQuery<Result> {
       .sort((one, other) => other.elapsedMs - one.elapsedMs);
     const described = slowest && describedStatement(session.connection.raw, slowest.sql);
     const { partitionId, name } = job;
-    const work = { partitionId, name, elapsedMs, heldMs: this.#heldMs, isRunning, ...described };
+    const work = { partitionId, name, elapsedMs, heldMs: this.#longestRunMs, isRunning, ...described };
     instance.onIncident?.({ kind: 'query', ...work });
   }
 }

@@ -48,7 +48,8 @@ interface Call<Result> extends Pick<Start<Result>, 'job' | 'slowSql'> {
   moved?: MovedQuery<Result> | undefined;
 }
 
-interface Lent {
+/** A reader from the pool, and the signal that aborts its work. */
+interface BorrowedReader {
   readonly reader: SqlProcess;
   readonly signal: AbortSignal;
 }
@@ -58,7 +59,7 @@ export class Queries {
   readonly #host: Host;
   readonly #hasProcesses = processObstacle() === undefined;
   #guard: Guard | undefined;
-  /** The version of the service for which the guard's `Trust` holds. */
+  /** The service version for which the guard's `Trust` (the statements known to be quick) holds. */
   #version = 0;
   /** The sessions on the replica's database. */
   #sessionCount = 0;
@@ -67,7 +68,10 @@ export class Queries {
     this.#host = host;
   }
 
-  /** As `ServiceStore.querying`. */
+  /**
+   * Implements `ServiceStore.querying`. Returns a promise if the query has left the event loop.
+   * `job.unmovable` is set, to the reason, once the query is known to be unable to use a reader.
+   */
   run<Result>(source: QueriedDatabase, job: QueryJob<Result>): Result | Promise<Result> {
     if (!this.#hasProcesses) job.unmovable = 'process';
     const guard = this.#guardOf(source);
@@ -85,11 +89,11 @@ export class Queries {
     const transaction = this.#host.file.found()?.transaction;
     transaction?.useTemporaryFiles();
     transaction?.checkCurrent();
-    const restMs = deadlineMs - this.#host.clock.monotonicMs();
-    guard.beginRun(isBrief ? Math.min(restMs, briefMs) : restMs, false);
+    const remainingMs = deadlineMs - this.#host.clock.monotonicMs();
+    guard.beginRun(isBrief ? Math.min(remainingMs, briefMs) : remainingMs, false);
     const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
-    throw isBrief && restMs > briefMs ? queryNotBrief(job) : queryTimedOut(job);
+    throw isBrief && remainingMs > briefMs ? queryNotBrief(job) : queryTimedOut(job);
   }
 
   /** @throws MEMORY_FULL */
@@ -116,17 +120,18 @@ export class Queries {
     assert(job.unmovable === undefined, 'a query that cannot move is not moved again');
     const { clock, file } = this.#host;
     let lentReader: SqlProcess | undefined;
-    const checkedRestMs = (): number => {
+    const checkedRemainingMs = (): number => {
       file.check();
       // Closing a database marks its connection as failed and then waits for the readers, so check.
       call.database?.connection.check();
       call.moved?.reportIfDue();
-      const restMs = job.limits.deadlineMs - clock.monotonicMs();
-      if (restMs <= 0) throw queryTimedOut(job);
-      return restMs;
+      const remainingMs = job.limits.deadlineMs - clock.monotonicMs();
+      if (remainingMs <= 0) throw queryTimedOut(job);
+      return remainingMs;
     };
     const withReader = (reader: SqlProcess, signal: AbortSignal): Promise<Result> => {
       lentReader = reader;
+      // Version 0: no command has been applied yet.
       const isInitial = call.source.own.summary.header.version === 0;
       return isInitial
         ? this.#inInitialState(call, { reader, signal })
@@ -134,7 +139,7 @@ export class Queries {
     };
     try {
       return await withPeriodicCheck(
-        checkedRestMs,
+        checkedRemainingMs,
         (signal) => readers.lend(job.name, signal, (reader) => withReader(reader, signal)),
         job.limits.signal,
       );
@@ -147,11 +152,12 @@ export class Queries {
       else if (!(error instanceof DatabaseReplaced || isReplaced)) throw this.#errorFor(job, error);
       // On the event loop, the query would not notice that its caller has given up.
       job.limits.signal?.throwIfAborted();
+      // Restart the query: on the event loop if it is now unmovable, or else on the new database.
       return await job.again();
     }
   }
 
-  async #inDatabase<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
+  async #inDatabase<Result>(call: Call<Result>, { reader, signal }: BorrowedReader): Promise<Result> {
     const { file, instance } = this.#host;
     const { job } = call;
     const database = await file.attached();
@@ -177,7 +183,7 @@ export class Queries {
   }
 
   /** The initial state is only in memory, so the reader gets a copy in a file. */
-  async #inInitialState<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
+  async #inInitialState<Result>(call: Call<Result>, { reader, signal }: BorrowedReader): Promise<Result> {
     const { file, instance } = this.#host;
     const { job, source } = call;
     if (instance.restoring || file.found()?.own.summary.header.version)

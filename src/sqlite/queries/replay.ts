@@ -15,7 +15,7 @@ import { trustLimits } from './known-quick-statements.ts';
 const aheadCount = 1_024;
 const aheadFactor = 16;
 
-/** What is kept of a statement besides its rows. */
+/** The estimated memory of a cached statement, without its rows. */
 const statementBytes = 256;
 
 /** A statement, and the number of its first rows that are wanted. */
@@ -23,7 +23,7 @@ export interface RowRequest extends Select {
   readonly rowCountMax: number;
 }
 
-/** What a statement has given in a process. */
+/** The outcome of a statement in a reader: its rows or its error. */
 export type Fetched = { readonly elapsedMs: number; readonly cpuMs: number } & (
   | { readonly rows: readonly (readonly unknown[])[] }
   | { readonly thrown: Thrown }
@@ -72,7 +72,7 @@ export class Replay implements SelectRunner {
   readonly #aheadCounts = new Map<number, number>();
   /** The statements that were slow the last time, and are not tried on the event loop. */
   readonly #slowSql = new Set<string>();
-  #at = 0;
+  #position = 0;
   #runBeganMs = 0;
   #isReplaying = true;
 
@@ -85,12 +85,12 @@ export class Replay implements SelectRunner {
 
   beginRun(): void {
     this.stop = undefined;
-    this.#at = 0;
+    this.#position = 0;
     this.#isReplaying = true;
     this.#runBeganMs = this.#clock.monotonicMs();
   }
 
-  /** Takes the outcome of the statement at which a run has stopped. */
+  /** Caches the outcome of the statement at which a run has stopped. */
   add(stop: Stop, fetched: Fetched): void {
     const wanted = must(stop.wanted, 'only a wanted statement is fetched');
     const { elapsedMs, cpuMs } = fetched;
@@ -107,7 +107,7 @@ export class Replay implements SelectRunner {
       'rows' in fetched
         ? this.#cachedStatementOf(wanted, fetched.rows)
         : failure(wanted, fail(fetched.thrown));
-    this.#keep(stop.at, cached);
+    this.#cache(stop.at, cached);
   }
 
   first(select: Select): object | undefined {
@@ -123,7 +123,7 @@ export class Replay implements SelectRunner {
 
   /** Not a generator, for the same reason as `Guard.iterate`. */
   iterate(select: Select): Iterator<object> {
-    const at = this.#at;
+    const at = this.#position;
     const rowCountMax = this.#aheadCounts.get(at) ?? aheadCount;
     const cached = this.#next(select, rowCountMax);
     let givenCount = 0;
@@ -145,7 +145,7 @@ export class Replay implements SelectRunner {
 
   #next(select: Select, rowCountMax: number): Answered {
     if (this.stop !== undefined) throw queryStoppedError;
-    const at = this.#at++;
+    const at = this.#position++;
     const wanted = { ...select, rowCountMax };
     const cached = this.#cached[at];
     const isSame = cached !== undefined && isSameSelect(cached.wanted, wanted);
@@ -154,7 +154,7 @@ export class Replay implements SelectRunner {
       throw this.#stopAt({ at, wanted, isInVain: false });
     }
     const outcome = this.#tryOnEventLoop(wanted);
-    if (typeof outcome === 'object') return this.#keep(at, outcome);
+    if (typeof outcome === 'object') return this.#cache(at, outcome);
     const isInVain = cached !== undefined && !isSame;
     throw this.#stopAt({ at, wanted: outcome === 'slow' ? wanted : undefined, isInVain });
   }
@@ -162,7 +162,7 @@ export class Replay implements SelectRunner {
   #stopAt(stop: Stop): Error {
     const { at, wanted } = stop;
     this.stop = stop;
-    if (wanted !== undefined) this.#keep(at, { wanted, byteCount: statementBytes });
+    if (wanted !== undefined) this.#cache(at, { wanted, byteCount: statementBytes });
     return queryStoppedError;
   }
 
@@ -199,7 +199,7 @@ export class Replay implements SelectRunner {
     return { wanted, rows: () => rows, rowOf, byteCount };
   }
 
-  #keep<Kept extends CachedStatement>(at: number, cached: Kept): Kept {
+  #cache<Kept extends CachedStatement>(at: number, cached: Kept): Kept {
     assert(at <= this.#cached.length, 'the statements before a kept one are kept');
     this.byteCount += cached.byteCount - (this.#cached[at]?.byteCount ?? 0);
     assert(this.byteCount >= cached.byteCount, 'the bytes of all kept rows are counted');

@@ -18,7 +18,10 @@ import { memoryLimits } from './memory.ts';
 import type { Fetched, RowRequest } from './replay.ts';
 
 const sessionLimits = {
-  /** The longest that entries wait while the reader begins its transaction. */
+  /**
+   * The longest time for which applying log entries is paused while the reader begins its
+   * transaction.
+   */
   holdMs: 20,
   /** How long a query that is usually brief waits in `awaitGap`. */
   briefGapMs: 100,
@@ -31,8 +34,8 @@ const sessionLimits = {
 /** The interval for polling a condition that has no event. */
 const pauseMs = 5;
 
-/** Some rows of a statement. They stay serialized until the heap is known to have space. */
-type Piece = Pick<Fetched, 'elapsedMs' | 'cpuMs'> &
+/** A chunk of a statement's rows. They stay serialized until the heap is known to have space. */
+type RowChunk = Pick<Fetched, 'elapsedMs' | 'cpuMs'> &
   (
     | { readonly serialized: Uint8Array; readonly byteCount: number; readonly isLast: boolean }
     | { readonly thrown: Thrown }
@@ -52,7 +55,7 @@ export class Session {
     this.connection.raw.exec('PRAGMA busy_timeout = 1000; PRAGMA query_only = ON');
   }
 
-  /** Opens the file in the reader. @returns the state that the reader sees */
+  /** Opens the file in the reader. @returns the summary row (`stateSql`) that it sees */
   open(): Promise<unknown> {
     const { path } = this.connection;
     const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
@@ -101,7 +104,7 @@ export class Session {
     let request: object = { ...wanted, step: 'select', timeMs, pieceBytes };
     for (let byteCount = 0; ; request = { step: 'more' }) {
       this.#isSelecting = true;
-      const piece = await this.#reader.ask<Piece>(request, this.#signal);
+      const piece = await this.#reader.ask<RowChunk>(request, this.#signal);
       this.#isSelecting = false;
       times.elapsedMs += piece.elapsedMs;
       times.cpuMs += piece.cpuMs;
@@ -134,7 +137,8 @@ export class Session {
 
   async #beginInReader({ log }: OpenDatabase): Promise<unknown> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    // Makes the entries wait, unless they already do: overlapping holds might never end.
+    // Pause the applying of entries, so that no commit comes in between. Do not extend an existing
+    // pause (`hold`): overlapping pauses might never end.
     if (log.hold === undefined) log.holdUntil(promise);
     const timer = systemClock.setTimer(sessionLimits.holdMs, resolve);
     try {

@@ -1,7 +1,7 @@
-// What a batch does to the log of one partition, as a pure function: the rules of the port
-// (`ports/wal.ts`). Every engine applies these rules before it stores anything. So a batch that
-// breaks a rule changes nothing, and all engines agree on the result. The base of a log is the
-// point from which it is replayed: an index and term, with the members and state there.
+// What a batch does to the log of one partition, as a pure function: the rules of the port (the
+// `Wal` interface in `ports/wal.ts`). Every engine applies these rules before it stores anything.
+// So a batch that breaks a rule changes nothing, and all engines agree on the result. The base of a
+// log is the point from which it is replayed: an index and term, with the members and state there.
 
 import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';

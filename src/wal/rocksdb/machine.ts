@@ -62,21 +62,21 @@ export function rocksDbObstacle(machine: Machine): RocksDbObstacle | undefined {
       'on macOS RocksDB does not make the disk write, and a power loss may take acknowledged writes';
     return { reason, bars: 'newStores' };
   }
-  if (isPlainLinux(machine) && machine.cpuFeatures === undefined) {
+  if (isLinuxX64(machine) && machine.cpuFeatures === undefined) {
     const reason = 'the features of the processor are not known: /proc/cpuinfo cannot be read';
     return { reason, bars: 'newStores' };
   }
   return undefined;
 }
 
-function isPlainLinux({ platform, architecture }: Machine): boolean {
+function isLinuxX64({ platform, architecture }: Machine): boolean {
   return platform === 'linux' && architecture === 'x64';
 }
 
 function whyNoBinary(machine: Machine): string | undefined {
   const { platform, architecture, glibcVersion } = machine;
   if (platform === 'darwin' && architecture === 'arm64') return undefined;
-  if (!isPlainLinux(machine))
+  if (!isLinuxX64(machine))
     return `RocksDB has no build for ${platform} ${architecture}, only for Linux x64 and macOS arm64`;
   const needed = `RocksDB needs glibc ${glibcMin.join('.')} or newer`;
   if (glibcVersion === undefined) return `${needed}, and this Linux has another C library (musl?)`;
@@ -88,7 +88,7 @@ function whyNoBinary(machine: Machine): string | undefined {
 /** The processor matters even when the package is compiled on the machine itself. */
 function whyNoProcessor(machine: Machine): string | undefined {
   const { cpuFeatures } = machine;
-  if (!isPlainLinux(machine) || cpuFeatures === undefined) return undefined;
+  if (!isLinuxX64(machine) || cpuFeatures === undefined) return undefined;
   return cpuFeatures.has(cpuFeatureNeeded)
     ? undefined
     : `RocksDB needs a processor with ${cpuFeatureNeeded.toUpperCase()}, which this one does not have`;

@@ -124,10 +124,10 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
     if (partitionId !== undefined) partitionIds.add(partitionId);
     if (only === undefined || partitionId === undefined || partitionId === only) yield item;
   }
-  const proven = await provingLog(scope.path, handle.identity);
-  if (proven.batchNumber > lastBatch) {
-    const what = `acknowledged batches ${lastBatch + 1} … ${proven.batchNumber} are lost: the log is damaged in the middle`;
-    yield damageItem(what, { file: proven.file });
+  const syncEvidence = await provingLog(scope.path, handle.identity);
+  if (syncEvidence.batchNumber > lastBatch) {
+    const what = `acknowledged batches ${lastBatch + 1} … ${syncEvidence.batchNumber} are lost: the log is damaged in the middle`;
+    yield damageItem(what, { file: syncEvidence.file });
   }
   const ids = [...partitionIds]
     .filter((id) => only === undefined || id === only)

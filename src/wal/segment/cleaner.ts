@@ -1,7 +1,7 @@
 // Frees disk space that is held by segments with little live data. When more than half of the data
-// is dead, the live data of the oldest segment is copied to the end of the stream, a portion with
-// each batch, and then the segment is removed. So a partition that is rarely written cannot keep
-// old segments on the disk forever.
+// is dead, the live data of the oldest segment is copied to the newest segment, a chunk with each
+// batch, and then the segment is removed. So a partition that is rarely written cannot keep old
+// segments on the disk forever.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -104,7 +104,7 @@ export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents
   }
   const isIdle = cleaner.reading === undefined && cleaner.moves.length === 0;
   if (!isIdle || cleaner.waiting.length === 0 || isBlockedByDamage(store, cleaner)) return;
-  cleaner.reading = readPortion(store, cleaner, events)
+  cleaner.reading = readNextSurvivors(store, cleaner, events)
     .catch((cause: unknown) => events.failed(cause))
     .finally(() => {
       cleaner.reading = undefined;
@@ -157,7 +157,7 @@ function survivorsOf(
   return survivors.sort((a, b) => b.offset - a.offset);
 }
 
-async function readPortion(
+async function readNextSurvivors(
   store: SegmentStore,
   cleaner: Cleaner,
   events: WalEvents,
@@ -197,7 +197,7 @@ function checkSurvivor(survivor: Survivor, bytes: Uint8Array, file: string): voi
   decodeOrThrowCorrupt(where, () => (isRun ? decodeRun(bytes) : decodeBase(bytes)));
 }
 
-/** Copies that are written with a batch, before it in the stream. */
+/** Copies of live records that are written together with a batch, ahead of its own records. */
 export interface PlannedMoves {
   readonly records: readonly StreamRecord[];
   /** How many of the cleaner's moves are done, or no longer needed. */

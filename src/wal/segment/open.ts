@@ -97,13 +97,18 @@ interface ChainBreak {
   readonly batch: number;
 }
 
+/**
+ * Follows the chain of records, each of which has the checksum of the previous one, through all
+ * segments. Where the chain breaks, a later record may prove that the missing batch was synced:
+ * that is damage. Otherwise the rest is a torn write, and is erased.
+ */
 async function readSegments(
   files: Files,
   listed: readonly ListedSegment[],
   merge: (segment: SummedSegment) => void,
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
   const segments: FoundSegment[] = [];
-  let before: ChainEnd = { crc: undefined, batch: undefined };
+  let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
   let firstBreak: ChainBreak | undefined;
   const tornRemains: Remains[] = [];
   let empty: FoundStore['prepared'];
@@ -113,17 +118,17 @@ async function readSegments(
   for (const segment of listed) {
     const file = await files.open(segment.name, { create: false });
     try {
-      const sealed = firstBreak === undefined ? await readSealed(file, segment, before) : undefined;
+      const sealed = firstBreak === undefined ? await readSealed(file, segment, chainEnd) : undefined;
       if (sealed !== undefined) {
         merge(sealed);
         unsynced = undefined;
         segments.push({ ...sealed, summary: undefined });
-        before = { crc: sealed.lastCrc, batch: sealed.lastBatch };
+        chainEnd = { crc: sealed.lastCrc, batch: sealed.lastBatch };
         continue;
       }
       const bytes = await file.read({ position: 0, byteLength: segment.byteLength });
       const scanned =
-        firstBreak === undefined ? scanSegment(bytes, { ...segment, before }) : undefined;
+        firstBreak === undefined ? scanSegment(bytes, { ...segment, before: chainEnd }) : undefined;
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
@@ -131,24 +136,24 @@ async function readSegments(
         segments.push({ number, byteLength, ...scanned });
         const from = scanned.unsyncedOffset;
         unsynced = { name: segment.name, from, bytes: bytes.subarray(from, offset) };
-        before = { crc: scanned.lastCrc, batch: scanned.lastBatch };
+        chainEnd = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
         empty = { number: segment.number, byteLength: segment.byteLength };
         // A segment without records is always the last one. For the oldest segment, no earlier one
         // could show that records are missing.
-        firstBreak ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
+        firstBreak ??= { segment, offset, batch: (chainEnd.batch ?? 0) + 1 };
       } else {
         extraEmptySegments.push(segment);
       }
-      const known = { number: segment.number, lastBatch: before.batch };
+      const known = { number: segment.number, lastBatch: chainEnd.batch };
       const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
-      const breakPoint = firstBreak ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
+      const breakPoint = firstBreak ?? { segment, offset, batch: (chainEnd.batch ?? 0) + 1 };
       if (syncedBatch >= breakPoint.batch) throw await damageAt(files, breakPoint);
       if (endOffset > offset) {
         firstBreak = breakPoint;
         tornRemains.push({ name: segment.name, from: offset, end: endOffset });
       }
-      if (endOffset > offset || beginsRecord(bytes, offset, before.crc))
+      if (endOffset > offset || beginsRecord(bytes, offset, chainEnd.crc))
         torn ??= { file: segment.name, offset };
     } finally {
       await file.close();

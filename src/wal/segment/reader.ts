@@ -50,7 +50,7 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
   for (const damage of damages) yield { kind: 'damage', damage };
   for (const [name, { record, segmentNumber }] of metadata) {
     const damage = wholeDamage(`the metadata "${name}" is damaged`, segmentName(segmentNumber));
-    yield read(() => ({ kind: 'metadata', name, value: decodeMeta(record) }), damage);
+    yield decodeOrDamage(() => ({ kind: 'metadata', name, value: decodeMeta(record) }), damage);
   }
   const wanted = [...partitions.values()]
     .filter(({ partitionId }) => only === undefined || partitionId === only)
@@ -121,7 +121,10 @@ interface SegmentWalk {
   readonly later: () => AsyncGenerator<{ readonly number: number; readonly bytes: Uint8Array }>;
 }
 
-/** @returns what the next segment must follow; undefined when the stream ends here */
+/**
+ * @returns the checksum and batch number that the next segment must continue; undefined if the log
+ * ends here, with nothing after it that is known to have been synced
+ */
 async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<ChainEnd | undefined> {
   const { number, bytes } = walk;
   const file = segmentName(number);
@@ -251,7 +254,7 @@ async function* partitionItems(
       ...wholeDamage('the base is damaged', segmentName(base.segmentNumber)),
       partitionId,
     };
-    yield read(() => ({ kind: 'base', partitionId, base: decodeBase(bytes) }), damage);
+    yield decodeOrDamage(() => ({ kind: 'base', partitionId, base: decodeBase(bytes) }), damage);
   }
   if (compactionAt !== undefined) yield { kind: 'compaction', partitionId, mark: compaction };
   const { runs } = partition;
@@ -278,13 +281,13 @@ async function runItem(
     what: 'the run is damaged',
     lost: 'entries',
   };
-  return read(() => {
+  return decodeOrDamage(() => {
     const entries = decodeRun(bytes).filter(({ index }) => index < endIndex);
     return { kind: 'run', partitionId, entries, byteLength: bytes.byteLength };
   }, damage);
 }
 
-function read(decode: () => StoreItem, damage: StoreDamage): StoreItem {
+function decodeOrDamage(decode: () => StoreItem, damage: StoreDamage): StoreItem {
   try {
     return decode();
   } catch (error) {

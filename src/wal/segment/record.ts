@@ -1,7 +1,7 @@
-// The records of the segment engine. A segment file is a sequence of records, each at a multiple of
-// 8 bytes. A record has the checksum of the previous one, and the last record of a batch has a
-// flag. A run holds contiguous entries of one term; a base is the point from which a log is
-// replayed. Layout, little-endian:
+// Encodes and decodes the records of the segment engine. All segments together are the "stream". A
+// segment file is a sequence of records, each at a multiple of 8 bytes. A record has the checksum
+// of the previous one, and the last record of a batch has a flag. A run holds contiguous entries of
+// one term; a base is the point from which a log is replayed. Layout, little-endian:
 //
 //   0  u32  CRC-32 of bytes 4 … 39 and the body (of a run: its header)   16  u32  CRC-32 of the record before
 //   4  u8   format version (1)                                           20  u32  partition

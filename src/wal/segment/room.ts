@@ -112,8 +112,9 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   try {
     await prepare(store, Math.max(usualBytes, neededBytes + reserveBytesOf(store)));
   } catch (error) {
-    // On a full disk, an essential batch may use the reserve file as a short next segment. After a
-    // crash, that file may have been renamed already, and is then `store.prepared`.
+    // On a full disk, an essential batch (one without application data, such as a vote) may use the
+    // reserve file as a short next segment. After a crash, that file may have been renamed already,
+    // and is then `store.prepared`.
     const shortBytes = store.prepared?.byteLength ?? store.reserveBytes ?? 0;
     const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
     if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;

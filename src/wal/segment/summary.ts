@@ -3,10 +3,10 @@
 // segment without a footer it is built from the records. `open` merges the summaries in the order
 // of the segments.
 //
-// Body of the footer: everything below as varints, lists after their length, but checksums as u32.
-// The last 32 bytes of the file locate it: offset of the body u32, its size u32, segment number
-// u32, CRC-32 of the body u32, CRC-32 of the last record u32, number of the last batch u53, CRC-32
-// of these fields u32.
+// The footer's body encodes a `SegmentSummary`. Its numbers are varints, and each list is preceded
+// by its length. The trailer, the last 32 bytes of the file, locates the body: offset of the body
+// u32, its size u32, segment number u32, CRC-32 of the body u32, CRC-32 of the last record u32,
+// number of the last batch u53, CRC-32 of these fields u32.
 
 import { crc32 } from 'node:zlib';
 import { unreachable } from '../../base/assert.ts';
