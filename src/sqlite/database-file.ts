@@ -1,7 +1,9 @@
 // The lifecycle of one replica's SQLite file: it is found or created, survives a full disk, a lock
 // and the deletion of its write-ahead log, and is set aside when it is damaged. The file is created
 // only by the first entry or snapshot, because a node also makes state machines just to check them,
-// and for partitions of which it has no replica.
+// and for partitions of which it has no replica. Here `log` is SQLite's write-ahead log, while
+// `logIds` identify Raft logs. `home` is what the node gives its stores, such as the directory and
+// the clock. `Health` reports troubles to the node; `troubleKinds` explains their names.
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -194,6 +196,7 @@ export class DatabaseFile implements OwnStore {
     const database = this.#database;
     if (connection !== database?.connection || this.#isClosed) return;
     const { files, transaction } = database;
+    // Applies the entries again if the error has undone or spoiled the open transaction.
     transaction.mend();
     const { failure } = connection;
     if (failure === undefined) return;

@@ -53,6 +53,8 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     const [key, former] = [newKey, oldKey].map((each) =>
       table.key === undefined || isOwn ? 'NULL' : `coalesce(${each}, 0)`,
     );
+    // The arguments of the function above: the new key (NULL if there is none to check), the
+    // former key, the kind of change, and the values to hash.
     const argumentsByChange = {
       insert: `${key}, NULL, ${changes.insert}, ${row}`,
       update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
@@ -69,7 +71,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   }
 }
 
-/** Brings the sums of the summary up to date. */
+/** Copies the connection's sums of change hashes into the summary, which a commit stores. */
 export function noteSums({ sums }: Connection, summary: Summary): void {
   for (const [at, pair] of summary.sums.entries()) pair[1] = sums[at] as number;
 }
@@ -121,9 +123,9 @@ function checkRow(
   { scope }: Connection,
   { name, identity }: Table,
   key: SQLOutputValue | undefined,
-  first: SQLOutputValue | undefined,
+  firstColumn: SQLOutputValue | undefined,
 ): void {
-  if (first === lastRowid && identity[0] === rowid)
+  if (firstColumn === lastRowid && identity[0] === rowid)
     throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
   if (key === null || key === scope?.sources.key) return;
   const shown = (text: unknown): string =>

@@ -11,9 +11,9 @@ import { binaryTag, decodeBinary, encodeBinary } from '../data/binary-json.ts';
 import { jsonIn, textBytes } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 
-/** The entry of a command by name. */
+/** The type of a log entry that calls one of a service's named `commands`. */
 export const callType = 'call';
-/** The entry of a command for `apply`. */
+/** The type of a log entry whose command goes to the definition's single `apply` function. */
 export const commandType = 'command';
 
 /** @throws NotDataError */
@@ -25,6 +25,7 @@ export function encodeCall(call: Call): Uint8Array {
 /** The call as JSON; undefined if JSON cannot represent its inputs losslessly. */
 export function callAsJson(call: Call): string | undefined {
   const fields = fieldsOf(call);
+  // Four fields means that the call has no input (see `fieldsOf`).
   return fields.length === 4 || call.inputs.every(isJson) ? JSON.stringify(fields) : undefined;
 }
 
@@ -33,6 +34,11 @@ export function encodeBinaryCall(call: Call): Uint8Array | undefined {
   return encodeBinary(fieldsOf(call));
 }
 
+/**
+ * Layout: `[name, key, firstVersion, lastVersion, ...inputs]`. With a caller, the second field is
+ * `[key, caller]`. The call may run in any version of the service from the first to the last. It
+ * has one input for all of them, or one for each, as that version's schema has parsed it.
+ */
 function fieldsOf(call: Call): readonly unknown[] {
   const { name, firstVersion, lastVersion, inputs, caller } = call;
   const key = caller === undefined ? call.key : [call.key, caller];
@@ -67,7 +73,7 @@ export function decodeCall(bytes: Uint8Array): Call {
 
 function fieldsIn(bytes: Uint8Array): unknown {
   if (bytes[0] === binaryTag) return decodeBinary(bytes);
-  // A table begins with `[1`, and the JSON of a call with `["`.
+  // The table encoding begins with `[1`, and the JSON of a call with `["`.
   return bytes[1] === 0x22 ? jsonIn(bytes) : dataCodec.decode(bytes);
 }
 
@@ -76,7 +82,7 @@ export function inputAt({ inputs, firstVersion }: Call, version: number): unknow
   return inputs[inputs.length === 1 ? 0 : version - firstVersion];
 }
 
-/** Characters of a key, and of a timer's id. */
+/** The maximum length, in characters, of a key and of a timer's id. */
 export const keyLengthMax = 1_024;
 
 /** Half a surrogate pair has no UTF-8, so different keys would become equal in a database. */
@@ -89,7 +95,7 @@ function isVersion(value: unknown): value is number {
 }
 
 const requestTag = 0x3f;
-const requestHeadBytes = 9;
+const requestHeaderBytes = 9;
 
 /**
  * Prefixes the query's name in a request that states its caller, even an anonymous one. Earlier
@@ -98,8 +104,8 @@ const requestHeadBytes = 9;
 const withCallerPrefix = '_as ';
 
 /**
- * A query is `?`, the time of the asking node as a float, and a call. Unless `tellsCaller` is set,
- * it hides its caller, as all requests of earlier releases do.
+ * Encodes a query. Layout: the byte `?`, the asking node's time as a float64, the encoded call. The
+ * caller is left out unless `tellsCaller` is set. Earlier releases always leave it out.
  *
  * @throws NotDataError
  */
@@ -107,18 +113,23 @@ export function encodeRequest(call: Call, timeMs: number, tellsCaller = false): 
   const sent = tellsCaller
     ? { ...call, name: withCallerPrefix + call.name }
     : { ...call, caller: undefined };
-  const bytes = Buffer.concat([new Uint8Array(requestHeadBytes), encodeCall(sent)]);
+  const bytes = Buffer.concat([new Uint8Array(requestHeaderBytes), encodeCall(sent)]);
   bytes[0] = requestTag;
   bytes.writeDoubleBE(timeMs, 1);
   return bytes;
 }
 
-/** Undefined for the JSON of typed handles and gRPC clients. @throws MalformedBytesError */
+/**
+ * The reverse of `encodeRequest`. Returns undefined if the bytes do not begin with `?`: typed
+ * handles and gRPC clients send their queries as the JSON `{ name, argument }` instead.
+ *
+ * @throws MalformedBytesError
+ */
 export function decodeRequest(
   bytes: Uint8Array,
 ): { readonly call: Call; readonly timeMs: number } | undefined {
   if (bytes[0] !== requestTag) return undefined;
-  const sent = decodeCall(bytes.subarray(requestHeadBytes));
+  const sent = decodeCall(bytes.subarray(requestHeaderBytes));
   const call = sent.name.startsWith(withCallerPrefix)
     ? { ...sent, name: sent.name.slice(withCallerPrefix.length) }
     : { ...sent, caller: undefined, hidesCaller: true };
@@ -136,6 +147,6 @@ export function encodeValue(value: unknown): string {
 /** @throws MalformedBytesError */
 export function decodeValue(text: string): unknown {
   if (text === '') return undefined;
-  // No JSON begins with `t[`.
+  // The prefix `t` marks the table encoding. No JSON begins with `t[`.
   return text.startsWith('t[') ? dataCodec.decode(utf8Bytes(text.slice(1))) : jsonIn(text);
 }

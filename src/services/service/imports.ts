@@ -19,7 +19,7 @@ const marksMax = 1_024;
 /** Identifies the import of one file into one table. */
 export interface ImportId {
   readonly id: string;
-  /** A hash of the table and of the operator's idempotency key. */
+  /** A hash of the table and of the administrator's idempotency key. */
   readonly target: string;
   /** The hash of the file's first row. */
   readonly firstDigest: number;
@@ -79,7 +79,7 @@ export function mergedImportMarks(
   return [...new Map([...target, ...source].map((mark) => [textOf(mark), mark])).values()];
 }
 
-/** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */
+/** Checks what an administrator has sent, or what an entry contains. @throws MalformedBytesError */
 export function parseImportStep(given: unknown): ImportStep {
   const { before, after, skipBy, joined = [] } = Object(given) as ImportStep;
   if (isImportMarks(before) && isImportMarks(after) && isListOf(skipBy, isKey)) {

@@ -43,7 +43,7 @@ export type ReadKind = 'event' | 'refusal';
 export interface DeliveryLease {
   readonly runner: string;
   readonly untilMs: number;
-  /** The records that a runner with attempts may be delivering. */
+  /** The records that the runner may be delivering, if its delivery attempts are counted. */
   readonly taken?: readonly PositionRange[];
 }
 
@@ -68,12 +68,13 @@ export interface Deliveries {
 export interface Consumer {
   readonly name: string;
   /**
-   * Its subscriber stores the cursor, and the positions here only keep records from being dropped.
+   * Whether the consumer only pins records. Its subscriber then stores the cursor itself, and the
+   * positions here only keep records from being dropped.
    */
   readonly isHold: boolean;
   /** The acknowledged positions. */
   readonly positions: Spans;
-  /** Several only after a merge. */
+  /** The delivery leases. There are several only after a merge. */
   claims: DeliveryLease[];
   /** Unread records of these kinds are never dropped; commands are refused instead. */
   guarded?: readonly ReadKind[];
@@ -89,7 +90,7 @@ export interface Marks {
    * keeps them from trimming by their older rules.
    */
   trimAtMs: number | Record<ReadKind, number>;
-  /** A random id of the history, to detect another cluster's cursor; 0 before the first record. */
+  /** A random id of the journal, to detect another cluster's cursor; 0 before the first record. */
   readonly origins: Spans;
   /** The position of the last event that was dropped; 0 for hashes that a split has taken. */
   readonly droppedEvents: Spans;
@@ -122,7 +123,7 @@ export function firstMarks(): Marks {
 
 /**
  * Whether the journal has the newer format, in which each kind of record has bounds of its own, and
- * consumers may have attempts.
+ * a consumer's delivery attempts may be recorded (`Deliveries`).
  */
 export function isJournalUpgraded({ trimAtMs }: Marks): boolean {
   return typeof trimAtMs !== 'number';

@@ -3,7 +3,7 @@
 
 import { types } from 'node:util';
 
-/** The entries of all Maps of a state whose key is not `key`. Every command runs this twice. */
+/** Counts the entries, in all Maps of a state, whose key is not `key`. Runs twice per command. */
 export function countOtherKeys(state: object, key: string): number {
   if (types.isMap(state)) return countOthers(state, key);
   let count = 0;

@@ -31,6 +31,7 @@ export function labelledCommands({
   commands = {},
   _code,
 }: AnyDefinition): object {
+  // A build (bundled code) is named by its alias, which does not depend on the cluster's numbering.
   const version = _code?.alias ?? number;
   const labelled = Object.entries(commands).map(([command, run]) => {
     const address: CommandAddress = { service, command, version };

@@ -36,7 +36,7 @@ export const messageLimits = {
    * even if they exceed this.
    */
   countMax: 256,
-  /** The time that the schemas of one message have. */
+  /** The time limit for running the schemas of one message. */
   schemaMsMax: 5_000,
 } as const;
 
@@ -52,7 +52,7 @@ export const tooEarly = '_TOO_EARLY';
  */
 export const convertedTwice = 'CONVERTED_TWICE';
 
-/** The code under which a recovery keeps a message whose delivery may have been lost. */
+/** The error code of a message whose delivery may have been lost in `kommander recover`. */
 export const lostInRecovery = 'LOST_IN_RECOVERY';
 
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
@@ -191,6 +191,7 @@ export interface RecoveryStep {
   readonly hasLostWrites?: boolean | undefined;
 }
 
+/** The content of a log entry of the type `messagesType`. */
 export type MessageStep =
   | Batch
   | RecoveryStep

@@ -1,4 +1,4 @@
-// Finds what a state in memory has under a key, for an operator.
+// Answers an operator's request for the value that an in-memory state has under a key.
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';

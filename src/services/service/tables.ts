@@ -1,6 +1,6 @@
-// What operators may do with the tables of a service, as the HTTP port and the store see it. A
-// statement never gets into the log, because nothing could stop a slow one while it is applied.
-// Instead it is run as a read, and the entry lists the rows that it would change
+// The types and limits of administrators' SQL on the tables of a service, shared by the HTTP port
+// and the store. A statement never gets into the log, because nothing could stop a slow one while
+// it is applied. Instead it is run as a read, and the entry lists the rows that it would change
 // (docs/internals/stored-formats.md#services).
 
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -172,11 +172,12 @@ export interface ExportScope {
   readonly hasRowids: boolean;
 }
 
+/** A reading statement to run in one partition, with its limits. */
 export interface Selection {
   readonly sql: string;
   readonly timeoutMs: number;
   readonly bytesMax: number;
-  /** Only so many of the last columns are wanted. */
+  /** Returns only this many columns, counted from the end of each row. */
   readonly lastCount?: number | undefined;
   /** Becomes the first cell of each row. */
   readonly label?: number | undefined;
@@ -204,7 +205,7 @@ export interface SqlPartition {
   readonly ask: ((request: SqlRequest) => Promise<SqlPage>) | undefined;
 }
 
-/** These run on the node that the operator asks. All throw REQUEST_REFUSED. */
+/** These run on the node that the administrator asks. All throw REQUEST_REFUSED. */
 export interface TableTools {
   definitionsOf(version: Version): string[];
   describeTables(version: Version): TableDescription[];
@@ -222,7 +223,7 @@ export interface TableTools {
   ): AsyncGenerator<Uint8Array, undefined>;
 }
 
-/** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */
+/** Checks what an administrator has sent, or what an entry contains. @throws MalformedBytesError */
 export function parseRowChanges(given: unknown): RowChanges {
   const { verb, table, columns, rows } = Object(given) as RowChanges;
   const isRow = (row: RowChange): boolean =>

@@ -68,7 +68,10 @@ export interface BuildsHome {
   readonly store: string | Map<string, string>;
 }
 
-/** Above all numbers of versions, so a call with such a number names a build. */
+/**
+ * The lowest alias. An alias is the number by which a caller names a build without knowing the
+ * cluster's version numbers. All version numbers are lower.
+ */
 export const aliasMin: number = 2 ** 48;
 
 /** Whether the caller has parsed the call's input for this version. */
@@ -76,7 +79,7 @@ export function isMeantFor(
   { number, definition: { _code } }: Version,
   { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
 ): boolean {
-  // A version without an id may run beside its unfrozen source, which knows only numbers.
+  // A version without a code id may run beside its unbundled source, whose calls use no alias.
   if (lastVersion >= aliasMin && _code?.id !== undefined) return lastVersion === _code.alias;
   return firstVersion <= number && number <= lastVersion;
 }

@@ -96,6 +96,7 @@ export function heapNeedsOf(
 ): { readonly spareHeapBytes: number; readonly imminentHeapBytes: number } {
   const sample = sampleOf(state, commandCount);
   const { objectCount = 1, sampledCount = 1 } = measure ?? {};
+  // Correct the sample's object count by the error that the last complete walk has revealed.
   const count =
     objectCount < sampledCount
       ? (sample.objectCount * objectCount) / sampledCount
@@ -132,12 +133,15 @@ function estimatedShare(state: object, count: number): number {
   return share;
 }
 
-/** Like `heapNeedsOf`, but only for growth. */
+/** Like `heapNeedsOf`, but only for the growth of the state's collections. */
 export function growthHeapOf(state: object, commandCount: number): number {
   return sampleOf(state, commandCount).growthBytes;
 }
 
-/** Samples breadth first. A value taken from a collection stands for its share of all values. */
+/**
+ * Samples breadth first. A value taken from a collection stands for its share of all values.
+ * `looked` lists the objects that were examined.
+ */
 function sampleOf(
   state: object,
   commandCount = 0,

@@ -1,7 +1,8 @@
 // Helps to find where the states of two replicas diverge. It makes the outline of one object of a
 // state (the focus): the hashes of the object's parts. It works in bounded steps. An outline uses
 // the hashes of the state's digest, so it takes as long as a digest, wherever the focus is.
-// `outline.ts` has the format.
+// `outline.ts` has the format. A part is a property, item or entry of an object, and
+// `../table/graph.ts` explains the graph of hashes.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -25,7 +26,7 @@ interface NumberedObject {
   readonly row: number;
 }
 
-/** A part with its hashes. `place` is set if the search may continue inside the part. */
+/** A part with its hashes. `place` is its value, if the search may continue inside that. */
 interface HashedPart {
   readonly part: Part;
   readonly key: Hash;

@@ -1,6 +1,7 @@
 // Writes, reads, hashes and measures the whole state of a typed machine, either in the default
 // encoding (a table with one row per object) or with the application's `stateCodec`.
-// `memory-store.ts` decides which state is the present one.
+// `memory-store.ts` decides which state is the present one. Long work is a generator (`Steps`) that
+// yields chunks of bytes, and an empty chunk for a step that has no output.
 
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';

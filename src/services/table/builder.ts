@@ -1,7 +1,8 @@
 // Decodes a snapshot. Its format is a table with one row per object, whose cells are the object's
 // keys and values. This file builds the objects cell by cell, and keeps no row. A cell may refer to
 // a later row, so its slot is left empty and noted as a link, mostly outside the heap. The links
-// are filled in when all rows have been read.
+// are filled in when all rows have been read. A row begins with its kind (`Array`, `Map`, …), which
+// may be preceded by its protection (such as `frozen`, for `Object.freeze`).
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { imminentBytesOf, tableBytesOf } from '../data/growth.ts';
@@ -17,7 +18,7 @@ export interface ReadTable {
   readonly objects: Items<object>;
   /** The number of references that are not the first to their object. */
   readonly repeatedCount: number;
-  /** The collection with the most cells, if one has more than a batch. */
+  /** The collection with the most cells, if one has more than `batchLength`. */
   readonly largest: object | undefined;
 }
 
@@ -111,7 +112,7 @@ export class TableBuilder {
   endRow(): void {
     const kind = this.#kind;
     expect(kind !== undefined, 'a known kind');
-    const object = this.#wholeObject(kind);
+    const object = this.#completeObject(kind);
     if (this.#protection !== undefined) {
       expect(!ArrayBuffer.isView(object) || this.#protection === 'closed', 'writable bytes');
       this.#protected.push(this.#objects.length);
@@ -166,7 +167,7 @@ export class TableBuilder {
     this.#protection = word as Protection;
   }
 
-  #wholeObject(kind: Kind): object {
+  #completeObject(kind: Kind): object {
     const cells = this.#cells;
     if (kind === 'Date') return new Date(typeof cells[0] === 'number' ? cells[0] : Number.NaN);
     if (kind === 'Uint8Array') return this.#byteArray();

@@ -32,8 +32,8 @@ export interface Head {
   readonly kind: Kind;
   readonly protection: Protection | undefined;
   /**
-   * The keys of a record, which is a plain object with at most a batch of them. Its cells are only
-   * the values, and were read without asking whether the properties are data.
+   * The keys of a record, which here means a plain object with at most `batchLength` keys. Its
+   * cells are only the values, and its properties have not been validated yet.
    */
   readonly keys: readonly string[] | undefined;
 }
@@ -51,12 +51,15 @@ const stepCells = 2 * stepWork;
 const stepBytes = 1_048_576;
 /** An object that counts for more bytes than this is never copied twice. */
 const repeatedBytesMax = 2_048;
-/** One in 2 to this power of the other objects is remembered, which reveals sharing and cycles. */
+/** One in `2 ** sampleBits` smaller objects is remembered, which reveals sharing and cycles. */
 const sampleBits = 5;
 /** Each time a cycle or a shared subtree is met, this many more inner objects are remembered. */
 const extraRememberedCount = 64;
 
-/** The records that a capture recognizes by their keys. A new one evicts the oldest. */
+/**
+ * How many recent key lists are cached, so that records can share a `Head`. A new one evicts the
+ * oldest.
+ */
 const recentHeadsMax = 8;
 const listHead: Head = { kind: 'Array', protection: undefined, keys: undefined };
 
@@ -72,7 +75,7 @@ export class Capture {
   /** By row, and for one more: its first cell, and the row that its first reference leads to. */
   readonly firstCells: Integers = new Integers();
   readonly firstTargets: Integers = new Integers();
-  readonly #known = new ObjectTable<number>('inSteps');
+  readonly #rememberedRows = new ObjectTable<number>('inSteps');
   readonly #keyLists: KeyLists = new Map();
   readonly #recentHeads: (Head & { readonly keys: readonly string[] })[] = [];
   /** `for … in` would also list the properties that somebody has added to `Object.prototype`. */
@@ -92,7 +95,7 @@ export class Capture {
     for (let stepEnd = stepCells; heads.length < objects.length; ) {
       const object = objects.at(heads.length);
       const startBytes = this.heldBytes;
-      if (!this.#tryRepeat(object)) {
+      if (!this.#tryAddRepeated(object)) {
         const prototype = Object.getPrototypeOf(object) as unknown;
         const isAdded =
           prototype === Object.prototype
@@ -102,15 +105,15 @@ export class Capture {
         this.#remember(object, this.heldBytes - startBytes);
       }
       this.#endRow();
-      const work = cells.length + 4 * heads.length + this.#known.work / 4;
+      const work = cells.length + 4 * heads.length + this.#rememberedRows.work / 4;
       if (work < stepEnd) continue;
       stepEnd = work + stepCells;
       yield pause;
     }
   }
 
-  #tryRepeat(object: object): boolean {
-    const row = this.#known.get(object);
+  #tryAddRepeated(object: object): boolean {
+    const row = this.#rememberedRows.get(object);
     if (row === undefined) return false;
     this.heads.push(row);
     if (this.firstTargets.at(row + 1) > this.firstTargets.at(row))
@@ -199,7 +202,7 @@ export class Capture {
     // Sample randomly: a fixed stride could miss a cycle of the same length forever.
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0;
     if (isExtra || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
-      this.#known.add(object, row);
+      this.#rememberedRows.add(object, row);
   }
 
   #endRow(): void {

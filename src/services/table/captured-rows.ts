@@ -1,7 +1,9 @@
 // Lets the snapshot writer read a capture (a quick copy of a state) instead of the live value. It
 // gives the writer one row per object, with the numbers that the value itself would have got. As in
 // `row-numbers.ts`, only objects whose fingerprint occurs more than once are remembered. The
-// fingerprints are those of the captured cells, because the objects change meanwhile.
+// fingerprints are those of the captured cells, because the objects change meanwhile. A fingerprint
+// is a shallow hash of an object, and a look-alike is an object that shares its fingerprint. A head
+// is the metadata of a captured row, or the number of an earlier row of the same object.
 
 import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
 import {
@@ -58,7 +60,7 @@ class CapturedRows implements Rows {
     return this.#lookAlikes.work + 8 * this.objects.takenCount;
   }
 
-  /** Counts all fingerprints. @returns whether the records are data at present */
+  /** Counts all fingerprints. @returns whether the captured plain objects are still valid data */
   *counting(): Steps<boolean> {
     const { heads, objects } = this.#capture;
     const fingerprints = new Fingerprints(new Map());

@@ -35,7 +35,7 @@ export interface Rows {
   dueSteps?(): Steps | undefined;
   /** The number of the row that the next reference leads to. A new object gets the next number. */
   numberOf(object: object): number;
-  /** These three describe the object that was taken last. The first is as `rowAtOnce`. */
+  /** These three describe the object that was taken last. `rowOf` returns as `rowAtOnce` does. */
   rowOf(object: object): Row | undefined;
   protectionOf(object: object): Protection | undefined;
   bytesOf(object: object): Uint8Array;
@@ -149,8 +149,8 @@ export class RowNumbers implements Rows {
   }
 
   /**
-   * An object is entered at most twice: when its fingerprint is new, and when it is first
-   * remembered.
+   * An object is entered (queued for its cells to be counted) at most twice: when its fingerprint
+   * is new, and when it is first remembered.
    */
   #count(census: Census, object: object): void {
     const fingerprint = this.#fingerprints.of(object);

@@ -29,9 +29,9 @@ export interface WrittenTable {
   readonly graph: Graph;
   /** The number of objects that had to be remembered by identity. */
   readonly rememberedCount: number;
-  /** The collection with the most cells, if one has more than a batch. */
+  /** The collection with the most cells, if one has more than `batchLength`. */
   readonly largest: object | undefined;
-  /** The keys of wide objects. They stay valid until the value changes. */
+  /** The cached keys of objects with very many keys. They stay valid until the value changes. */
   readonly keyLists: KeyLists;
 }
 

@@ -17,6 +17,7 @@ export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> 
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };
   if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, seed))) return;
+  // `lending` makes entries and WAL checkpoints wait while the child process writes.
   await database.log.lending((dropUncommitted) =>
     inPlace(job, { moment: seed, dropUncommitted }, (remote) =>
       remote.runStages(dryRunStages(database, job), job.onStep),
@@ -56,6 +57,7 @@ async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
     });
   };
   try {
+    // `beside` makes the closing of the database wait for this work.
     await log.beside(async () => {
       try {
         await work();

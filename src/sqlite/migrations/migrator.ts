@@ -74,7 +74,10 @@ export class Migrator {
     this.#file = file;
   }
 
-  /** How the migration to a version runs, from the one before it. */
+  /**
+   * How the migration to a version runs, from the one before it: `concurrent` in a child process,
+   * `blocking` on the event loop, or `none` if it is empty.
+   */
   kindOf(version: Version): MigrationKind {
     const { migrate = '' } = version.definition;
     if (typeof migrate !== 'string') return 'blocking';
@@ -245,6 +248,7 @@ export class Migrator {
 
   async #tryInline(database: Opened, to: number): Promise<void> {
     const { connection, log } = database;
+    // The write-ahead log sets `hold` while this connection must not write.
     while (log.hold !== undefined) await log.hold;
     database.transaction.commit();
     // A transaction that is still open belongs to a split or merge.

@@ -50,6 +50,7 @@ interface Rehearsal {
 export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
   const { connection, own, versions, log } = database;
+  // `lending` makes entries and WAL checkpoints wait while the child process writes.
   return log.lending(async (dropUncommitted) => {
     const rehearsal = rehearsed(job, switchEntry);
     const moment = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
@@ -57,7 +58,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
     // process has dropped their table.
     unwatch(connection, own.summary);
     let isWatched = false;
-    const adopt: StandIn = () => {
+    const adoptCommittedState: StandIn = () => {
       own.reload();
       assert(
         own.summary.index === switchEntry.entry.index,
@@ -79,7 +80,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
         const releaseQueries = switchEntry.holdQueries();
         try {
           await commit(database, remote, switchEntry.entry);
-          switchEntry.apply(adopt);
+          switchEntry.apply(adoptCommittedState);
         } finally {
           releaseQueries();
         }

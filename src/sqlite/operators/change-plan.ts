@@ -1,5 +1,5 @@
-// Turns an operator's INSERT, UPDATE or DELETE into the rows that it would change, by a SELECT of
-// the same rows and values. Nothing is written here.
+// Turns an administrator's INSERT, UPDATE or DELETE into the rows that it would change, by a SELECT
+// of the same rows and values. Nothing is written here.
 
 import { utf8Text } from '../../base/bytes.ts';
 import {
@@ -19,10 +19,11 @@ import { checkedStatement, clausesOf, isNamed, isOneTable, refusal } from './sta
 /** Limits the rows of a `ChangePlan`, because they are parsed on the event loop. */
 const planBytesMax = 16_777_216;
 
+/** A write, rewritten as the parts of a SELECT. */
 interface Rewritten {
   readonly table: Table;
   readonly columns: readonly string[];
-  /** The expression for the key, those for `columns`, and the rest of the SELECT. */
+  /** SQL for the partition key, for the new values of `columns`, and for what follows `FROM`. */
   readonly key: string | undefined;
   readonly values: readonly string[];
   readonly source: string;
@@ -39,6 +40,8 @@ export async function planChanges(reading: SqlReading, sql: string): Promise<Cha
     throw refusal(
       'the service has several partitions, and its rows have no keys; name a partition',
     );
+  // `at` selects the rowid or primary key of an existing row. `hashed` selects its present values,
+  // whose hash lets the replicas detect that the row has changed since.
   const [at, hashed] =
     verb === 'insert' ? [[], []] : [addressOf(table).identity.map(exactValue), hashedValues(table)];
   const list = [key === undefined ? 'NULL' : `CAST(${key} AS TEXT)`, ...at, ...values, ...hashed];

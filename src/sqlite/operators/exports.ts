@@ -1,6 +1,6 @@
 // Reads a partition of any size for an export. A replica opens a cursor: a process that keeps one
-// read transaction, beside which the writes continue. The node that the operator asks fetches its
-// pages one by one, so that neither holds more than a page.
+// read transaction, beside which the writes continue. The node that the administrator asks fetches
+// its pages one by one, so that neither holds more than a page.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -27,7 +27,7 @@ export const exportLimits = {
    */
   countMax: 4,
   pageBytes: 524_288,
-  /** A cursor ends if no page is fetched for this long, because it holds back checkpoints. */
+  /** A cursor ends if no page is fetched for this long, because it blocks WAL checkpoints. */
   idleMs: 60_000,
   pageTimeoutMs: 30_000,
   residentBytesMax: 1_073_741_824,

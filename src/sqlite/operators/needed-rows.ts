@@ -1,6 +1,7 @@
-// Finds the rows and columns that an operator's SQL statement needs from each partition, so that it
-// can run once on the rows of all. It may ask for too much, but never for too little: a table or
-// column counts as needed wherever its name appears in the statement.
+// Finds the rows and columns that an administrator's SQL statement needs from each partition.
+// `select.ts` copies them into one scratch database in memory, and runs the statement there once.
+// This file may ask for too much, but never for too little: a table or column counts as needed
+// wherever its name appears in the statement.
 
 import { rowidNames } from '../ranges.ts';
 import type { Schema, Table } from '../schema.ts';
@@ -8,13 +9,15 @@ import { isSign, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 import { describeColumns } from './columns.ts';
 import { clausesOf, isNamed, isOneTable } from './statements.ts';
 
-/** The needed columns of one table. */
+/** How to copy the needed part of one table into the scratch database. */
 export interface Extract {
+  /** The `CREATE TABLE` for the scratch database, with only the needed columns. */
   readonly definition: string;
   readonly insert: string;
   /**
-   * Alternative statements that give the needed columns as their last columns. Those that give the
-   * fewest rows come first, and the first that SQLite accepts is used.
+   * Alternative statements to run in each partition, which give the needed columns as their last
+   * `columnCount` columns. Those that give the fewest rows come first, and the first that SQLite
+   * accepts is used.
    */
   readonly selects: readonly string[];
   readonly columnCount: number;
@@ -28,6 +31,7 @@ interface Column {
 
 const laterClauses = ['where', 'group', 'having', 'window', 'order', 'limit'];
 
+/** An `Extract` for each table that `sql` may read, and the definitions of the views it names. */
 export function extractsFor(
   schema: Schema,
   sql: string,
@@ -51,17 +55,17 @@ export function extractsFor(
   const tables = single ? [single.table] : schema.tables.filter(({ name }) => isMentioned(name));
   const extracts = tables.map((table) => {
     const columns = columnsOf(schema, table).filter(({ name }) => needsAll || isMentioned(name));
-    const ids = rowidNames.filter(
+    const rowidColumns = rowidNames.filter(
       (name) =>
         isMentioned(name) &&
         table.identity[0] === rowidNames[0] &&
         !columns.some((each) => each.name.toLowerCase() === name),
     );
-    const list = [...columns.map(({ name }) => quoted(name)), ...ids];
-    const typed = [...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`), ...ids];
+    const list = [...columns.map(({ name }) => quoted(name)), ...rowidColumns];
+    const columnDefinitions = [...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`), ...rowidColumns];
     const [name, selected] = [quoted(table.name), list.join() || 'NULL'];
     return {
-      definition: `CREATE TABLE ${name} (${typed.join() || 'unused'})`,
+      definition: `CREATE TABLE ${name} (${columnDefinitions.join() || 'unused'})`,
       insert: `INSERT INTO ${name} VALUES (${list.map(() => '?').join() || 'NULL'})`,
       selects: [...(single?.selectsOf(selected) ?? []), `SELECT ${selected} FROM ${name}`],
       columnCount: list.length,
@@ -117,14 +121,14 @@ function singleTableOf(
   const source = `FROM ${from?.text}${where ? ` WHERE ${where.text}` : ''}`;
   const [, count, offset = 0] =
     /^\s*(\d{1,9})(?:\s+offset\s+(\d{1,9}))?$/i.exec(limit?.text ?? '') ?? [];
-  const isByRow =
+  const isUnaggregated =
     (group ?? having) === undefined &&
     words[1] !== 'distinct' &&
     ![select, order].some((clause) => clause?.tokens.some((token) => isSign(token, '(')));
-  const first = `${order ? `ORDER ${order.text}` : ''} LIMIT ${Number(count) + Number(offset)}`;
+  const orderAndLimit = `${order ? `ORDER ${order.text}` : ''} LIMIT ${Number(count) + Number(offset)}`;
   const selectsOf = (columns: string): string[] => [
-    ...(count !== undefined && isByRow
-      ? [`SELECT ${select?.text}, ${columns} ${source} ${first}`]
+    ...(count !== undefined && isUnaggregated
+      ? [`SELECT ${select?.text}, ${columns} ${source} ${orderAndLimit}`]
       : []),
     `SELECT ${columns} ${source}`,
   ];

@@ -1,4 +1,4 @@
-// Answers an operator's SQL statement from one replica. The rows may not fit into one network
+// Answers an administrator's SQL statement from one replica. The rows may not fit into one network
 // message, so they are kept for a moment, and fetched in pages.
 
 import type { Timer } from '../../ports/clock.ts';

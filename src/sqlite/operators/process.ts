@@ -1,5 +1,5 @@
-// Runs the statements of operators in the readers: shared child processes that can be killed within
-// a statement.
+// Runs the statements of administrators in the readers: shared child processes that can be killed
+// within a statement.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Selection, SqlRows } from '../../services/service/tables.ts';
@@ -20,7 +20,10 @@ export interface Job extends Selection {
 
 type SelectResponse = SqlRows | { readonly thrown: Thrown } | { readonly isTooLong: true };
 
-/** Operators take turns with the queries, under this name. No query's name can begin with `_`. */
+/**
+ * Administrators take turns with the queries for a reader, under this name. No query's name can
+ * begin with `_`.
+ */
 const partyName = '_operators';
 
 /**

@@ -1,6 +1,7 @@
-// Reads the tables of a service on the node that an operator asks. With several partitions, the
-// needed rows of all are copied into one database, so that sums, joins and limits apply to all rows
-// together. The partitions are read one after the other, so they are not a consistent snapshot.
+// Reads the tables of a service on the node that an administrator asks. With several partitions,
+// the needed rows of all are copied into one database, so that sums, joins and limits apply to all
+// rows together. The partitions are read one after the other, so they are not a consistent
+// snapshot.
 
 import { isKommanderError } from '../../base/errors.ts';
 import {
@@ -71,6 +72,7 @@ export async function checkValid(
     throw refusal('each partition has rowids of its own; name a partition, or use a primary key');
 }
 
+/** As `selectWhole`, for a statement that has been validated already. */
 export async function selectChecked(reading: SqlReading, wanted: SelectRequest): Promise<SqlRows> {
   const [only, second] = reading.partitions;
   if (only !== undefined && second === undefined) return await selectIn(reading, only, wanted);
@@ -78,7 +80,7 @@ export async function selectChecked(reading: SqlReading, wanted: SelectRequest):
   const inserts: NonNullable<Job['inserts']>[number][] = [];
   let bytesMax: number = sqlLimits.bytesMax;
   for (const extract of extracts) {
-    const selection = { sql: await bestSelect(reading, extract), lastCount: extract.columnCount };
+    const selection = { sql: await narrowestValidSelect(reading, extract), lastCount: extract.columnCount };
     for (const partition of reading.partitions) {
       const { lines } = await selectIn(reading, partition, { ...selection, bytesMax });
       inserts.push({ sql: extract.insert, lines });
@@ -100,7 +102,7 @@ async function planOf(reading: SqlReading, sql: string): Promise<SqlRows> {
   return await runHere(reading, { sql, bytesMax: planBytesMax, definitions });
 }
 
-async function bestSelect(reading: SqlReading, { selects }: Extract): Promise<string> {
+async function narrowestValidSelect(reading: SqlReading, { selects }: Extract): Promise<string> {
   for (const sql of selects.slice(0, -1)) {
     try {
       await prepared(reading, sql);
@@ -113,6 +115,7 @@ async function bestSelect(reading: SqlReading, { selects }: Extract): Promise<st
   return selects.at(-1) as string;
 }
 
+/** Prepares `sql` on an empty database with the schema, to validate it and to get its columns. */
 async function prepared(reading: SqlReading, sql: string): Promise<SqlRows> {
   const job = {
     sql,
@@ -138,6 +141,7 @@ async function selectIn(
   { ask }: SqlPartition,
   wanted: SelectRequest,
 ): Promise<SqlRows> {
+  // A partition that has had no command has no database, so an empty one stands in.
   if (ask === undefined)
     return await runHere(reading, { ...wanted, definitions: definitionsOf(reading.version) });
   const id = drawNonce();

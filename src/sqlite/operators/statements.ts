@@ -1,5 +1,5 @@
-// Checks the statement of an operator, and divides it into its clauses. SQLite has the last word on
-// whether it is valid.
+// Checks the SQL statement of an administrator, and divides it into its clauses. SQLite has the
+// last word on whether it is valid.
 
 import { notesOf } from '../../base/error-notes.ts';
 import { KommanderError } from '../../base/errors.ts';

@@ -1,4 +1,4 @@
-// What the HTTP port loads when an operator first sends SQL.
+// What the HTTP port loads when an administrator first sends SQL.
 
 import type { TableTools } from '../../services/service/tables.ts';
 import { planChanges } from './change-plan.ts';

@@ -167,6 +167,7 @@ function reasonToWait(
     store.journal.tally.bytes.failed >= journalBoundsOf(version).bytesMax
   )
     return 'it has no room for further failed events and messages';
+  // Only an answer has `refusal`. `senders` lists the commands that have ever sent a message.
   const maySend = refusal === undefined && store.header.messages?.senders.includes(command);
   return isCrowded && maySend ? 'it has too many unsent messages of its own' : undefined;
 }
@@ -215,6 +216,7 @@ function replyOf(result: unknown): Fault {
   return { code: 'RESULT_UNAVAILABLE', details: undefined, text: undefined };
 }
 
+/** Queues the answer to a message, which runs the sender's `onRefusal` or `onReply`. */
 function answer(
   arrival: Arrival,
   { service }: Batch,
