@@ -13,7 +13,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { usualPartitionCount } from '../src/server/options/cluster.ts';
+import { defaultPartitionCount } from '../src/server/options/cluster.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
 import {
   etcdLeader,
@@ -85,7 +85,7 @@ async function openSides(
   const serviceFlags = [
     '--wal=segment',
     // As many as the keys have.
-    `--partitions=${partitions ?? usualPartitionCount}`,
+    `--partitions=${partitions ?? defaultPartitionCount}`,
     join(import.meta.dirname, 'support/value-service.ts'),
   ];
   const starts = {

@@ -48,7 +48,8 @@ export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   const distance = mark.sequence - (formerMark?.sequence ?? -Infinity);
   // Digests are newest first. At distance 0 (the same record) the first is a duplicate, at
   // distance 1 all are kept, and after a larger jump they would not be consecutive.
-  const earlierDigests = formerMark !== undefined && distance <= 1 ? formerMark.digests.slice(1 - distance) : [];
+  const earlierDigests =
+    formerMark !== undefined && distance <= 1 ? formerMark.digests.slice(1 - distance) : [];
   const digests = [...mark.digests, ...earlierDigests].slice(0, digestsMax);
   return [{ ...mark, digests }, ...marks.filter((each) => each !== formerMark)].slice(
     0,

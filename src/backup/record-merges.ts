@@ -129,7 +129,9 @@ async function deleteReplacedObjects(
   for (const bundle of dueBundles.sort((a, b) => recordCountOf(b) - recordCountOf(a))) {
     if (!states.has(bundle.name)) continue;
     const records = [...singleRecords].filter((sequence) => hasRecord(bundle, sequence));
-    const narrowerBundles = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
+    const narrowerBundles = bundles.filter(
+      (other) => states.has(other.name) && replaces(bundle, other),
+    );
     const replacedNames = [...records.map(recordName), ...narrowerBundles.map(({ name }) => name)];
     if (replacedNames.length > 0 && (await tryReadingBack(merging, bundle))) {
       await deleteObjects(objects, replacedNames);
@@ -229,7 +231,10 @@ async function mergeRange(pass: Pass, range: SequenceRange): Promise<void> {
   let sequence = range.fromSequence - 1;
   const store = async (): Promise<void> => {
     if (records.length === 0) return;
-    const bufferedRange = { fromSequence: sequence + 1 - records.length, throughSequence: sequence };
+    const bufferedRange = {
+      fromSequence: sequence + 1 - records.length,
+      throughSequence: sequence,
+    };
     await putBundle(pass, bundleOf(bufferedRange, byteLength), records);
     records = [];
     byteLength = 0;

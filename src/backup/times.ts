@@ -106,7 +106,10 @@ function calendarTime(
     take(/(?<![\d:.])(\d\d?)()()()\s*([ap])\.?m\b\.?/i);
   const offset = take(/@\s*(?:(?:UTC|GMT)?\s*([+-])(\d\d?)(?::?([0-5]\d))?|Z|UTC|GMT)(?![\w:/])/i);
   const zoneName = take(/\[?\b([a-z]+(?:\/[a-z][\w+-]*)+)\]?/i)?.[1];
-  if (offset === undefined && /@\s*(?:(?!oct|sat|sept|at)[a-z]{2,4}t|[cemp]t|msk)\b/i.test(remainingText))
+  if (
+    offset === undefined &&
+    /@\s*(?:(?!oct|sat|sept|at)[a-z]{2,4}t|[cemp]t|msk)\b/i.test(remainingText)
+  )
     refuse(
       'has the abbreviation of a zone, which may have several meanings; give an offset like +01:00, or a zone like Europe/Berlin',
     );
@@ -119,7 +122,8 @@ function calendarTime(
   const words = remainingText.toLowerCase().match(/[^\s,@]+/g) ?? [];
   const todayMs = Math.floor((nowMs + offsetAt(zone, nowMs)) / dayMs) * dayMs;
   const dateMs = dateOf(words, todayMs, refuse);
-  if (clockMatch === undefined) refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
+  if (clockMatch === undefined)
+    refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
   const timeMs = instantOf(dateMs + timeOfDay(clockMatch, refuse), zone, refuse);
   // A time in the future probably means another zone than this host's. It would restore the
   // newest recovery point, and with it the mistake that the restore is meant to undo.
@@ -180,7 +184,9 @@ function dateOf(words: readonly string[], todayMs: number, refuse: Refuse): numb
 /** The moment at which the clocks of a zone show a time. */
 function instantOf(wallMs: number, zone: Zone, refuse: Refuse): number {
   const offsets = [...new Set([-dayMs, dayMs].map((stepMs) => offsetAt(zone, wallMs + stepMs)))];
-  const [validOffset, secondValidOffset] = offsets.filter((each) => offsetAt(zone, wallMs - each) === each);
+  const [validOffset, secondValidOffset] = offsets.filter(
+    (each) => offsetAt(zone, wallMs - each) === each,
+  );
   if (validOffset !== undefined && secondValidOffset === undefined) return wallMs - validOffset;
   const choices = offsets.map(
     (each) => `${each < 0 ? '-' : '+'}${timeText(Math.abs(each)).slice(11, 16)}`,

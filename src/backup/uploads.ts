@@ -79,7 +79,9 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
-    const storedSizes = await uploads.sending(() => uploadPieces(objects, base, copy)).finally(free);
+    const storedSizes = await uploads
+      .sending(() => uploadPieces(objects, base, copy))
+      .finally(free);
     await uploads.sending(() => awaitReadable(objects, base));
     upload.base = { ...base, ...storedSizes };
     upload.state = 'stored';
@@ -112,7 +114,8 @@ async function uploadPieces(
   copy: HeldBase,
 ): Promise<Pick<Base, 'pieceCount' | 'byteLength'>> {
   // The copy of a log keeps that log from being compacted, so it must not wait out an outage.
-  const objects = base.content.kind === 'log' ? { ...baseObjects, mayRepeat: () => false } : baseObjects;
+  const objects =
+    base.content.kind === 'log' ? { ...baseObjects, mayRepeat: () => false } : baseObjects;
   let pieceCount = 0;
   let byteLength = 0;
   let buffered: Uint8Array[] = [];

@@ -59,8 +59,12 @@ async function needsOf(
   knownBases: KnownBases,
 ): Promise<VersionNeed[] | undefined> {
   const { head } = chain;
-  const [firstSequence, lastSequence] = [head?.spans[0]?.fromSequence, head?.spans.at(-1)?.throughSequence];
-  if (head === undefined || firstSequence === undefined || lastSequence === undefined) return undefined;
+  const [firstSequence, lastSequence] = [
+    head?.spans[0]?.fromSequence,
+    head?.spans.at(-1)?.throughSequence,
+  ];
+  if (head === undefined || firstSequence === undefined || lastSequence === undefined)
+    return undefined;
   if (services.size === 0) return [];
   for (const sequence of knownBases.keys())
     if (sequence !== firstSequence && sequence !== lastSequence) knownBases.delete(sequence);

@@ -36,12 +36,14 @@ export function upSectionOf(text: string): UpSection {
       if (ambiguousHeading !== undefined && !token.startsWith('/*'))
         return ambiguousSection(text, ambiguousHeading);
       if (token === '(') parenthesisDepth++;
-      if (token === ')' || token === ';') parenthesisDepth = token === ';' ? 0 : parenthesisDepth - 1;
+      if (token === ')' || token === ';')
+        parenthesisDepth = token === ';' ? 0 : parenthesisDepth - 1;
       continue;
     }
     const words = wordsOf(comment);
     // A comment on a column, or at the end of a line of SQL, is no heading.
-    const isHeading = parenthesisDepth === 0 && /^\s*$/.test(text.slice(lineStart(text, index), index));
+    const isHeading =
+      parenthesisDepth === 0 && /^\s*$/.test(text.slice(lineStart(text, index), index));
     const direction = toolMarker.exec(words)?.[1] ?? (isHeading ? directionOf(words) : undefined);
     if (direction !== undefined) ambiguousHeading = undefined;
     if (direction === 'up') start ??= index;

@@ -89,7 +89,11 @@ export function limitedCaller(
 /** Gives the caller an id, and scopes its idempotency keys to that id. */
 export function namedCaller(caller: Caller, id: string | undefined): Caller {
   if (id === undefined) return caller;
-  return { ...caller, id, scoped: (chosenId, key) => digestOf([['id', id], caller.scoped(chosenId, key)]) };
+  return {
+    ...caller,
+    id,
+    scoped: (chosenId, key) => digestOf([['id', id], caller.scoped(chosenId, key)]),
+  };
 }
 
 /**

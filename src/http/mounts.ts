@@ -86,7 +86,8 @@ export class Mounts<Given> {
     for (const mount of this.#mounts) {
       mount.state = mount.group.open(served);
       const groupOperations = mount.group.operationsOf?.(mount.state);
-      if (groupOperations !== undefined) for (const name of groupOperations.names) operations.set(name, groupOperations);
+      if (groupOperations !== undefined)
+        for (const name of groupOperations.names) operations.set(name, groupOperations);
     }
     this.#isAttached = true;
   }

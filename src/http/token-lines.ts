@@ -75,7 +75,9 @@ export function parseTokens(text: string, origin: string): TokenLines {
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   checkPrefixedTokens([...written, ...probablyMeant], origin);
-  const extraGrants = probablyMeant.filter(({ token }) => written.every((each) => each.token !== token));
+  const extraGrants = probablyMeant.filter(({ token }) =>
+    written.every((each) => each.token !== token),
+  );
   return { grants: [...written, ...extraGrants], warnings };
 }
 

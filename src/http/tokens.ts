@@ -70,7 +70,8 @@ export function openTokens(
     try {
       const currentText = readTokenFile(file);
       if (currentText !== text) digests = digestsIn(currentText, file);
-      if (currentText !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
+      if (currentText !== text)
+        observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
       text = currentText;
       isReadable = true;
     } catch (error) {

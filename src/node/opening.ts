@@ -74,9 +74,18 @@ export async function openLayers(
     let firstState = firstStateOf(settings, members, contents);
     if ('nonce' in firstState) {
       openedResources.add(options.transport);
-      firstState = await enterCluster(presence, { wal, acceptor: firstState, random: randomOf(settings) });
+      firstState = await enterCluster(presence, {
+        wal,
+        acceptor: firstState,
+        random: randomOf(settings),
+      });
     }
-    const layers = await buildLayers(presence, wal, { first: firstState, contents, trace, keepAlive });
+    const layers = await buildLayers(presence, wal, {
+      first: firstState,
+      contents,
+      trace,
+      keepAlive,
+    });
     builtLayers = layers;
     noteLogIds(layers);
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
@@ -101,7 +110,8 @@ export async function openLayers(
     else reportJoined(layers);
     return layers;
   } catch (error) {
-    if (builtLayers !== undefined && isKommanderError(error, 'APPLY_FAILED')) await storeStops(builtLayers);
+    if (builtLayers !== undefined && isKommanderError(error, 'APPLY_FAILED'))
+      await storeStops(builtLayers);
     // Turns and frames in progress check the state and stop.
     if (builtLayers !== undefined) enterState(builtLayers.node, 'closed');
     await closeAll([...openedResources]);

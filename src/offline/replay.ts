@@ -57,7 +57,9 @@ export function replayCrashReport(
 ): CrashReportOutcome {
   const nameOf = namesOf(report);
   let currentSteps: ReplayedStep[] = [];
-  let pendingRound: (CrashReportRound & { readonly cycle: number; readonly text: string }) | undefined;
+  let pendingRound:
+    | (CrashReportRound & { readonly cycle: number; readonly text: string })
+    | undefined;
 
   function endRound(): void {
     const [first] = currentSteps;
@@ -65,7 +67,11 @@ export function replayCrashReport(
     const steps = currentSteps.map((step) => describeStep(step, nameOf));
     const text = steps.map(({ input, decisions }) => [input, ...decisions].join('\n')).join('\n');
     currentSteps = [];
-    if (pendingRound !== undefined && pendingRound.cycle === first.cycle && pendingRound.text === text) {
+    if (
+      pendingRound !== undefined &&
+      pendingRound.cycle === first.cycle &&
+      pendingRound.text === text
+    ) {
       pendingRound = { ...pendingRound, times: pendingRound.times + 1 };
       return;
     }

@@ -54,7 +54,10 @@ export async function skipEntry(options: {
     const target = contents.partitions.find((each) => each.partitionId === stop.split?.targetId);
     if (target !== undefined && (await hasWrites(wal, target, stop)))
       throw refusal(entry, `partition ${target.partitionId} has taken writes`);
-    const updatedStops = [{ ...stop, isSkipWanted: true }, ...stops.filter((each) => each !== stop)];
+    const updatedStops = [
+      { ...stop, isSkipWanted: true },
+      ...stops.filter((each) => each !== stop),
+    ];
     const meta = new Map([[metaKeys.stops, encode(stopsCodec, updatedStops.slice(0, skipsMax))]]);
     await wal.write({ writes: [], meta, sync: true });
     return stop.what;

@@ -57,7 +57,9 @@ export function incompatibilityOf(
   const tables = new Set(expectedColumns.map(({ table }) => table.toLowerCase()));
   const newRequiredColumn = presentColumns.find(
     (each) =>
-      each.isRequired && tables.has(each.table.toLowerCase()) && !expectedNames?.has(qualifiedNameOf(each)),
+      each.isRequired &&
+      tables.has(each.table.toLowerCase()) &&
+      !expectedNames?.has(qualifiedNameOf(each)),
   );
   return (
     newRequiredColumn &&

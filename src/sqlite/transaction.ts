@@ -153,7 +153,8 @@ export class Transaction {
 
   /** Runs the entries again if an error of a read has undone or spoiled the transaction. */
   mend(): void {
-    if (this.#entries.length === 0 || this.#isApplying || this.#awaitingCatchUp !== undefined) return;
+    if (this.#entries.length === 0 || this.#isApplying || this.#awaitingCatchUp !== undefined)
+      return;
     const { connection, files } = this.#database;
     const { failure, isSpoiled, raw } = connection;
     if (failure === undefined && raw.isTransaction && !isSpoiled) return;

@@ -171,7 +171,8 @@ export class WriteAheadLog {
     const checkpointing = this.checkpoint();
     if (size <= walLimits.bytesMax) return;
     const isTooLong =
-      size > 2 * (this.#bytesAtCheckpointStart ?? size) || freeBytesOf(this.#files) < walLimits.freeBytesMin;
+      size > 2 * (this.#bytesAtCheckpointStart ?? size) ||
+      freeBytesOf(this.#files) < walLimits.freeBytesMin;
     if (isTooLong) this.holdUntil(checkpointing);
   }
 
@@ -180,7 +181,8 @@ export class WriteAheadLog {
    * without commits.
    */
   checkpointIfLong(): void {
-    if (this.#reviewedCommitCount === this.#commitCount) this.#logSizeLimitBytes = walLimits.usualBytes;
+    if (this.#reviewedCommitCount === this.#commitCount)
+      this.#logSizeLimitBytes = walLimits.usualBytes;
     this.#reviewedCommitCount = this.#commitCount;
     if (this.#checkpointDueBytes > this.#logSizeLimitBytes) void this.checkpoint();
   }
@@ -489,7 +491,8 @@ export class WriteAheadLog {
       });
       const { size } = fstatSync(this.#logDescriptor);
       const hasAllCommits = busy === 0 && log === checkpointed;
-      this.#checkpointDueBytes = size > this.#logSizeLimitBytes ? size + walLimits.usualBytes : this.#logSizeLimitBytes;
+      this.#checkpointDueBytes =
+        size > this.#logSizeLimitBytes ? size + walLimits.usualBytes : this.#logSizeLimitBytes;
       if (size <= walLimits.heldBytes) this.listener?.held(undefined);
       else if (!hasAllCommits && !wasReading && this.#readingCount === 0) this.listener?.held(size);
       return hasAllCommits;

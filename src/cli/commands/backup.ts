@@ -15,7 +15,7 @@ import { checkDirectory } from '../../net/index.ts';
 import type { BackupSource, Listing } from '../../offline/index.ts';
 import { backupAccessOf, backupAccessTable } from '../../server/options/backup.ts';
 import { memberItems } from '../../server/options/discovery.ts';
-import { usualListen } from '../../server/options/machines.ts';
+import { defaultListen } from '../../server/options/machines.ts';
 import { readServeOptions } from '../../server/options/serve.ts';
 import { serveOptionTable } from '../../server/options/serve-table.ts';
 import { variableOf } from '../../server/options/table.ts';
@@ -262,7 +262,7 @@ async function runRestore(
 ): Promise<void> {
   const isSingle = isSingleNode(nodeFlags);
   const flags = isSingle
-    ? { ...nodeFlags, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
+    ? { ...nodeFlags, nodeId: developmentId, members: `${developmentId}=${defaultListen}` }
     : nodeFlags;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, data } = options;

@@ -160,11 +160,11 @@ function byService(
 
 /** For `--keep`: adds the earlier builds with these hashes to the plans, from Git if need be. */
 async function withKeptBuilds(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
-  const { keeping } = await import('../../frozen/freeze/carried-builds.ts');
+  const { contentsWithKeptBuild } = await import('../../frozen/freeze/carried-builds.ts');
   let plans = [...planned];
   for (const id of ids) {
     if (!/^[\da-f]{16}$/.test(id)) throw badOption('--keep', id, 'expected the hash of a build');
-    const kept = plans.map(({ service, contents }) => keeping(service, contents, id));
+    const kept = plans.map(({ service, contents }) => contentsWithKeptBuild(service, contents, id));
     if (kept.every((each) => each === undefined))
       throw badOption(
         '--keep',
@@ -181,7 +181,7 @@ const missingBuildAdvice =
 
 /** For `--prune`: asks the cluster which builds it or its backup needs, and drops the others. */
 async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): Promise<Plan[]> {
-  const { pruned } = await import('../../frozen/freeze/carried-builds.ts');
+  const { prunedContents } = await import('../../frozen/freeze/carried-builds.ts');
   const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
   return plans.map((plan) => {
     const { name } = plan.service;
@@ -200,7 +200,7 @@ async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): 
     const running = idsOf((number) => versions.some((each) => each.version === number));
     const earlierBuilds = version === 0 ? (plan.contents.head?.earlier ?? []).toReversed() : [];
     const needed = version === 0 ? running : idsOf((number) => number >= version);
-    const contents = pruned(plan.service, plan.contents, {
+    const contents = prunedContents(plan.service, plan.contents, {
       version,
       builds: [...earlierBuilds, ...needed],
     });

@@ -123,7 +123,9 @@ export function callServers<Result>(
     const token = tokenOf(caller);
     if (typeof token === 'object')
       return resolve(
-        withToken(caller, token, options, (callerWithToken, remainingLimits) => callServers(callerWithToken, request, remainingLimits)),
+        withToken(caller, token, options, (callerWithToken, remainingLimits) =>
+          callServers(callerWithToken, request, remainingLimits),
+        ),
       );
     const call = new ClientCall(caller, request, options, token);
     call.resolve = resolve;

@@ -211,11 +211,15 @@ class BufferedReader implements Reader {
     this.#disconnectReason = reason ?? this.#disconnectReason;
     this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
       // Nodes were reached but refused the token, so the caller gets that error instead.
-      if (this.#disconnectReason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#disconnectReason);
+      if (this.#disconnectReason?.code === 'NOT_AUTHENTICATED')
+        return this.onEnd(this.#disconnectReason);
       const what = this.#request.kind === 'live' ? 'live query' : 'subscription';
-      const why = this.#disconnectReason?.message ?? 'check the URLs, and that any proxy passes streams on';
+      const why =
+        this.#disconnectReason?.message ?? 'check the URLs, and that any proxy passes streams on';
       const message = `no node has served the ${what} for ${this.#timeoutMs} ms: ${why}`;
-      this.onEnd(new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#disconnectReason }));
+      this.onEnd(
+        new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#disconnectReason }),
+      );
     });
   }
 

@@ -250,7 +250,9 @@ function chainTimerMigrations(steps: readonly MigrateTimer[]): MigrateTimer {
   return (originalTimer) => {
     let changedTimer: Exclude<ReturnType<MigrateTimer>, 'cancel'>;
     for (const step of steps) {
-      const next = step(changedTimer ? { ...originalTimer, input: undefined, ...changedTimer } : originalTimer);
+      const next = step(
+        changedTimer ? { ...originalTimer, input: undefined, ...changedTimer } : originalTimer,
+      );
       if (next === 'cancel') return next;
       changedTimer = next ?? changedTimer;
     }

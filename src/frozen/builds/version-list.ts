@@ -263,17 +263,19 @@ export class Numbering {
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
     const ownBuild = this.#loaded(meaning.version.build);
-    const dueMigrations = meaning.migrations.flatMap(({ name, sql: recordedSql }): DueMigration[] => {
-      if (appliedNames.has(name)) return [];
-      const {
-        sql = recordedSql,
-        build,
-        before,
-      } = ownBuild.build.migrations.find((it) => it.name === name) ?? {};
-      if (sql !== undefined) return [{ name, sql }];
-      const code = build === undefined ? ownBuild : this.#loaded(build);
-      return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
-    });
+    const dueMigrations = meaning.migrations.flatMap(
+      ({ name, sql: recordedSql }): DueMigration[] => {
+        if (appliedNames.has(name)) return [];
+        const {
+          sql = recordedSql,
+          build,
+          before,
+        } = ownBuild.build.migrations.find((it) => it.name === name) ?? {};
+        if (sql !== undefined) return [{ name, sql }];
+        const code = build === undefined ? ownBuild : this.#loaded(build);
+        return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
+      },
+    );
     const ends = { from: former.definition, to: target.definition, own: ownBuild };
     const definition = stepOf(this.#setting.linker, ends, dueMigrations);
     const skippedVersions = this.history?.versions.filter(

@@ -156,7 +156,9 @@ export class BuildVersions implements Versions, Builds {
     const neededVersions = history?.versions.filter(({ number }) => number >= from) ?? [];
     const baseBuild =
       from <= (this.#numbering.base?.number ?? 0) ? (this.#numbering.base?.build ?? []) : [];
-    library.keepOnly([image.own.build.id, ...neededVersions.map(({ build }) => build)].concat(baseBuild));
+    library.keepOnly(
+      [image.own.build.id, ...neededVersions.map(({ build }) => build)].concat(baseBuild),
+    );
     this.#derived = {};
   }
 
@@ -164,9 +166,16 @@ export class BuildVersions implements Versions, Builds {
     const previousHistory = this.#numbering.history;
     if (isDeepStrictEqual(history, previousHistory)) return;
     const previousLast = previousHistory?.versions.at(-1);
-    const sameNumbered = history.versions.find(({ number }) => number === previousLast?.number) ?? previousLast;
-    assert(sameNumbered?.build === previousLast?.build, 'Invariant: a number never goes to another build');
-    assert((history.versions.at(-1)?.number ?? 0) >= (previousLast?.number ?? 0), 'a history only grows');
+    const sameNumbered =
+      history.versions.find(({ number }) => number === previousLast?.number) ?? previousLast;
+    assert(
+      sameNumbered?.build === previousLast?.build,
+      'Invariant: a number never goes to another build',
+    );
+    assert(
+      (history.versions.at(-1)?.number ?? 0) >= (previousLast?.number ?? 0),
+      'a history only grows',
+    );
     this.#numbering = new Numbering(this.#setting, history);
     this.#derived = {};
     for (const { number, build } of history.versions)

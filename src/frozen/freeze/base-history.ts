@@ -53,16 +53,21 @@ export function freezeBaselineOf(order: Order): FreezeBaseline {
   const isReplaced = (each: BuildMigration): boolean =>
     typeof replaced === 'number' ? each.serial >= replaced : each.name === replaced;
   const serial = typeof replaced === 'number' ? replaced : lastSerial + 1;
-  const stored = { ...folderContents, record: folderContents.record && recordBefore(order, folderContents.record, serial) };
+  const stored = {
+    ...folderContents,
+    record: folderContents.record && recordBefore(order, folderContents.record, serial),
+  };
   const firstBuildIds = new Set(heads.flatMap(({ first }) => first ?? []));
   if (firstBuildIds.size > 1)
     throw refusal(
       `two branches have begun to freeze "${name}"; take ${shown(folder)} from the one that is deployed, and freeze again`,
     );
-  const firstSerial = [...firstBuildIds].map((id) => folderContents.builds.get(id)?.version ?? 1)[0] ?? 0;
+  const firstSerial =
+    [...firstBuildIds].map((id) => folderContents.builds.get(id)?.version ?? 1)[0] ?? 0;
   const isFirst = heads.length === 0 ? stored.record === undefined : serial <= firstSerial;
   const knownSqlFolder =
-    heads.find((each) => each.migrationsFolder)?.migrationsFolder ?? folderContents.record?.migrationsFolder;
+    heads.find((each) => each.migrationsFolder)?.migrationsFolder ??
+    folderContents.record?.migrationsFolder;
   const sqlFolder = order.migrationsFolder ?? (knownSqlFolder && resolve(folder, knownSqlFolder));
   if (sqlFolder !== undefined && knownSqlFolder === undefined && !isFirst)
     throw refusal(

@@ -20,7 +20,7 @@ const earlierMax = 4;
  *
  * @throws INVALID_ARGUMENT
  */
-export function carried(
+export function contentsAfterFreeze(
   service: Service,
   {
     head,
@@ -44,7 +44,11 @@ export function carried(
  * @returns undefined if the folder has never had the build
  * @throws INVALID_ARGUMENT
  */
-export function keeping(service: Service, contents: Contents, id: string): Contents | undefined {
+export function contentsWithKeptBuild(
+  service: Service,
+  contents: Contents,
+  id: string,
+): Contents | undefined {
   const { head } = contents;
   const build = contents.builds.get(id) ?? committedBuild(service.folder, id);
   if (head === undefined || build === undefined) return undefined;
@@ -63,7 +67,7 @@ export interface Needs {
 }
 
 /** The folder with exactly the builds that a cluster needs, as far as it or Git still has them. */
-export function pruned(service: Service, contents: Contents, needs: Needs): Contents {
+export function prunedContents(service: Service, contents: Contents, needs: Needs): Contents {
   const { record, head, builds } = contents;
   const versions = record?.versions.filter(
     ({ number }, at, availableBuilds) =>
@@ -79,8 +83,15 @@ export function pruned(service: Service, contents: Contents, needs: Needs): Cont
   const earlier = [...new Set(neededBuilds.map(({ id }) => id).reverse())].filter(
     (id) => id !== head.current,
   );
-  const availableBuilds = new Map([...builds, ...neededBuilds.map((build) => [build.id, build] as const)]);
-  return withBuilds(service, { record: prunedRecord, head: { ...head, earlier, first: neededFirstId }, builds: availableBuilds });
+  const availableBuilds = new Map([
+    ...builds,
+    ...neededBuilds.map((build) => [build.id, build] as const),
+  ]);
+  return withBuilds(service, {
+    record: prunedRecord,
+    head: { ...head, earlier, first: neededFirstId },
+    builds: availableBuilds,
+  });
 }
 
 /** Leaves only the builds that the head names, and those that their migrations need. */

@@ -186,7 +186,8 @@ function indexText(contents: Contents): string {
       ? [`import record from ${siblingSpecifier(recordName)} with { type: 'json' };`]
       : []),
     ...versions.map(
-      ({ number }) => `import { service as version${number} } from ${siblingSpecifier(bundleName(number))};`,
+      ({ number }) =>
+        `import { service as version${number} } from ${siblingSpecifier(bundleName(number))};`,
     ),
   ];
   const [imports, fields] =
@@ -195,7 +196,9 @@ function indexText(contents: Contents): string {
       : buildParts(contents, bundles);
   const call = ['export const { versions, schema } = openVersions({', '  url: import.meta.url,'];
   const opening = "import { openVersions } from 'kommander/frozen';";
-  return [warning, opening, ...imports, ...recordImports, '', ...call, ...fields, '});', ''].join('\n');
+  return [warning, opening, ...imports, ...recordImports, '', ...call, ...fields, '});', ''].join(
+    '\n',
+  );
 }
 
 type IndexParts = readonly [imports: readonly string[], fields: readonly string[]];

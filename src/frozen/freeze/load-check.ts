@@ -120,7 +120,8 @@ export async function tryBuild(
     }
     // Also open the build without any history from a cluster.
     const withoutHistory = new BuildVersions(image);
-    if (image.numbered !== undefined) withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
+    if (image.numbered !== undefined)
+      withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
   } catch (cause) {
     throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);
   }
@@ -156,11 +157,14 @@ function leftoverOf(
   last: Partial<AnyDefinition>,
   lastNumber: number,
 ): string | undefined {
-  const versionFields = (['version', 'previous'] as const).filter((name) => next[name] !== undefined);
+  const versionFields = (['version', 'previous'] as const).filter(
+    (name) => next[name] !== undefined,
+  );
   if (versionFields.length > 0)
     return `has ${versionFields.join(' and ')}, which ...versions gives it now; delete that`;
   const repeated = (['migrate', 'migrateTimer'] as const).find(
-    (name) => next[name] !== undefined && comparableTextOf(next[name]) === comparableTextOf(last[name]),
+    (name) =>
+      next[name] !== undefined && comparableTextOf(next[name]) === comparableTextOf(last[name]),
   );
   if (repeated === undefined || (repeated === 'migrateTimer' && keepsTimers(next)))
     return undefined;

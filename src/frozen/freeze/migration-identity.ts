@@ -27,7 +27,8 @@ export async function sourceMigrationOf(
   // A migration without `sql` is code. Its `build` names the build whose definition has that code.
   const lastCodeMigration = migrations.findLast(({ sql }) => sql === undefined);
   const buildOfLast = stored.builds.get(lastCodeMigration?.build ?? '');
-  if (hash === undefined || lastCodeMigration === undefined || buildOfLast === undefined) return hash;
+  if (hash === undefined || lastCodeMigration === undefined || buildOfLast === undefined)
+    return hash;
   if (isReplaced(lastCodeMigration) || migrations.some((each) => each.hash === hash)) return hash;
   const definitionOf = (build: Build) => load(build, createRequire(order.module)).written;
   const [earlier, present] = await Promise.all(

@@ -97,7 +97,11 @@ export function withCode(
   const sourceMigration = { name: `migrate-${hash.slice(0, 8)}`, hash, serial, before };
   const last = replaced.at(-1);
   if (last === undefined) return [...kept, sourceMigration];
-  const successor = replacementFor(last, { ...sourceMigration, name: last.name, before: last.before });
+  const successor = replacementFor(last, {
+    ...sourceMigration,
+    name: last.name,
+    before: last.before,
+  });
   return frozen.flatMap((each) => (each === last ? successor : kept.includes(each) ? each : []));
 }
 

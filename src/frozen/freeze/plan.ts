@@ -31,7 +31,7 @@ import {
   withoutLayout,
   withSchemas,
 } from './bundling.ts';
-import { carried } from './carried-builds.ts';
+import { contentsAfterFreeze } from './carried-builds.ts';
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { type Contents, contentsOf, hasIndex, storedIn } from './folder.ts';
@@ -106,7 +106,7 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
   // `first` is the build that a cluster is assumed to run if it has recorded none.
   const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
   const head: Head = { current: build.id, serial, earlier: earlierBuildIds, first, ...origin };
-  const contents = carried(service, { ...stored, head, build });
+  const contents = contentsAfterFreeze(service, { ...stored, head, build });
   await tryBuild(start, contents);
   const known = new Set(start.frozen.map(({ hash, name }) => `${hash} ${name}`));
   const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
@@ -141,7 +141,10 @@ async function isFrozen(
     return false;
   // Another release of esbuild may make a different text from the same files, so in that case the
   // inputs are compared instead.
-  if (frozenHashes.code === made.code || (frozenHashes.esbuild !== made.esbuild && frozenHashes.inputs === made.inputs))
+  if (
+    frozenHashes.code === made.code ||
+    (frozenHashes.esbuild !== made.esbuild && frozenHashes.inputs === made.inputs)
+  )
     return true;
   return currents.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order));
 }
@@ -167,7 +170,7 @@ async function withUpdatedSourceLines(
   // The text is never replaced: a cluster may run it.
   const isSameText = withSchemas({ ...bundle, text: script.text }, schemaIn) === current.text;
   const build = isSameText ? { ...current, places: script.places } : current;
-  return carried(order, { ...stored, head: { ...head, ...origin }, build });
+  return contentsAfterFreeze(order, { ...stored, head: { ...head, ...origin }, build });
 }
 
 async function newBuild(

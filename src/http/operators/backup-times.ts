@@ -71,8 +71,14 @@ async function timesInStore(served: KeepsBackupTimes): Promise<BackupTimesJson> 
   if (newest === undefined || newest.record.clusterId !== node.status().clusterId)
     return { periods: [], isDamaged: false };
   const nowMs = clock.monotonicMs();
-  const emptyFindings = { findings: backupModule.noFindings(), keptUntilMs: nowMs + findingsKeptMs };
-  const kept = cachedFindings !== undefined && nowMs < cachedFindings.keptUntilMs ? cachedFindings : emptyFindings;
+  const emptyFindings = {
+    findings: backupModule.noFindings(),
+    keptUntilMs: nowMs + findingsKeptMs,
+  };
+  const kept =
+    cachedFindings !== undefined && nowMs < cachedFindings.keptUntilMs
+      ? cachedFindings
+      : emptyFindings;
   delete served.backupFindings;
   const { periods } = await backupModule.restorableTimes(objects, newest.record, kept.findings);
   served.backupFindings = kept;

@@ -45,7 +45,9 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
     keyCounts?.survey(ids, context.signal),
   ]);
   const known = new Set(node.partitionIds());
-  const localStateBytes = new Map(status.partitions.map((each) => [each.partitionId, each.stateBytes]));
+  const localStateBytes = new Map(
+    status.partitions.map((each) => [each.partitionId, each.stateBytes]),
+  );
   return jsonAnswer(200, {
     version,
     keyRouting,

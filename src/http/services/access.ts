@@ -125,7 +125,9 @@ export function authorizeCall(
     return checkAuthorized(authorized)?.then(() => authorized) ?? authorized;
   };
   const parsing = parsedInput(method.operation, given);
-  return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(authorizeParsed) : authorizeParsed(parsing);
+  return isThenable(parsing)
+    ? timeOf(service).untilParsed(parsing).then(authorizeParsed)
+    : authorizeParsed(parsing);
 }
 
 /** This symbol is on the commands of the workflows' workers, and on the calls of the SQL driver. */

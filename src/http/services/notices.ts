@@ -59,7 +59,8 @@ export class Encodings {
 
   /** @throws REQUEST_REFUSED */
   plainEventOf(answer: SharedAnswer): EventChunks {
-    const json = this.#plain.get(answer) ?? asSharedBytesIfLong(answerText(valueIn(answer), plainJson));
+    const json =
+      this.#plain.get(answer) ?? asSharedBytesIfLong(answerText(valueIn(answer), plainJson));
     this.#plain.set(answer, json);
     return ['data: ', json, '\n\n'];
   }
@@ -67,7 +68,10 @@ export class Encodings {
   #pack(answer: SharedAnswer): Encoded {
     const text = withinSizeLimit(answerText(valueIn(answer), packValue));
     const digest = text.length < digestedCharsMin ? '' : hash('sha256', text, 'base64url');
-    const encoded = { json: asSharedBytesIfLong(escapeControlCharacters(JSON.stringify(text))), digest };
+    const encoded = {
+      json: asSharedBytesIfLong(escapeControlCharacters(JSON.stringify(text))),
+      digest,
+    };
     this.#packed.set(answer, encoded);
     return encoded;
   }

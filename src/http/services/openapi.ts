@@ -102,7 +102,11 @@ function operationOf(schemas: Json, id: string, { kind, name, operation }: Metho
       ...errorSchema.properties,
       code: { const: 'COMMAND_REFUSED' },
       details: { type: 'object', required: ['refusal'], properties: { refusal: { const: code } } },
-      cause: addComponent(schemas, `${id}.refusal.${identifierOf(code)}`, jsonSchemaOf(details, 'output')),
+      cause: addComponent(
+        schemas,
+        `${id}.refusal.${identifierOf(code)}`,
+        jsonSchemaOf(details, 'output'),
+      ),
     },
   }));
   const resultSchema = addComponent(schemas, `${id}.result`, jsonSchemaOf(result, 'output'));
@@ -170,7 +174,9 @@ function addComponent(schemas: Json, id: string, schema: Json): Json {
     return `${components}${id}${name === undefined ? '' : `.${identifierOf(name)}`}${rest}`;
   };
   const text = JSON.stringify(schema, (name, value: unknown) =>
-    name === '$ref' && typeof value === 'string' && value.startsWith('#') ? rebasedReference(value) : value,
+    name === '$ref' && typeof value === 'string' && value.startsWith('#')
+      ? rebasedReference(value)
+      : value,
   );
   const { $schema: _, $defs = {}, ...root } = JSON.parse(text) as Json;
   schemas[id] = root;

@@ -146,7 +146,10 @@ interface StreamContext {
  * Never rejects. All sources are added to the stream at once, so that a later request can remove
  * any of them.
  */
-async function addAll(streamContext: StreamContext, sources: readonly StreamSource[]): Promise<void> {
+async function addAll(
+  streamContext: StreamContext,
+  sources: readonly StreamSource[],
+): Promise<void> {
   const { state, stream } = streamContext;
   const added = sources.flatMap((source) => {
     const { id, service, name, input, key, after } = source;
@@ -169,7 +172,10 @@ async function addAll(streamContext: StreamContext, sources: readonly StreamSour
     if (stream.has(feeder)) await state.pace();
     if (!stream.has(feeder)) return;
     const authorizeSource = source.kind === 'live' ? authorizeLive : authorizeSubscription;
-    await authorizeSource(streamContext, source, feeder).then((run) => void run().catch(fail), fail);
+    await authorizeSource(streamContext, source, feeder).then(
+      (run) => void run().catch(fail),
+      fail,
+    );
   });
 }
 
@@ -218,7 +224,11 @@ async function authorizeQuery(...[service, caller, call]: Parameters<typeof auth
 }
 
 async function runLive(
-  { stream, feeder, admitted: authorized }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
+  {
+    stream,
+    feeder,
+    admitted: authorized,
+  }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
   partsOf: (answer: SharedAnswer) => EventChunks,
 ): Promise<void> {
   const { method, given, input } = authorized;
@@ -317,8 +327,9 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
-  const authorized = await authorizeJsonInput(parseJsonInput(Buffer.from(input), 'input'), (given) =>
-    authorizeQuery(service, caller, { name, given }),
+  const authorized = await authorizeJsonInput(
+    parseJsonInput(Buffer.from(input), 'input'),
+    (given) => authorizeQuery(service, caller, { name, given }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);
@@ -328,7 +339,9 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const run = async (): Promise<void> => {
     const feeder = stream.add(0, 0);
     feeder.onRefused = fail;
-    await runLive({ stream, feeder, admitted: authorized }, (each) => state.encodings.plainEventOf(each));
+    await runLive({ stream, feeder, admitted: authorized }, (each) =>
+      state.encodings.plainEventOf(each),
+    );
   };
   run().catch(fail);
   return answer;

@@ -170,7 +170,8 @@ export class SocketConnection {
       return;
     }
     this.#lastId = id;
-    const isWithinLimits = this.#openRequests.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
+    const isWithinLimits =
+      this.#openRequests.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
     // If the request has a token, and a proxy has added another to the upgrade, the request must go
     // over HTTP. Only there can the proxy decide which of the two counts.
     const hasTwoTokens = 'authorization' in requestHeaders && 'authorization' in options.headers;

@@ -76,7 +76,8 @@ export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBa
   const head = newest.record;
   const [damaged] = newest.damaged;
   if (head.spans.length === 0 && damaged !== undefined) throw damaged.error;
-  if (head.spans.length === 0) throw noBackup(openedStore.title, 'its first snapshots are incomplete');
+  if (head.spans.length === 0)
+    throw noBackup(openedStore.title, 'its first snapshots are incomplete');
   return { kind: 'continuous', objects, head, damage: damaged && problemOf(damaged.error) };
 }
 

@@ -96,7 +96,9 @@ function keylessIds(
   const idsInMaps = [committed, newest].flatMap((map) =>
     [...map.entries.keys()].filter((id) => changeOf(map, id) === undefined),
   );
-  const idsNewerThanCommitted = [...bestStages.keys()].filter((id) => id >= committed.nextPartitionId);
+  const idsNewerThanCommitted = [...bestStages.keys()].filter(
+    (id) => id >= committed.nextPartitionId,
+  );
   return [...new Set([0, ...idsInMaps, ...idsNewerThanCommitted])].filter((id) => !ranges.has(id));
 }
 

@@ -174,7 +174,9 @@ function stateOf(
   const oldDescriptor = firstPart?.replica.descriptor;
   if (firstPart === undefined || oldDescriptor === undefined) return undefined;
   const descriptor =
-    oldDescriptor.range?.sealedFor === undefined ? oldDescriptor : { ...oldDescriptor, range: { ...oldDescriptor.range, sealedFor } };
+    oldDescriptor.range?.sealedFor === undefined
+      ? oldDescriptor
+      : { ...oldDescriptor, range: { ...oldDescriptor.range, sealedFor } };
   if (oldDescriptor.stored === undefined) return { descriptor, pieces: [] };
   const name = oldDescriptor.stored.name.replace(/^p\d+/, `p${partitionId}`);
   const { store, systemSessionTable } = firstPart.survivor;

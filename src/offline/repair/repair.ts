@@ -183,13 +183,18 @@ function problemsIn(
     const [oldPartition, newPartition] = [before, found].map(({ partitions }) =>
       partitions.find((partition) => partition.partitionId === partitionId),
     );
-    if (oldPartition === undefined || newPartition === undefined) problems.push(`partition ${partitionId} is missing`);
+    if (oldPartition === undefined || newPartition === undefined)
+      problems.push(`partition ${partitionId} is missing`);
     else {
       const expected = {
         ...newPartition,
         ...{ base: oldPartition.base, dataBytes: oldPartition.dataBytes },
-        ...{ compactedIndex: oldPartition.compactedIndex, compactedTerm: oldPartition.compactedTerm },
-        lastIndex: repair.committed?.index ?? Math.max(oldPartition.lastIndex, newPartition.lastIndex),
+        ...{
+          compactedIndex: oldPartition.compactedIndex,
+          compactedTerm: oldPartition.compactedTerm,
+        },
+        lastIndex:
+          repair.committed?.index ?? Math.max(oldPartition.lastIndex, newPartition.lastIndex),
         hardState: hardStateAfter(repair),
       };
       if (partitionText(expected) !== partitionText(newPartition))

@@ -39,7 +39,8 @@ export function takeStep(
   const { throughMs, nextMs, dueMs, replaces } = step;
   const replaced = schedule.runs.find(({ token }) => token === replaces);
   const otherRuns = schedule.runs.filter((each) => each !== replaced);
-  const isNewDueTime = dueMs === throughMs && throughMs > schedule.throughMs && otherRuns.length < runsMax;
+  const isNewDueTime =
+    dueMs === throughMs && throughMs > schedule.throughMs && otherRuns.length < runsMax;
   const isValid =
     schedule.throughMs <= throughMs &&
     throughMs <= Math.max(schedule.nowMs, schedule.throughMs) &&

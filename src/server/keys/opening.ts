@@ -7,7 +7,7 @@ import { openNode } from '../../index.ts';
 import { recipeMachine } from '../../recipes/index.ts';
 import { startResizing } from '../../resizing/resizing.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
-import { usualPartitionCount } from '../options/cluster.ts';
+import { defaultPartitionCount } from '../options/cluster.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { startSweeping } from './leases/expired-keys.ts';
 import { resizedKeys } from './resizing.ts';
@@ -43,7 +43,7 @@ export async function openKeyStore(
   });
   const closing = new AbortController();
   const { logger: observer = () => {} } = port.options;
-  const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
+  const partitionsMin = options.partitionsMin ?? options.partitions ?? defaultPartitionCount;
   const limits = { ...options, partitionsMin };
   const context = { node, machines, limits, clock, observer, signal: closing.signal };
   startResizing({ ...context, machine: resizedKeys(context) });

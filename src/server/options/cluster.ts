@@ -9,7 +9,7 @@ import { flagOf, type OptionProblem } from './table.ts';
 import { idsOf } from './values.ts';
 
 /** Application partitions of a new cluster, without `--partitions`. */
-export const usualPartitionCount = 8;
+export const defaultPartitionCount = 8;
 /** The longest wait that a node allows: 24 days. */
 const joinTimeoutMs = 2_147_483_647;
 
@@ -39,7 +39,9 @@ export function clusterProblem(
   if (joinAs !== undefined && join === undefined && bootstrapExpect === undefined)
     return { name: 'joinAs', problem: `${shown('joinAs')} has no effect without --join` };
   if (members === undefined) return joinOrBootstrapProblem(options, shown);
-  const conflictingOption = (['join', 'bootstrapExpect'] as const).find((name) => options[name] !== undefined);
+  const conflictingOption = (['join', 'bootstrapExpect'] as const).find(
+    (name) => options[name] !== undefined,
+  );
   if (conflictingOption !== undefined) {
     const problem = `${shown('members')} and ${shown(conflictingOption)} are both given: --members only lists the first members of a new cluster; with ${flagOf(conflictingOption)}, leave it out and give this node's address with --listen`;
     return { name: 'members', problem };
@@ -83,8 +85,9 @@ function joinOrBootstrapProblem(
 export function clusterOptionsOf(options: ClusterOptions): Partial<NodeOptions> {
   const { nodeId, advertise, members, join, joinAs, bootstrapExpect } = options;
   // `machines` is the FILE of `serve FILE`. Without it, the server runs the key-value store.
-  const bootstrapsKeyStore = (members ?? bootstrapExpect) !== undefined && options.machines === undefined;
-  const partitions = options.partitions ?? (bootstrapsKeyStore ? usualPartitionCount : undefined);
+  const bootstrapsKeyStore =
+    (members ?? bootstrapExpect) !== undefined && options.machines === undefined;
+  const partitions = options.partitions ?? (bootstrapsKeyStore ? defaultPartitionCount : undefined);
   return {
     discovery: discoveryFor(options.discovery, members ?? { [nodeId]: advertise }),
     joinTimeoutMs,

@@ -5,7 +5,7 @@ import { developmentId } from '../../base/node-limits.ts';
 import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
 
 /** Where a node listens if neither its options nor the list of members give an address. */
-export const usualListen = '127.0.0.1:8001';
+export const defaultListen = '127.0.0.1:8001';
 /** The `origin` (where a value came from) of the options that this file fills in. */
 const developmentOrigin = 'the default for development';
 const clusterOptionNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
@@ -15,7 +15,7 @@ const keyStoreOptionNames = ['watchesMax', 'watchHistoryBytes'];
 export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
   if (!given.has('machines') || clusterOptionNames.some((name) => given.has(name))) return;
   const givenAddress = (given.get('advertise') ?? given.get('listen'))?.value;
-  const address = typeof givenAddress === 'string' ? givenAddress : usualListen;
+  const address = typeof givenAddress === 'string' ? givenAddress : defaultListen;
   given.set('nodeId', { value: developmentId, origin: developmentOrigin });
   given.set('members', { value: `${developmentId}=${address}`, origin: developmentOrigin });
   if (!given.has('data') && given.get('wal')?.value !== 'memory')
@@ -41,7 +41,10 @@ export function machinesProblem(
       : undefined;
   const unusedOption = keyStoreOptionNames.find((each) => given.has(each));
   if (unusedOption !== undefined)
-    return { name: unusedOption, problem: `${flagOf(unusedOption)} has no effect without the key-value store` };
+    return {
+      name: unusedOption,
+      problem: `${flagOf(unusedOption)} has no effect without the key-value store`,
+    };
   if (!watch || given.get('members')?.origin === developmentOrigin) return undefined;
   return {
     name,

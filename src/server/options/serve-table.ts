@@ -9,7 +9,7 @@ import { servedRows as node, resizeRows } from '../../base/node-limits.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { sessionMsMin } from '../../http/idempotency.ts';
 import { backupAccessTable } from './backup.ts';
-import { usualPartitionCount } from './cluster.ts';
+import { defaultPartitionCount } from './cluster.ts';
 import type { OptionRow } from './table.ts';
 import {
   booleanFlag,
@@ -203,7 +203,7 @@ export const serveOptionTable = {
     value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of application partitions that the cluster begins with',
     note: 'the same on every node, also after splits and merges',
-    otherwise: `${usualPartitionCount}, or 1 for each service; a node that joins takes the number of its cluster`,
+    otherwise: `${defaultPartitionCount}, or 1 for each service; a node that joins takes the number of its cluster`,
   },
   keyRouting: {
     value: choice('HOW', node.keyRouting.choices),

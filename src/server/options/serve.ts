@@ -23,7 +23,7 @@ import { addressProblem } from './addresses.ts';
 import { backupAccessTable } from './backup.ts';
 import { clusterOptionsOf, clusterProblem } from './cluster.ts';
 import { isIdList } from './discovery.ts';
-import { addDevelopmentDefaults, machinesProblem, usualListen } from './machines.ts';
+import { addDevelopmentDefaults, defaultListen, machinesProblem } from './machines.ts';
 import { serveOptionTable } from './serve-table.ts';
 import {
   badOptions,
@@ -191,7 +191,7 @@ function withDerivedDefaults(checked: OptionsOf<typeof serveOptionTable>): Serve
     checked.members === undefined || isIdList(checked.members)
       ? undefined
       : Object.entries(checked.members).find(([id]) => id === checked.nodeId)?.[1];
-  const listen = checked.listen ?? listed ?? usualListen;
+  const listen = checked.listen ?? listed ?? defaultListen;
   return { ...checked, listen, advertise: checked.advertise ?? listed ?? listen };
 }
 

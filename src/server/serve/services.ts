@@ -51,7 +51,10 @@ export async function importMachines(file: string): Promise<Record<string, Machi
   const exported = (await import(pathToFileURL(resolve(file)).href).catch((error: unknown) => {
     // The stack of a missing module is that of Node.js, and tells nothing.
     const isModuleNotFound = errorCodeOf(error)?.includes('NOT_FOUND') === true;
-    throw refusal(`cannot be imported: ${isModuleNotFound ? String(error) : stackOf(error)}`, error);
+    throw refusal(
+      `cannot be imported: ${isModuleNotFound ? String(error) : stackOf(error)}`,
+      error,
+    );
   })) as Readonly<Record<string, unknown>>;
   // `openNode` checks that this export is valid.
   if ('machines' in exported)

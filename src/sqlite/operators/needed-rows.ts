@@ -62,7 +62,10 @@ export function extractsFor(
         !columns.some((each) => each.name.toLowerCase() === name),
     );
     const list = [...columns.map(({ name }) => quoted(name)), ...rowidColumns];
-    const columnDefinitions = [...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`), ...rowidColumns];
+    const columnDefinitions = [
+      ...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`),
+      ...rowidColumns,
+    ];
     const [name, selected] = [quoted(table.name), list.join() || 'NULL'];
     return {
       definition: `CREATE TABLE ${name} (${columnDefinitions.join() || 'unused'})`,

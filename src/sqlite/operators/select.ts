@@ -80,7 +80,10 @@ export async function selectChecked(reading: SqlReading, wanted: SelectRequest):
   const inserts: NonNullable<Job['inserts']>[number][] = [];
   let bytesMax: number = sqlLimits.bytesMax;
   for (const extract of extracts) {
-    const selection = { sql: await narrowestValidSelect(reading, extract), lastCount: extract.columnCount };
+    const selection = {
+      sql: await narrowestValidSelect(reading, extract),
+      lastCount: extract.columnCount,
+    };
     for (const partition of reading.partitions) {
       const { lines } = await selectIn(reading, partition, { ...selection, bytesMax });
       inserts.push({ sql: extract.insert, lines });

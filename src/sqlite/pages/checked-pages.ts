@@ -96,7 +96,11 @@ async function treesOf(uri: string): Promise<Tree[] | undefined> {
   return trees;
 }
 
-async function readPagesInto(file: FrozenFile, buffer: Buffer, firstNumber: number): Promise<Buffer> {
+async function readPagesInto(
+  file: FrozenFile,
+  buffer: Buffer,
+  firstNumber: number,
+): Promise<Buffer> {
   assert(firstNumber >= 1, 'pages are numbered from 1');
   for (let at = 0; at < buffer.byteLength; ) {
     const position = (firstNumber - 1) * pageBytes + at;

@@ -177,7 +177,11 @@ export class PageGraph {
       this.#chainBytes[overflow.number] = overflow.byteCount;
     }
     for (const child of children)
-      this.#notePointerTo(child.number, { kind: kinds.child, parent: number, rowids: child.rowids });
+      this.#notePointerTo(child.number, {
+        kind: kinds.child,
+        parent: number,
+        rowids: child.rowids,
+      });
     return depth + 1 === tree.leafDepth ? [] : children.map((child) => child.number);
   }
 

@@ -101,6 +101,9 @@ function close(): object {
 function bindableValue(value: SQLInputValue): SQLInputValue {
   if (typeof value !== 'object' || value === null) return value;
   if (ArrayBuffer.isView(value)) return value.byteLength === 0 ? noBytes : value;
-  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, bindableValue(each)]);
+  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [
+    name,
+    bindableValue(each),
+  ]);
   return Object.fromEntries(fields) as never;
 }

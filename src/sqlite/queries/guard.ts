@@ -221,7 +221,8 @@ export class Guard implements SelectRunner {
     const { overruns } = this.trust;
     if (overruns.size > 0 && overruns.has(select.sql)) return false;
     const hasNoTicks = guarded.gap === 'any';
-    if (guarded.gap === 'none' || this.trust.has(trustKeyOf(guarded, select), hasNoTicks)) return true;
+    if (guarded.gap === 'none' || this.trust.has(trustKeyOf(guarded, select), hasNoTicks))
+      return true;
     if (hasNoTicks || !this.trust.isSmall()) return false;
     if (guarded.gap === 'pass') this.trust.grant(select.sql);
     return true;
@@ -309,7 +310,8 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   // Use the rewritten statement only if its plan is unchanged: it then gives the same rows in the
   // same order, and is as fast.
   if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return unmodified;
-  const hasUntickedScan = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
+  const hasUntickedScan =
+    ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const scanGap = hasUntickedScan ? 'pass' : 'none';
   assert(statement.columns().length === original.columnNames.length, 'ticks add no column');
   return {

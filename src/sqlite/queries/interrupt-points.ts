@@ -118,7 +118,8 @@ function tryTickSelect(draft: StatementDraft, select: number): boolean {
     if (tick === undefined) return false;
     const on = find(draft, source, (at) => wordOf(tokens[at]) === 'on');
     // WHERE sees only those rows of an outer join that have matched.
-    if (source.isOuter && on < source.end) prependTicks(draft, { start: on, end: source.end }, [tick]);
+    if (source.isOuter && on < source.end)
+      prependTicks(draft, { start: on, end: source.end }, [tick]);
     else ticks.add(tick);
     if (source.isOuter && on === source.end) ticks.add(outerTick);
   }

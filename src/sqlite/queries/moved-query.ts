@@ -102,8 +102,7 @@ export class MovedQuery<Result> {
       const runMs = clock.monotonicMs() - beganMs;
       // All slow queries together get at most half of the event loop's time.
       assert(readers.runningCount > 0, 'a moved query has a reader');
-      const pausing =
-        runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
+      const pausing = runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
       if (stop.wanted === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.wanted);
@@ -206,7 +205,14 @@ export class MovedQuery<Result> {
       .sort((one, other) => other.elapsedMs - one.elapsedMs);
     const described = slowest && describedStatement(session.connection.raw, slowest.sql);
     const { partitionId, name } = job;
-    const work = { partitionId, name, elapsedMs, heldMs: this.#longestRunMs, isRunning, ...described };
+    const work = {
+      partitionId,
+      name,
+      elapsedMs,
+      heldMs: this.#longestRunMs,
+      isRunning,
+      ...described,
+    };
     instance.onIncident?.({ kind: 'query', ...work });
   }
 }

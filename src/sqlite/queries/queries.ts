@@ -157,7 +157,10 @@ export class Queries {
     }
   }
 
-  async #inDatabase<Result>(call: Call<Result>, { reader, signal }: BorrowedReader): Promise<Result> {
+  async #inDatabase<Result>(
+    call: Call<Result>,
+    { reader, signal }: BorrowedReader,
+  ): Promise<Result> {
     const { file, instance } = this.#host;
     const { job } = call;
     const database = await file.attached();
@@ -183,7 +186,10 @@ export class Queries {
   }
 
   /** The initial state is only in memory, so the reader gets a copy in a file. */
-  async #inInitialState<Result>(call: Call<Result>, { reader, signal }: BorrowedReader): Promise<Result> {
+  async #inInitialState<Result>(
+    call: Call<Result>,
+    { reader, signal }: BorrowedReader,
+  ): Promise<Result> {
     const { file, instance } = this.#host;
     const { job, source } = call;
     if (instance.restoring || file.found()?.own.summary.header.version)

@@ -118,7 +118,8 @@ async function readSegments(
   for (const segment of listed) {
     const file = await files.open(segment.name, { create: false });
     try {
-      const sealed = firstBreak === undefined ? await readSealed(file, segment, chainEnd) : undefined;
+      const sealed =
+        firstBreak === undefined ? await readSealed(file, segment, chainEnd) : undefined;
       if (sealed !== undefined) {
         merge(sealed);
         unsynced = undefined;

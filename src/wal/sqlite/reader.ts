@@ -46,7 +46,8 @@ export async function readSqliteStore(path: string): Promise<StoreReader> {
   return {
     async *items(only) {
       if (database !== undefined) yield* itemsOf({ path, database }, only);
-      else if (hasOnlyJournal) yield unlocatedDamage('the file is empty or missing, but its journal is there');
+      else if (hasOnlyJournal)
+        yield unlocatedDamage('the file is empty or missing, but its journal is there');
     },
     close,
   };
@@ -94,7 +95,8 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
   // entries does not have to wait.
   for (const step of stepsOf(source, `PRAGMA integrity_check(${pageFindingsMax})`)) {
     if (step.kind === 'gap') yield unlocatedDamage(step.what);
-    else if (step.row.integrity_check !== 'ok') yield unlocatedDamage(String(step.row.integrity_check));
+    else if (step.row.integrity_check !== 'ok')
+      yield unlocatedDamage(String(step.row.integrity_check));
   }
 }
 

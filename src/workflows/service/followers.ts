@@ -60,7 +60,9 @@ export function followersIn(
   const undoneSpans = spans.filter(({ name }) => accounts.get(name)?.isUndone);
   const undoneResults = undoneSpans.filter(({ name }) => dropped.has(name));
   // A child that has not completed has given no result, but its steps may have caused signals.
-  const stoppedChildren = repeatedSpans.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
+  const stoppedChildren = repeatedSpans.filter(({ entries }) =>
+    entries.some(({ hasUndone }) => hasUndone),
+  );
   const wholeRun = followsUndone ? { round: 0, after: undefined } : undefined;
   const effectThreshold = wholeRun ?? earliest(undoneResults, ({ endRound }) => endRound + 1);
   const waitThreshold = wholeRun ?? firstBegun([...undoneSpans, ...stoppedChildren]);

@@ -161,7 +161,8 @@ export class Replay {
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
     await this.#giveOutcomes();
-    if (this.#unaskedNames.size > 0 && this.#skippedGuards.size === 0) await this.#skipPassedGuards();
+    if (this.#unaskedNames.size > 0 && this.#skippedGuards.size === 0)
+      await this.#skipPassedGuards();
   }
 
   /**
@@ -274,7 +275,13 @@ export class Replay {
     const isRunning = (task: Task): boolean =>
       !fresh.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
     const begun = [...open.values()].filter(({ task }) => isRunning(task));
-    const byName = [this.#names, this.#unaskedNames, this.#undelivered, this.outcomeRounds, this.guards];
+    const byName = [
+      this.#names,
+      this.#unaskedNames,
+      this.#undelivered,
+      this.outcomeRounds,
+      this.guards,
+    ];
     for (const each of [open, fresh, this.inherited, this.#errors, ...byName]) each.clear();
     for (const each of [this.effects, this.unnotedGuards, this.#fanOuts, this.#unawaited])
       each.length = 0;
@@ -397,7 +404,8 @@ export class Replay {
     const looksPassed = this.#unaskedNames.size > 0;
     if (isReached && looksPassed) this.#reachedGuards.add(name);
     const hasPassed =
-      this.#assumedGuards?.get(name) ?? (isReached ? this.#skippedGuards.get(name) === true : looksPassed);
+      this.#assumedGuards?.get(name) ??
+      (isReached ? this.#skippedGuards.get(name) === true : looksPassed);
     const isNew = !hasPassed && !isReached && !this.guards.has(name);
     if (isNew && name !== concurrencyWaitName && v.is(stepName, name))
       this.unnotedGuards.push(name);

@@ -45,7 +45,9 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   const { machine, versions } = serviceFor(served, service);
   const { commands, queries } = versions.newest;
   if (!commands.has(name) && !queries.has(name)) {
-    const [commandNames, queryNames] = [commands, queries].map((all) => [...all.keys()].join(', ') || 'none');
+    const [commandNames, queryNames] = [commands, queries].map(
+      (all) => [...all.keys()].join(', ') || 'none',
+    );
     const problem = name === '' ? 'name a command or query' : `there is no ${shownJson(name, 64)}`;
     throw invalidArgument(
       'name',

@@ -195,7 +195,10 @@ export async function withStatement(
   }
 }
 
-function rangesAmong(all: readonly MachineRange[], requestedId: number | undefined): MachineRange[] {
+function rangesAmong(
+  all: readonly MachineRange[],
+  requestedId: number | undefined,
+): MachineRange[] {
   const ranges = all.filter(({ partitionId }) => partitionId === (requestedId ?? partitionId));
   if (ranges.length > 0) return ranges.sort((a, b) => a.partitionId - b.partitionId);
   const ids = listed(all.map(({ partitionId }) => partitionId));

@@ -76,7 +76,10 @@ export async function holdRemoteCopy(
   const free = keepRenewing(api, peer, name);
   async function* pieces(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {
-      const piece = await callWithRetries(work, peer, { topic: pieceTopic, request: { ...name, start } });
+      const piece = await callWithRetries(work, peer, {
+        topic: pieceTopic,
+        request: { ...name, start },
+      });
       if (piece === undefined) return;
       start = piece.end;
       yield piece;

@@ -26,7 +26,8 @@ const unreadStep =
 const notYetValidStep = 'Compare the clocks, or use a certificate that is valid already.';
 const callerStep =
   'Put the CA or pin back until that node or client has a new certificate, and has connected with it.';
-const ifIntendedAdvice = 'If all clients are ready for the change, this ends by itself after a day.';
+const ifIntendedAdvice =
+  'If all clients are ready for the change, this ends by itself after a day.';
 
 const nextSteps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
   nodes: {

@@ -213,12 +213,23 @@ function askedNodeAtFaultFinding(
   const { nodeId, connections } = own;
   const cause = complaints[0]?.cause;
   const sameComplaints = complaints.filter((each) => each.from === nodeId && each.cause === cause);
-  if (cause === undefined || !isMutual(cause) || sameComplaints.length < Math.max(2, connections.length))
+  if (
+    cause === undefined ||
+    !isMutual(cause) ||
+    sameComplaints.length < Math.max(2, connections.length)
+  )
     return undefined;
   const { text, nextStep } = mutualCauses[cause];
   const caveat = cause === 'node-unreachable' ? ', unless their hosts are all down' : '';
   const summary = `node ${nodeId} ${text} ${listed(sameComplaints.map(({ peer }) => peer))}${caveat}`;
-  return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(sameComplaints), nextStep };
+  return {
+    cause,
+    severity: 'critical',
+    nodeId,
+    summary,
+    evidence: evidenceOf(sameComplaints),
+    nextStep,
+  };
 }
 
 function peerFinding(

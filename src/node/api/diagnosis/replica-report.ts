@@ -94,7 +94,12 @@ function replicasBehind(api: Api, partition: Partition): ReplicaReport['behind']
     const matchIndex = confirmedIndex(api, partition, { nodeId, replicaId });
     if (matchIndex >= log.lastIndex) continue;
     const ms = matchIndex < log.commitIndex ? delayMs(api, partition, replicaId) : 0;
-    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: followerProgress.state === 'snapshot' });
+    behind.push({
+      nodeId,
+      matchIndex,
+      delayMs: ms,
+      needsSnapshot: followerProgress.state === 'snapshot',
+    });
   }
   return behind;
 }

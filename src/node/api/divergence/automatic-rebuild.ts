@@ -53,7 +53,8 @@ export function tickHealing(api: Api): void {
     if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
       continue;
     const previousHealing = healings.get(partition.id);
-    const isRecent = previousHealing !== undefined && nowMs(api) - previousHealing.seenMs < healingLimits.forgetMs;
+    const isRecent =
+      previousHealing !== undefined && nowMs(api) - previousHealing.seenMs < healingLimits.forgetMs;
     const healing = isRecent
       ? previousHealing
       : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };

@@ -205,7 +205,9 @@ function advanceDone(
     ...waitingHashes(state, timeMsOf(assignment, state)),
   ]);
   const next = tasks.find(({ hash, record }) => {
-    const handledPositions = [done, page.positions, state.positions].map((spans) => spanAt(spans, hash).value);
+    const handledPositions = [done, page.positions, state.positions].map(
+      (spans) => spanAt(spans, hash).value,
+    );
     return spanAt(open, hash).value > 0 && record.position > Math.max(...handledPositions);
   });
   const through = next === undefined ? page.through : next.record.position - 1;
@@ -287,7 +289,9 @@ async function dispatch(
   const endMs = nowMs(assignment) + turnMsOf(pool.subscription);
   const failing = new Set(state.deliveries?.failures.map(({ hash }) => hash));
   const mayBegin = ({ hash }: HandlerAttempt): boolean =>
-    !running.has(hash) && !failures.has(hash) && (failing.has(hash) || mayAnotherKeyLag(assignment, state));
+    !running.has(hash) &&
+    !failures.has(hash) &&
+    (failing.has(hash) || mayAnotherKeyLag(assignment, state));
   const pending = [...batch];
   while (!pool.stopping.aborted && nowMs(assignment) < endMs) {
     const at = pending.findIndex(mayBegin);

@@ -48,7 +48,9 @@ export async function* itemsOf(
       ...subscriptionOf(scopedAccess, sharedSettings, runner),
       unbound: [...place.unbound],
     };
-    return key === undefined ? pagesOfAllKeys(shared) : pagesOfOneKey(shared, { access, key, onWait });
+    return key === undefined
+      ? pagesOfAllKeys(shared)
+      : pagesOfOneKey(shared, { access, key, onWait });
   };
   try {
     await beginSubscription(subscription, { needsUpgrade: false });

@@ -236,7 +236,8 @@ export async function* stateItems(
       const callForBuild = await journals.patiently((limits) =>
         queryInBuild(access, asked, versionMismatch, limits),
       );
-      if (callForBuild === undefined || wasPreparedForVersion) throw versionFailure(versionMismatch).toError(false);
+      if (callForBuild === undefined || wasPreparedForVersion)
+        throw versionFailure(versionMismatch).toError(false);
       call = { ...callForBuild, key: '' };
       continue;
     }

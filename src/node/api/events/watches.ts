@@ -248,7 +248,8 @@ export class Watch implements ChangeListener {
       let last = await ask(undefined, 'linearizable');
       while (last !== undefined) {
         const { value: previousChanges, index } = last;
-        const isLocal = previousChanges !== undefined && instance?.changes?.id === previousChanges.id;
+        const isLocal =
+          previousChanges !== undefined && instance?.changes?.id === previousChanges.id;
         this.position = Math.max(this.position, previousChanges?.position ?? 0);
         this.onProgress(index, this.position);
         this.hasBegun = true;
@@ -261,7 +262,8 @@ export class Watch implements ChangeListener {
         last = await ask(isLocal ? undefined : previousChanges?.count, 'local');
         const changes = last?.value;
         // A leader of an earlier release has no such query, so any entry may have changed any key.
-        if (changes === undefined && previousChanges === undefined && last?.index === index) continue;
+        if (changes === undefined && previousChanges === undefined && last?.index === index)
+          continue;
         if (changes?.keys === undefined || changes.id !== previousChanges?.id) return;
         this.index = Math.max(this.index, last?.index ?? 0);
         for (const key of changes.keys) this.onChange(key, changes.isWide);

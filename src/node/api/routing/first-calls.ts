@@ -64,7 +64,9 @@ export class FirstCalls {
 
   /** Whether calls to the partition must still go through `afterWait`. Never true with builds. */
   isHeld(route: Pick<Route, 'partitionId'>): boolean {
-    return this.#waitedWithoutBuilds !== undefined && !this.#waitedWithoutBuilds.has(route.partitionId);
+    return (
+      this.#waitedWithoutBuilds !== undefined && !this.#waitedWithoutBuilds.has(route.partitionId)
+    );
   }
 
   /**

@@ -124,7 +124,8 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
       const map = source.map();
-      if (cachedRanges?.map !== map) cachedRanges = { map, ranges: rangesIn(map, currentHashSpace()) };
+      if (cachedRanges?.map !== map)
+        cachedRanges = { map, ranges: rangesIn(map, currentHashSpace()) };
       return cachedRanges.ranges;
     },
   };

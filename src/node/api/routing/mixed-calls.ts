@@ -100,7 +100,9 @@ async function callAt(
     try {
       const hasNewestSchema = number >= method.sameSince;
       const schema = operation.options?.input;
-      const value = hasNewestSchema ? input : (await parsedInTime(time, parsed(schema, rawInput))).value;
+      const value = hasNewestSchema
+        ? input
+        : (await parsedInTime(time, parsed(schema, rawInput))).value;
       // The call was routed by the key of the newest version, so every version must give the same
       // key.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};

@@ -135,11 +135,14 @@ export function onlyPartition<State, Command, Result, Queries>(
   let placedHandle: TypedPartition<State, Command, Result, Queries> | undefined;
   const deferUntilPlaced = (name: keyof typeof optionsArgumentIndex) => {
     return (...given: unknown[]): Promise<unknown> =>
-      keys.oncePlaced(given[optionsArgumentIndex[name]] as WaitOptions | undefined, async (rest) => {
-        placedHandle ??= handle();
-        given[optionsArgumentIndex[name]] = rest;
-        return (await Reflect.apply(placedHandle[name], placedHandle, given)) as unknown;
-      });
+      keys.oncePlaced(
+        given[optionsArgumentIndex[name]] as WaitOptions | undefined,
+        async (rest) => {
+          placedHandle ??= handle();
+          given[optionsArgumentIndex[name]] = rest;
+          return (await Reflect.apply(placedHandle[name], placedHandle, given)) as unknown;
+        },
+      );
   };
   return {
     ...Object.fromEntries(

@@ -163,7 +163,10 @@ class Group implements SentGroup {
     const limits = { deadlineMs: this.#lastDeadlineMs, signal: this.#abortAttempts?.signal };
     const count = this.#calls.reduce((sum, { write }) => sum + write.payloads.length, 0);
     const resultsRequest = { id: this.#id, count, limits };
-    return { ...receipt, results: await resultsThere(this.#api.replicas, partition, resultsRequest) };
+    return {
+      ...receipt,
+      results: await resultsThere(this.#api.replicas, partition, resultsRequest),
+    };
   }
 
   #answerAll(

@@ -62,7 +62,9 @@ export function judgeRestart(
   const more = atRisk.length > 1 ? ` (and ${atRisk.length - 1} more)` : '';
   return {
     isSafe: firstAtRisk === undefined,
-    reason: firstAtRisk && `partition ${firstAtRisk.partitionId}${more} ${riskOf(firstAtRisk, replicaId, members)}`,
+    reason:
+      firstAtRisk &&
+      `partition ${firstAtRisk.partitionId}${more} ${riskOf(firstAtRisk, replicaId, members)}`,
     partitionIds: atRisk.slice(0, namedPartitionsMax).map(({ partitionId }) => partitionId),
     unverified: firstAtRisk === undefined ? [...unverified].sort() : [],
   };

@@ -141,6 +141,8 @@ function versionsOf(
       .sort((a, b) => isFailure(b) - isFailure(a))
       .slice(0, obstaclesMax),
     neededVersion:
-      isComplete && neededVersions.length > 0 ? neededVersions.reduce((a, b) => Math.min(a, b)) : undefined,
+      isComplete && neededVersions.length > 0
+        ? neededVersions.reduce((a, b) => Math.min(a, b))
+        : undefined,
   };
 }

@@ -101,8 +101,12 @@ function loadOf(
   { partitions, watch, ledIds }: Survey,
   { nodeId, zone, labels, state }: PlacedNode,
 ): NodeLoad {
-  const ledPartitions = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
-  const rates = ledPartitions.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
+  const ledPartitions = partitions.filter(
+    (each) => each.leader === nodeId && ledIds.has(each.partitionId),
+  );
+  const rates = ledPartitions.flatMap(
+    ({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? [],
+  );
   const perSecond = (what: 'writes' | 'bytes'): number =>
     Math.round(
       (1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / control.settings.electionMs,

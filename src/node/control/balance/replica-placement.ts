@@ -132,7 +132,9 @@ export async function spreadReplicas(
   const demand = demandOf(policyOf(control), placement);
   const idsOf = (nodes: readonly PlacedNode[]): number[] =>
     nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
-  const learners = idsOf(onePerHost(clusterNodes.nodes.filter((node) => shouldLearn(node, demand))));
+  const learners = idsOf(
+    onePerHost(clusterNodes.nodes.filter((node) => shouldLearn(node, demand))),
+  );
   const isOnAll = demand.factor === 0 && !hasSharedHost(clusterNodes.nodes);
   const length = isOnAll ? 1 : Math.min(partitionCount, clusterNodes.nodes.length);
   return Array.from({ length }, (_, at) => {

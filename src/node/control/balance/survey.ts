@@ -112,7 +112,11 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
     const wasSlow = now < node.health.slowUntil;
     node.health = nextHealth(node.health, slowComponent !== undefined, now);
     if (!wasSlow && now < node.health.slowUntil)
-      control.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part: slowComponent } });
+      control.observe({
+        level: 'warn',
+        name: 'node-slow',
+        fields: { peer: nodeId, part: slowComponent },
+      });
   }
 }
 

@@ -42,7 +42,8 @@ export async function lookUpAll(
   const callers = new Set(newcomer.hints);
   newcomer.hints.clear();
   named.clear();
-  const recordEndpoints = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
+  const recordEndpoints =
+    knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
   const answers = await askOthers(newcomer, [...leads, ...callers, ...recordEndpoints]);
   const validAnswers = [...answers.values()].filter(
     (each): each is Heard => !isKommanderError(each),

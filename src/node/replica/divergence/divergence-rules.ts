@@ -44,7 +44,8 @@ export function differenceOf(ownMark: number, peerMark: number): Difference | un
   if (ownStatus === statuses.unknown || peerStatus === statuses.unknown) return undefined;
   const isPeerBinding = isBinding(peerMark);
   const differingBits = ownMark ^ peerMark;
-  if ((differingBits & ~(markBits.told | markBits.misfit)) === 0) return isPeerBinding ? 'result' : undefined;
+  if ((differingBits & ~(markBits.told | markBits.misfit)) === 0)
+    return isPeerBinding ? 'result' : undefined;
   if (differingBits & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
   if (
     peerStatus === statuses.success &&
@@ -128,7 +129,8 @@ export function judge(
   // chance, so it counts even then.
   if (difference !== 'misfit' && doAllDiffer(groups)) return rulingWithoutEvidence;
   if (doubt.groups === undefined) {
-    if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return rulingWithoutEvidence;
+    if (difference === 'unconfirmed' || !isWorse(difference, harmless))
+      return rulingWithoutEvidence;
     const mayBeHarmless = difference === 'result' && !doubt.isResumed;
     if (mayBeHarmless && (isChecked || ageMs < graceMs)) return rulingWithoutEvidence;
   }

@@ -42,7 +42,12 @@ import { smallMsMax } from './schedule.ts';
 import { replicaNodes } from './verdicts.ts';
 
 /** Exponential backoff between comparisons. `factor` keeps them within 2 % of the time. */
-const comparisonBackoff = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
+const comparisonBackoff = {
+  firstMs: 250,
+  doubledMsMax: 60_000,
+  factor: 50,
+  msMax: 600_000,
+} as const;
 
 /** A difference from the outcome of one peer. */
 export interface Evidence {

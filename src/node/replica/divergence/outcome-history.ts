@@ -122,7 +122,11 @@ function tellerOf(
   };
 }
 
-function addChunk({ outcomes: nodeOutcomes }: Replicas, trail: Chunk[], fromIndex: LogIndex): Chunk {
+function addChunk(
+  { outcomes: nodeOutcomes }: Replicas,
+  trail: Chunk[],
+  fromIndex: LogIndex,
+): Chunk {
   const { bytesMax, chunkCountMin, chunkCountMax } = trailLimits;
   const last = trail.at(-1) ?? { fromIndex, count: 0 };
   assert(last.fromIndex + last.count <= fromIndex, 'the chunks of a trail do not overlap');

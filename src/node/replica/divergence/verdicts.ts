@@ -54,7 +54,8 @@ export function troubledReplicas(replicas: Replicas): [Partition, ReplicaCompari
       groupsLeft(replicas, partition, comparisonState.difference).length < 2
     )
       comparisonState.difference = undefined;
-    if ((comparisonState.difference ?? comparisonState.failure) !== undefined) troubled.push([partition, comparisonState]);
+    if ((comparisonState.difference ?? comparisonState.failure) !== undefined)
+      troubled.push([partition, comparisonState]);
   }
   return troubled;
 }

@@ -41,7 +41,8 @@ export async function restoreAll(
   // in the log of the split's source (`ranges/in-memory.ts`).
   const resumeApplying = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
-    const untilBaseRestored = (): Promise<void> => new Promise((resolve) => resumeApplying.set(each, resolve));
+    const untilBaseRestored = (): Promise<void> =>
+      new Promise((resolve) => resumeApplying.set(each, resolve));
     void pauseApplying(replicas, each, 'awaitingSplit', untilBaseRestored);
   }
   const notStarted = new Map(bases);

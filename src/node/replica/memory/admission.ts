@@ -42,7 +42,10 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const { memory } = replicas;
   for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
   const { admittedBytes, status } = memory;
-  if (admittedBytes >= measureAfterBytes && admittedBytes >= freeMemoryShare * freeMemoryBytesOf(status))
+  if (
+    admittedBytes >= measureAfterBytes &&
+    admittedBytes >= freeMemoryShare * freeMemoryBytesOf(status)
+  )
     measureMemory(replicas);
   const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;

@@ -103,7 +103,8 @@ function checkFits(
           reading.residentLimitBytes,
           memoryShares.residentFull,
         ];
-  const remainingBytes = Math.max(0, usedBytes - emptyBytes) * (1 / loadedShare(replicas, restoring) - 1);
+  const remainingBytes =
+    Math.max(0, usedBytes - emptyBytes) * (1 / loadedShare(replicas, restoring) - 1);
   const neededMib = Math.ceil(
     (headroomFactor * (usedBytes + remainingBytes + imminentHeapBytes)) / share / mib,
   );

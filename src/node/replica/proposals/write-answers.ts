@@ -52,7 +52,10 @@ export function answerHeld({ answers }: Replicas): void {
   for (const answer of answers.held.splice(0)) answerCaller(answers, answer);
 }
 
-function answerCaller(answers: Answers, { wait, result, writeCount }: Answers['held'][number]): void {
+function answerCaller(
+  answers: Answers,
+  { wait, result, writeCount }: Answers['held'][number],
+): void {
   answers.leftWrites -= writeCount;
   wait.succeed(result);
 }

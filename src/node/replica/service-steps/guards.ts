@@ -72,7 +72,10 @@ export async function checkMergeVersions(
     const versionSurvey = await surveyVersions(replicas, [targetId, sourceId]);
     const targetVersion = planSwitch(versionSurvey, targetId).version;
     const sourceVersion = planSwitch(versionSurvey, sourceId).version;
-    const [from, to] = [Math.min(targetVersion, sourceVersion), Math.max(targetVersion, sourceVersion)];
+    const [from, to] = [
+      Math.min(targetVersion, sourceVersion),
+      Math.max(targetVersion, sourceVersion),
+    ];
     if (from === to) return true;
     const replicaNodesOf = (id: PartitionId): NodeId[] =>
       versionSurvey.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));

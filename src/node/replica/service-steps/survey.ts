@@ -44,7 +44,10 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
   name: 'versions',
   room: 'upkeep',
   isReadOnly: true,
-  request: record<SurveyRequest>({ partitionIds: list(whole, partitionsPerCallMax), isAwaited: flag }),
+  request: record<SurveyRequest>({
+    partitionIds: list(whole, partitionsPerCallMax),
+    isAwaited: flag,
+  }),
   response: list(
     record<Facts>({
       partitionId: whole,
@@ -280,7 +283,10 @@ async function askMember(
   const facts = new Map<PartitionId, CodeFacts>();
   try {
     for (let from = 0; from < partitionIds.length; from += partitionsPerCallMax) {
-      const request = { partitionIds: partitionIds.slice(from, from + partitionsPerCallMax), isAwaited };
+      const request = {
+        partitionIds: partitionIds.slice(from, from + partitionsPerCallMax),
+        isAwaited,
+      };
       const endMs = Math.min(deadlineMs, nowMs(replicas) + replicas.settings.electionMs);
       const limits = { deadlineMs: endMs, signal };
       const answer = await callPeer(replicas.peers, nodeId, {

@@ -87,7 +87,8 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     const { pace } = partition;
     if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
-    if (tryBatch(replicas, partition, message) || tryHoldNotice(replicas, partition, message)) return;
+    if (tryBatch(replicas, partition, message) || tryHoldNotice(replicas, partition, message))
+      return;
     if (!isReplicating(partition, message)) return sendProbe(replicas, partition, message);
   } else if (message.type === 'heartbeat') {
     const isLeftOut = message.readRound === undefined ? isHeartbeatOmitted : tryHoldRound;
@@ -142,7 +143,9 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
  * The most ticks until a leader next asks a follower that it has not heard since its quorum check.
  */
 export function heartbeatGapTicks(replicas: Replicas): number {
-  return (thinsOutHeartbeats(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks;
+  return (
+    (thinsOutHeartbeats(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks
+  );
 }
 
 /** A partition that thins out its heartbeats sends one in this many. */
@@ -162,7 +165,8 @@ function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: H
   if (partition.id === 0 && isIdleFollower(partition, message))
     return !isBeatDue(replicas, partition);
   const { pace, raft } = partition;
-  if (!thinsOutHeartbeats(replicas) || pace === undefined || !isReplicating(partition, message)) return false;
+  if (!thinsOutHeartbeats(replicas) || pace === undefined || !isReplicating(partition, message))
+    return false;
   if (!isBeatDue(replicas, partition)) return true;
   if (pace.beatAtTick !== replicas.node.tickCount) {
     pace.beatAtTick = replicas.node.tickCount;

@@ -15,7 +15,8 @@ export function withoutRedundantAck(partition: Partition, request: StorageAppend
     const response = responses[at];
     if (response?.type !== 'appendEntriesResponse' || response.rejected) continue;
     partition.acknowledged = response;
-    if (response.term === previousAck?.term && response.index === previousAck.index) repeatedAt = at;
+    if (response.term === previousAck?.term && response.index === previousAck.index)
+      repeatedAt = at;
   }
   // Drop the response only for a pure commit notice: nothing needs a sync, and the hard state has a
   // new commit index, which is exactly the acknowledged index.

@@ -122,8 +122,10 @@ export function planSwitch(
   const assuredVersion = survey.assuredVersions?.get(partitionId) ?? 0;
   // With builds, switch only to the newest one or not at all: the versions in between may be builds
   // that nobody wants any more.
-  const target = newestOfferer === undefined || allowedVersion === newestVersion ? allowedVersion : 0;
-  const nextVersion = version === 0 ? firstVersion(parties, assuredVersion) : Math.max(version, target);
+  const target =
+    newestOfferer === undefined || allowedVersion === newestVersion ? allowedVersion : 0;
+  const nextVersion =
+    version === 0 ? firstVersion(parties, assuredVersion) : Math.max(version, target);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
   const untried: NodeId[] = [];
@@ -138,7 +140,9 @@ export function planSwitch(
       untried.push(nodeId);
     // A failure counts even if no switch is possible: a node that pins its version (`holdVersions`)
     // makes the dry run of a later one by itself.
-    const isRelevantDryRun = isSwitchPossible ? triedVersion === nextVersion : triedVersion > version;
+    const isRelevantDryRun = isSwitchPossible
+      ? triedVersion === nextVersion
+      : triedVersion > version;
     if (isRelevantDryRun && failure !== undefined)
       failures.push(failedDryRun({ partitionId, nodeId, version: triedVersion }, failure));
   }

@@ -106,7 +106,8 @@ export function originalEntry(gaps: Gaps, entry: Entry): Entry {
 
 /** Consecutive entries under their original indexes. They are copied only if a gap follows. */
 export function originalEntries(gaps: Gaps, entries: readonly Entry[]): readonly Entry[] {
-  const isBeforeLastGap = gaps.length > 0 && (entries[0]?.index ?? 0) <= (gaps.at(-1) as Gap).throughIndex;
+  const isBeforeLastGap =
+    gaps.length > 0 && (entries[0]?.index ?? 0) <= (gaps.at(-1) as Gap).throughIndex;
   return isBeforeLastGap ? entries.map((entry) => originalEntry(gaps, entry)) : entries;
 }
 

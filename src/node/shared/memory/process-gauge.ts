@@ -168,7 +168,10 @@ class ProcessGauge implements MemoryGauge {
     const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
     const worstCaseReading = (): MemoryReading => withGarbage(reading);
     const fullness = (): number => {
-      const { heap = 0, resident = 0 } = fullnessOf({ process: worstCaseReading(), spareHeapBytes });
+      const { heap = 0, resident = 0 } = fullnessOf({
+        process: worstCaseReading(),
+        spareHeapBytes,
+      });
       return Math.max(heap, resident);
     };
     const isUrgent = (): boolean =>

@@ -73,7 +73,9 @@ function meterOf({ meters }: Metering, machine: string, operationName: string): 
   meters.services ??= [];
   const machineMeters = meters.services.filter((each) => each.machine === machine);
   const name = machineMeters.length < meteredNamesMax ? operationName : '_OTHER';
-  const existingMeter = machineMeters.find((each) => each.name === operationName || each.name === name);
+  const existingMeter = machineMeters.find(
+    (each) => each.name === operationName || each.name === name,
+  );
   if (existingMeter !== undefined) return existingMeter;
   const outcomes = { succeeded: 0, refused: 0, bug: 0, failed: 0 };
   const meter = { machine, name, outcomes, duration: newHistogram() };

@@ -120,7 +120,11 @@ export class ChangeSource {
     return this.#withOwner(range, async (owner, endHash) => {
       const { answer } = await this.#query(owner, { kind: 'values', ...selection }, {});
       const all = decode(changesCodec, answer);
-      return { endHash, changes: this.#changesWithin({ ...range, endHash }, all), after: all.at(-1)?.key };
+      return {
+        endHash,
+        changes: this.#changesWithin({ ...range, endHash }, all),
+        after: all.at(-1)?.key,
+      };
     });
   }
 
@@ -162,7 +166,10 @@ export class ChangeSource {
       if (consistency !== 'local') page ??= await this.#pageFromOtherReplicas(owner, query);
       if (page === undefined || page.through < (query.after ?? 0)) continue;
       if (page.isLast) void this.#setAlarm(owner, index);
-      return { ...page, changes: this.#changesWithin({ ...query, endHash: page.endHash }, page.changes) };
+      return {
+        ...page,
+        changes: this.#changesWithin({ ...query, endHash: page.endHash }, page.changes),
+      };
     }
     throw revisionGone('the cluster has not reached it');
   }

@@ -171,10 +171,14 @@ export class TableMove {
 
   /** @returns the steps that are left */
   #applyWrites({ writes, onReached }: Layer, stepCount: number): number {
-    const stepsLeft = this.#visitRecords([writes.cursor(this.#progress.from)], stepCount, (key, cursor) => {
-      if (versionOf(cursor) === absent.index) this.table.remove(key);
-      else this.table.copy(key, cursor);
-    });
+    const stepsLeft = this.#visitRecords(
+      [writes.cursor(this.#progress.from)],
+      stepCount,
+      (key, cursor) => {
+        if (versionOf(cursor) === absent.index) this.table.remove(key);
+        else this.table.copy(key, cursor);
+      },
+    );
     if (stepsLeft === undefined) return 0;
     this.#layers.shift();
     writes.abandon();

@@ -21,7 +21,8 @@ export function sampleKeys(table: KeyTable, count: number): string[] {
   const bytesPerSample = (recordBytes + keyCount * addedBytes) / count;
   const keys: string[] = [];
   let passedBytes = 0;
-  const reachesNextSample = (weight: number): boolean => (keys.length + 0.5) * bytesPerSample < passedBytes + weight;
+  const reachesNextSample = (weight: number): boolean =>
+    (keys.length + 0.5) * bytesPerSample < passedBytes + weight;
   const samplePage = (page: Page): void => {
     for (let position = 0; position < page.count; position++) {
       passedBytes += lengthOf(page, position) + addedBytes;
