@@ -1,11 +1,17 @@
-// Decides whether a shipper may continue the backup that it finds in its destination, or begin one
-// there. The id of a cluster proves nothing: any cluster with the same members has the same id, and
-// so has a copy of the disks. A backup that cannot be proved to be this cluster's counts as foreign
-// (docs/internals/backups.md#ownership).
+// Keeps a cluster from writing into another cluster's continuous backup. Decides whether the
+// shipper (the node that writes the backup) may continue the backup that it finds in its
+// destination, or begin one there. The id of a cluster proves nothing: any cluster with the same
+// members has the same id, and so has a copy of the disks. A backup that cannot be proved to be
+// this cluster's counts as foreign (docs/internals/backups.md#ownership).
 //
-// The shipper is the node that writes the backup, a chain of numbered records whose newest is the
-// head. The evidence is in `origin.memory`, on the nodes' disks: marks (the number and digest of
-// the last record written to each destination) and the cuts (recovery points) not yet stored.
+// A backup is a chain of numbered records; the newest is the head. Records contain cuts: recovery
+// points, with one log index per partition.
+//
+// The evidence is `origin.memory`, which is not RAM: it is what the cluster (`origin`) persists
+// about the backup on its nodes' own disks. It has a mark for each destination (the number and
+// digest of the last record written there), and the cuts that are in no record yet.
+//
+// A destination is identified by one string, called `title` in a store and `place` in a mark.
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../base/errors.ts';
@@ -26,7 +32,8 @@ const commitMsMax = 1_000;
 
 /**
  * A backup may begin in an empty destination only if the cluster has no backup yet, or has been
- * given a new destination.
+ * given a new destination. `places` has the destination that each other running member is
+ * configured with.
  * @throws BACKUP_CORRUPT, NO_LEADER
  */
 export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
@@ -47,10 +54,12 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
 }
 
 /**
- * Proves that the backup is this cluster's.
+ * Throws unless the backup can be proved to be this cluster's. The proofs, in order: a mark matches
+ * the head; the head adds no cut to a marked record; the cluster has persisted the head's last cut;
+ * the cluster's logs agree with the stored ones.
  *
  * @param cut was taken after `head` was read
- * @returns the last cut of the backup, if the cluster's memory still lists it as not yet stored
+ * @returns the last cut of the backup, if `origin.memory` still lists it as not yet stored
  * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export async function checkOwnership(
@@ -74,22 +83,25 @@ export async function checkOwnership(
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
   if (destinationMark !== undefined && head.sequence <= destinationMark.sequence)
     throw foreignBackupError;
-  // The record may be ours: its shipper may have stopped after writing it, before remembering it.
-  const hasLayout = chain.map !== undefined;
-  // It is ours if it adds no cut to an earlier record that has a mark.
+  // No mark matches the head, but it may still be ours: its shipper may have stopped between
+  // writing the record and persisting the mark. Two of the remaining proofs need the partition map,
+  // which is undefined if it could not be read from the backup.
+  const hasPartitionMap = chain.map !== undefined;
+  // `timeMs` is the time of the last cut up to a record. If it is the same for the head and for an
+  // earlier record that we have marked, the head still ends with our cut, so it is ours.
   const hasMarkedCut = marks.some(
     ({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs,
   );
-  if (hasLayout && hasMarkedCut) return undefined;
-  const rememberedCut = await keptLastCut(chain, head);
-  if (rememberedCut !== undefined) return rememberedCut;
-  if (hasLayout && (await isInLogs(chain, head, cut))) return undefined;
+  if (hasPartitionMap && hasMarkedCut) return undefined;
+  const persistedCut = await keptLastCut(chain, head);
+  if (persistedCut !== undefined) return persistedCut;
+  if (hasPartitionMap && (await isInLogs(chain, head, cut))) return undefined;
   throw foreignBackupError;
 }
 
 /**
- * The record's last cut, if the cluster remembers it. That is a proof: a cut is remembered before
- * it is written, and no other cluster has the same timestamp and indexes.
+ * The backup's last cut, if `origin.memory` has it. That is a proof: a cut is persisted there
+ * before it is written to the backup, and no other cluster has the same timestamp and indexes.
  */
 async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<KeptCut | undefined> {
   const sequence = lastCutSequence(head);
@@ -107,13 +119,15 @@ async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<Kept
 }
 
 /**
- * The proof for a backup that no running node remembers, such as one of an earlier release: the
- * logs of this cluster still reach back to where the stored ones end, and agree with them.
+ * The proof for a backup of which no running node has a mark or cut, such as one of an earlier
+ * release: the logs of this cluster still reach back to where the stored ones end, and agree with
+ * them.
  */
 async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
+  // A partition is stored as a base (a full copy) and a tail (the log entries after that copy).
   const tails = new Map(head.tails.map((tail) => [tail.partitionId, tail]));
   /**
-   * The stored logs whose end does not identify the cluster: they end with a base (a full copy), or
+   * The stored logs whose end does not identify the cluster: they end with the base, or
    * with an empty entry. For these, only the times of nearby entries can be compared.
    */
   const inconclusiveEnds: LogEnd[] = [];
@@ -131,6 +145,8 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
       inconclusiveEnds.push({ partitionId, index: tail?.index ?? baseIndex, lastIndex, storedMs });
     }
   }
+  // `head.layout` names the stored object with the partition map. The name reveals which data
+  // directory wrote it, and a foreign one is a directory that this cluster does not know.
   if (!hasMatchingWrite && chain.origin.isForeignName(head.layout)) return false;
   const sinceMs = hasMatchingWrite ? 0 : head.timeMs - commitMsMax;
   for (const end of inconclusiveEnds)

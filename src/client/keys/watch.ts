@@ -1,6 +1,9 @@
 // A watch of keys that reconnects after failures (docs/server/http-api.md#get-v1watch). It passes a
 // change on only when it has a revision that includes it, and continues from there on any node: so
 // none is missed or repeated.
+//
+// Over HTTP/1.1, all tabs of a browser share six connections to a server. When too many streams
+// are open, a watch gives its connection up and polls instead (`core/long-requests.ts`).
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
 import type { WatchEvent, WatchOptions } from '../api.ts';
@@ -28,23 +31,31 @@ import { watchRules } from './options.ts';
  * no new revision and lasts less than `healthyMs`.
  */
 export const futileConnectionsMax = 32;
-/** A node that cannot reach a partition ends its streams much sooner. */
+/**
+ * A connection that lasts this long counts as healthy even without a new revision, because a node
+ * that cannot reach a partition ends its streams much sooner.
+ */
 export const healthyMs = 15_000;
-/** After any other end of a stream, another node or a new token may help. */
-const finalCodes: ReadonlySet<string> = new Set(['REVISION_GONE', 'MALFORMED_MESSAGE']);
-/** A longer revision is sent as a body. */
+/**
+ * The errors of an open stream that reconnecting from the same revision cannot fix. After any
+ * other, another node or a new token may help.
+ */
+const nonRetryableCodes: ReadonlySet<string> = new Set(['REVISION_GONE', 'MALFORMED_MESSAGE']);
+/** The longest revision that is sent in the URL. A longer one is sent as the body of a POST. */
 const urlRevisionCharsMax = 4_000;
 
 interface Watch {
   readonly options: WatchOptions;
+  /** Negotiates with the browser's other tabs whether this watch may keep its connection open. */
   readonly request: LongRequest;
   /**
-   * Includes every event that the consumer has got. Undefined means that the watch begins again.
+   * The cursor to resume from: it covers every event that the consumer has received. Undefined
+   * means that the watch starts from scratch.
    */
   revision: string | undefined;
   /** Whether `ready` was passed on, and no `reset` since. */
   isReady: boolean;
-  /** Its connection has ended so that other tabs can use it. */
+  /** The watch itself closed its last connection, to free it for other tabs. That is no failure. */
   hasMadeRoom: boolean;
   futileCount: number;
 }
@@ -87,7 +98,7 @@ async function* eventsOfAll(caller: Caller, watch: Watch): AsyncGenerator<WatchE
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       const isRetryable = connection
-        ? !finalCodes.has(error.code)
+        ? !nonRetryableCodes.has(error.code)
         : wasOpen && awaitsToken(caller, error);
       if (error.code === 'REVISION_GONE' && list) watch.revision = undefined;
       else if (!isRetryable) throw error;
@@ -129,6 +140,9 @@ async function* eventsOf(
   const { request, options } = watch;
   request.noteServer(server.origin, isOnSocket);
   let hasRevision = false;
+  // `isLimited`: this stream uses one of the connections that the tabs share. If other streams
+  // have priority for them (`mayStayOpen` is false), it is closed, but only once it has brought a
+  // revision to resume from and no event is held back.
   const mayEnd = (): boolean => hasRevision && heldEvents.length === 0 && !request.mayStayOpen;
   const onEnded = (): void => {
     watch.hasMadeRoom = true;

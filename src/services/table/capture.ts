@@ -30,6 +30,7 @@ import { pause, type Steps, stepWork } from '../data/steps.ts';
 /** The metadata of a row: everything but its cells. */
 export interface Head {
   readonly kind: Kind;
+  /** Whether the object is frozen, sealed or only non-extensible; undefined if it is extensible. */
   readonly protection: Protection | undefined;
   /**
    * The keys of a record, which here means a plain object with at most `batchLength` keys. Its
@@ -39,21 +40,28 @@ export interface Head {
 }
 
 /**
- * The memory that is counted for each part: its copy, the writing of the table, and a quarter of
- * the part itself, which the capture keeps alive if a command replaces it. Commands seldom replace
- * more while the table is written. If they replace all, it still fits, because a capture gets only
- * half of the free memory below a limit that is well short of a full heap.
+ * The estimated bytes that a capture needs per cell, per character of a string, and per row. Each
+ * figure covers the copy, the memory for writing the table, and a quarter of the original data:
+ * what a command replaces cannot be garbage-collected while the capture refers to it. Commands
+ * seldom replace more than a quarter while the table is written. Even if they replace everything,
+ * it fits, because a capture may use only half of the free memory below a limit that is well short
+ * of a full heap.
  */
 const countedBytes = { cell: 16, character: 0.5, row: 80 } as const;
 /** The cells that one step copies, in about a millisecond. */
 const stepCells = 2 * stepWork;
 /** The bytes of a byte array that are copied in one step. */
 const stepBytes = 1_048_576;
-/** An object that counts for more bytes than this is never copied twice. */
-const repeatedBytesMax = 2_048;
+/**
+ * An object whose estimated bytes exceed this is always remembered, so it is never copied twice.
+ */
+const duplicatedBytesMax = 2_048;
 /** One in `2 ** sampleBits` smaller objects is remembered, which reveals sharing and cycles. */
 const sampleBits = 5;
-/** Each time a cycle or a shared subtree is met, this many more inner objects are remembered. */
+/**
+ * Meeting a remembered object again reveals a cycle or a shared subtree, if it refers to other
+ * objects. Each time, this many more non-leaf objects are remembered, besides the sample.
+ */
 const extraRememberedCount = 64;
 
 /**
@@ -66,13 +74,16 @@ const listHead: Head = { kind: 'Array', protection: undefined, keys: undefined }
 export class Capture {
   /** An estimate of the memory that the capture needs until its table is written. */
   heldBytes = 0;
-  /** By row: the object, which may have changed since. */
+  /** Indexed by row: the original object, which may have changed since it was copied. */
   readonly objects: Items<object> = new Items();
-  /** By row: its head, or the number of an earlier row of the same object. */
+  /** Indexed by row: its head, or the number of an earlier row of the same object. */
   readonly heads: Items<Head | number> = new Items();
-  /** The only cell of a byte array is a copy of it. */
+  /** The cells of all rows, in row order. A byte array has one cell: a copy of its bytes. */
   readonly cells: Items<unknown> = new Items();
-  /** By row, and for one more: its first cell, and the row that its first reference leads to. */
+  /**
+   * Indexed by row: where its cells begin in `cells`, and (`firstTargets`) the row that its first
+   * reference leads to. Both lists have one extra item, so row n always ends where n + 1 begins.
+   */
   readonly firstCells: Integers = new Integers();
   readonly firstTargets: Integers = new Integers();
   readonly #rememberedRows = new ObjectTable<number>('inSteps');
@@ -84,9 +95,10 @@ export class Capture {
   #random = 1;
 
   /**
-   * Yields after each bounded step, where the caller may give up. `root` must not change meanwhile.
+   * Takes the capture: copies everything that is reachable from `root`. Yields after each bounded
+   * step, where the caller may give up. `root` must not change meanwhile.
    *
-   * @throws NotDataError without a path, and what a getter throws
+   * @throws NotDataError without the path to the offending value; also whatever a getter throws
    */
   *taking(root: object): Steps {
     const { objects, heads, cells } = this;
@@ -173,7 +185,7 @@ export class Capture {
     const { length } = bytes;
     this.heldBytes += 2 * (countedBytes.row + length);
     // The caller must be able to give up before a large allocation.
-    if (length > repeatedBytesMax) yield pause;
+    if (length > duplicatedBytesMax) yield pause;
     const copy = Buffer.allocUnsafe(length);
     this.cells.push(copy);
     if (length <= stepBytes) return copy.set(bytes);
@@ -201,7 +213,7 @@ export class Capture {
     if (isExtra) this.#extraToRemember -= 1;
     // Sample randomly: a fixed stride could miss a cycle of the same length forever.
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) | 0;
-    if (isExtra || rowBytes > repeatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
+    if (isExtra || rowBytes > duplicatedBytesMax || this.#random >>> (32 - sampleBits) === 0)
       this.#rememberedRows.add(object, row);
   }
 

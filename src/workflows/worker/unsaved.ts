@@ -5,15 +5,17 @@ import { type Change, isUndo, limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';
 import type { Replay } from './replay.ts';
 
-/** The changes since the last write. */
+/** The changes (new history entries) since the last write to the workflows service. */
 export class Unsaved {
-  readonly #hold: Hold;
+  /** The state of the worker's lease on the run. Only the service's version is read from it. */
+  readonly #lease: Hold;
+  /** Runs the workflow's function against the run's history. */
   readonly #replay: Replay;
   #changes: Change[] = [];
   #size = 0;
 
   constructor(hold: Hold, replay: Replay) {
-    this.#hold = hold;
+    this.#lease = hold;
     this.#replay = replay;
   }
 
@@ -22,7 +24,7 @@ export class Unsaved {
     return this.#changes;
   }
 
-  /** Whether the write takes a further change. */
+  /** Whether the next write is still below its size limit, so another change may be added. */
   get hasRoom(): boolean {
     return this.#size < limits.batchSize;
   }
@@ -43,15 +45,16 @@ export class Unsaved {
 
   #asStored(change: Change): Change {
     const { name, kind, error } = change;
-    const { version } = this.#hold;
+    const { version } = this.#lease;
     // The function must get now what it will get in a replay, and version 1 of the service does not
     // store an error's `fields` and `causes`. So they are dropped here too.
     if (version === 1 && error !== undefined)
       return { ...change, error: { ...error, fields: undefined, causes: undefined } };
     if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
-    // A step begins without a history entry, but a retry must know which outcomes preceded it. So
-    // from version 3 on, `since` stores how much history the function had seen when it asked for
-    // the step.
+    // The start of a step is not recorded in the history, but a retry must know which outcomes
+    // preceded it. So from version 3 of the service on, the step's entry stores `since`: the length
+    // of the history that the function had seen when it called the step. It is left out if no
+    // outcome has been recorded since then. `open` has the calls that have no outcome yet.
     const { open, records } = this.#replay;
     const { since = Infinity } = open.get(name) ?? {};
     return since <= records.lastOutcomeAt ? { ...change, since } : change;

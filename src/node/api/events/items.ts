@@ -1,5 +1,7 @@
 // Converts the records of a service's event journal into the items that subscribers get. A record
-// with `again` is the retry of a failed record, and keeps the original's id and time.
+// is an event or a refused command. When a record that a consumer failed to handle is retried, the
+// retry is a new record, whose field `again` holds the original's id and time. Subscribers get
+// those.
 
 import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts';
 import { deserializeCause } from '../../../services/commands/kept-cause.ts';
@@ -7,7 +9,11 @@ import { decodeValue } from '../../../services/service/formats.ts';
 import type { JournalRecord } from '../../../services/service/store.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 
-/** The hash under which a record of the page is read, and the id of that record. */
+/**
+ * Returns a record's id, and the hash under which a subscription's cursor tracks it: a cursor has a
+ * journal position for every key hash. The second parameter is the page (batch of records) that
+ * contained the record; `range` is the range of hashes for which the page was read.
+ */
 export function hashAndIdOf(
   { keys }: ServiceAccess,
   { range, origins }: { readonly range: SpanRange; readonly origins: Spans },
@@ -15,9 +21,10 @@ export function hashAndIdOf(
 ): { readonly hash: number; readonly id: string } {
   const keyHash = keys.hashOf(key);
   // A command that was sent to a partition by number may have a key outside the partition's range.
-  // Its record is read under the nearest hash of the range.
+  // Its record is tracked under the nearest hash of the range.
   const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
-  // The origin identifies the history of the journal to which the position belongs (`cursor.ts`).
+  // A position is unique only within one history of the journal. So the id begins with the origin,
+  // the number that identifies that history for this hash (`cursor.ts`).
   const idParts = [spanAt(origins, hash).value, keyHash, position];
   return { hash, id: again?.id ?? idParts.map((it) => it.toString(36)).join('-') };
 }

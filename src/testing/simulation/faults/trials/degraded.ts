@@ -29,7 +29,7 @@ interface Degradation {
   readonly victim?: NodeProcess;
   /** A write that has gone to a leader may stay unanswered, so it is repeated early. */
   readonly swallowsWrites?: boolean;
-  /** No node is doing better than another, so the terms must stay as they are. */
+  /** The fault affects all nodes about equally, so no leader may change: the terms must stay. */
   readonly isEven?: boolean;
 }
 
@@ -47,29 +47,35 @@ export async function degrade(world: World, context: TrialContext): Promise<void
   const { trial, random } = context;
   const { electionMs } = world.settings;
   world.network.heal(healthyLink);
+  // Keeps the simulation running past its duration, until `roundsMin` rounds have passed.
   trial.isUnjudged = true;
+  // Backpressure: pauses the clients whenever there is a backlog. The condition always returns
+  // false, so that `waitUntil` keeps polling in the background until the trial ends.
   void waitUntil(world, { trial, elections: Number.POSITIVE_INFINITY }, () => {
     if (hasBacklog(world)) world.lullUntilMs = world.time.monotonicMs() + electionMs;
     return false;
   });
   if (!(await waitUntil(world, { trial, elections: 60 }, () => isSettled(world)))) return;
-  const state = oneOf(random, Object.keys(faultStarters) as (keyof typeof faultStarters)[]);
+  const fault = oneOf(random, Object.keys(faultStarters) as (keyof typeof faultStarters)[]);
   const slowMs = (1.5 + random.unit() * oneOf(random, [1, 6.5])) * electionMs;
   const termsBefore = termsOf(world);
-  world.log.note('degraded', {}, { state, slowMs });
-  const degradation = faultStarters[state](world, context, slowMs);
-  // State machines that take a random, long time for a batch make one replica lag behind another.
-  const isEven = degradation.isEven === true && 4 * world.settings.applyMsMax < electionMs;
+  world.log.note('degraded', {}, { state: fault, slowMs });
+  const degradation = faultStarters[fault](world, context, slowMs);
+  // State machines that take a random, long time for a batch make one replica lag behind another,
+  // which may justify a new leader. So the terms are checked only if batches are applied quickly.
+  const mustKeepTerms = degradation.isEven === true && 4 * world.settings.applyMsMax < electionMs;
   for (let round = 1; world.trial === trial; round++) {
     const ids = [0, ...partitionIds(world)];
-    await Promise.all(ids.map((id) => expectWrite(world, context, { id, state, ...degradation })));
-    if (isEven && world.trial === trial && termsOf(world) !== termsBefore)
+    await Promise.all(
+      ids.map((id) => expectWrite(world, context, { id, state: fault, ...degradation })),
+    );
+    if (mustKeepTerms && world.trial === trial && termsOf(world) !== termsBefore)
       throw new ViolationError(
         'Liveness: a leader gives way only to a node that is doing better',
-        `under ${state}, the terms went from ${termsBefore} to ${termsOf(world)}`,
+        `under ${fault}, the terms went from ${termsBefore} to ${termsOf(world)}`,
       );
     if (round === roundsMin && world.trial === trial) {
-      world.coverage[state] += 1;
+      world.coverage[fault] += 1;
       trial.isUnjudged = false;
     }
     await pause(world, random.below(4 * electionMs));
@@ -114,7 +120,11 @@ function termsOf(world: World): string {
     .join();
 }
 
-/** The write is a checkpoint, which works with every state machine. A failed one is repeated. */
+/**
+ * Reports a violation unless a write to partition `id` succeeds within the bound. The write is a
+ * checkpoint, which works with every state machine, and is retried if it fails. `state` is the
+ * name of the fault.
+ */
 async function expectWrite(
   world: World,
   { trial, random }: TrialContext,
@@ -151,7 +161,8 @@ async function expectWrite(
 
 const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>> = {
   allDisksSlow(world, { trial, random }, slowMs) {
-    // Writes that take from 70 to 100 % of the time make no disk twice as quick as another.
+    // Each sync takes from `1 - spread` to 1 times `slowMs`. With a spread of 0.3, no disk is ever
+    // twice as fast as another, so the fault still counts as affecting all nodes equally.
     const spread = oneOf(random, [0, 0.3, 1]);
     for (const nodeId of world.hosts.keys())
       trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
