@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import { lowerLimits } from '../../../test/support/lower-limits.ts';
 import { onlyInSoak, sized, testSeed } from '../../../test/support/test-size.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -149,7 +150,7 @@ test('other formats, wide tables, and files that are mostly free or too large ar
     assert.equal((await passed(bytes)).byteLength, 0);
   const bytes = fileOf(wide(columnsMax));
   assert.equal((await passed(bytes)).byteLength, bytes.byteLength);
-  t.mock.property(pageLimits, 'pagesMax', bytes.byteLength / pageBytes - 1);
+  lowerLimits(t, pageLimits, { pagesMax: bytes.byteLength / pageBytes - 1 });
   assert.equal((await passed(bytes)).byteLength, 0);
 });
 
