@@ -27,12 +27,22 @@ export const decoders: readonly Decoder[] = [
 
 /** Exported functions called `decode…`, `read…` or `parse…` that no entry covers, and why. */
 export const notFuzzed: Readonly<Record<string, string>> = {
+  'base/written-text.ts#decodeTextFile': 'leaves it to TextDecoder; src/base/written-text.test.ts',
+  'base/written-text.ts#decodeAsciiFile': 'leaves it to TextDecoder, which refuses nothing here',
+  'base/written-text.ts#decodePemFile': 'only trims the lines that `decodeAsciiFile` gives',
+  'offline/backup/continuous-source.ts#decodeRecordEntries':
+    'reads runs of a record that has passed its checksum; the decoder of runs is fuzzed',
+  'offline/backup/source.ts#decodeOrCorrupt': 'only gives an error its type',
+  'node/api/messages/outbox.ts#readOutboxPage': 'not from bytes: it asks the local replica',
+  'node/api/routing/service-access.ts#parsedInTime': 'not from bytes: it limits a wait',
+  'node/api/routing/typed-handles.ts#decodeAnswer': 'gives chunks to `tableIn`, which is fuzzed',
+  'services/service/messages/receiver-input.ts#parseMessage':
+    "not from bytes: it runs the application's schemas",
   'node/shared/apply-notes.ts#readNotes': 'reads files with the codec of `stops`',
   'base/bytes.ts#readUint53': 'its callers check that the bytes are there, and are fuzzed',
   'base/bytes.ts#readUint32': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/control/gossip/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
-  'sqlite/copies.ts#readerOf': 'not from bytes: it opens a connection',
   'node/api/events/subscription.ts#readPage': 'asks a partition; the codec of the answer is fuzzed',
   'server/keys/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
@@ -57,14 +67,14 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/platform/disk-rows.ts#decodeLog':
     'of the simulated disk, which nobody else writes',
   'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
-  'transport/rest/streams.ts#readWhole':
+  'transport/rest/streams.ts#readWholeBody':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
-  'node/api/messages/outbox.ts#parsedLater': 'not from bytes: it asks a query',
-  'node/api/messages/relay.ts#read': 'not from bytes: it asks a query',
+  'node/api/messages/outbox.ts#parseAsync': 'not from bytes: it asks a query',
+  'node/api/messages/relay.ts#readOutbox': 'not from bytes: it asks a query',
   'node/api/routing/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
-  'node/api/routing/queries.ts#read': 'not from bytes: it asks a query',
   'services/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
-  'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
+  'wal/engine/damage.ts#decodeOrThrowCorrupt':
+    'only gives an error its type; its callers are fuzzed',
   'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',
   'wal/rocksdb/entries.ts#decodedRun': 'only gives an error its type; runs are fuzzed',
   'wal/rocksdb/entries.ts#readEntries':

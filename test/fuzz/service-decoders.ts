@@ -2,8 +2,10 @@
 
 import { createHmac } from 'node:crypto';
 import { packValue } from '../../src/client/protocol/values.ts';
+import { decodeFinalResult } from '../../src/client/services/calls.ts';
 import { decodeInput } from '../../src/http/services/admitted-call.ts';
 import { parseGroup } from '../../src/http/services/command-groups.ts';
+import { parseJsonInput } from '../../src/http/services/plain.ts';
 import { claimsOf } from '../../src/http/signed-tokens.ts';
 import { jsonOf } from '../../src/net/index.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
@@ -18,10 +20,31 @@ const values = [
 export const serviceDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'service-input',
-    covers: [],
+    covers: ['http/services/admitted-call.ts#decodeInput'],
     form: 'json',
     samples: values.map((value) => textSample(packValue(value).slice(1))),
     decode: (bytes) => decodeInput(`d${textOf(bytes)}`),
+    throws: ['INVALID_ARGUMENT'],
+    bytesPerByte: 4_096,
+  }),
+  decoderOf({
+    name: 'plain-input',
+    covers: ['http/services/plain.ts#parseJsonInput'],
+    form: 'json',
+    samples: [jsonSample({ account: 'ada', cents: [1, 2.5e3], note: null })],
+    decode: (bytes) => parseJsonInput(bytes),
+    throws: ['INVALID_ARGUMENT'],
+    bytesPerByte: 4_096,
+  }),
+  decoderOf({
+    name: 'service-result',
+    covers: ['client/services/calls.ts#decodeFinalResult'],
+    form: 'json',
+    samples: [
+      ...values.map((value) => jsonSample(packValue(value))),
+      jsonSample({ code: 'COMMAND_REFUSED', message: 'no', details: {}, cause: packValue(values) }),
+    ],
+    decode: (bytes) => decodeFinalResult(jsonOf(bytes)),
     throws: ['INVALID_ARGUMENT'],
     bytesPerByte: 4_096,
   }),

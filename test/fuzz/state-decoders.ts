@@ -124,7 +124,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'operator-sql',
-    covers: ['sqlite/operators/statements.ts#readingIn'],
+    covers: [],
     form: 'bytes',
     throws: ['REQUEST_REFUSED'],
     samples: [
