@@ -9,6 +9,7 @@ import { crc32 } from 'node:zlib';
 import { Hash } from '../services/data/hash.ts';
 import { type Connection, rowsOf } from './connection.ts';
 import { keyedTables, type Summary } from './own-tables.ts';
+import { pageBytes } from './pages/b-tree-page.ts';
 import { rowid, type Table } from './schema.ts';
 import { lastRowid, libraryPrefix, quoted } from './sql.ts';
 
@@ -21,8 +22,6 @@ export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
  */
 const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
-/** SQLite's default, which the library does not change. */
-export const pageBytes = 4_096;
 
 /** Begins to watch `tables`. The triggers belong to the connection, and are not in the file. */
 export function watch(connection: Connection, tables: readonly Table[], summary: Summary): void {

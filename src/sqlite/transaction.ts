@@ -14,10 +14,10 @@ import type { Instance } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { CommitPace } from './commit-pace.ts';
 import { abandonTransaction, SpoiledTransaction } from './connection.ts';
-import { pageBytes } from './digest.ts';
 import { awaitDiskSpace } from './full-disk.ts';
 import { fullError, type Health, isLocked, isTransientError } from './health.ts';
 import * as open from './open-database.ts';
+import { pageBytes } from './pages/b-tree-page.ts';
 
 /**
  * A transaction that has reached one of these limits is committed before its last batch is

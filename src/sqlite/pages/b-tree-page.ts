@@ -5,7 +5,7 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 
-/** SQLite's default. Files with another size of pages are not read here. */
+/** SQLite's default, which the library does not change. Files with another are not read here. */
 export const pageBytes = 4_096;
 /** The payload of an overflow page, which begins with the number of the next one. */
 export const overflowBytes: number = pageBytes - 4;
