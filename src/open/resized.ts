@@ -7,7 +7,7 @@ import type { NodeOptions } from '../node/shared/api/options.ts';
 import { lifeOf } from '../node/shared/own-node.ts';
 import { guardedObserver } from '../ports/observer.ts';
 import { resizeServices } from '../resizing/services.ts';
-import { canSplit } from '../services/validation.ts';
+import { canSplit } from '../services/service/store.ts';
 import { systemClock } from '../time/system-clock.ts';
 import type { ServingOptions } from './options.ts';
 

@@ -7,7 +7,7 @@ import { type Operation, schemasByName } from './commands/operations.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
 import type { AnyDefinition, JournalBounds } from './definition.ts';
 import { isKey } from './service/formats.ts';
-import { storageOf } from './service/store.ts';
+import { canSplit, storageOf } from './service/store.ts';
 
 const aCodec: TestRule = {
   expected: 'an object with encode() and decode()',
@@ -75,13 +75,6 @@ export function checkDefinition(given: object): asserts given is AnyDefinition {
   checkStorage(definition);
   checkVersion(definition);
   if (definition.commands !== undefined) checkOperations(definition);
-}
-
-/** Whether the partitions of a machine can be split and merged. */
-export function canSplit(definition: AnyDefinition): boolean {
-  return (
-    storageOf(definition)?.canSplit ?? (definition.keyed === true || definition.split !== undefined)
-  );
 }
 
 function isBounds(given: unknown): boolean {

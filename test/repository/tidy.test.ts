@@ -117,7 +117,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'worker-thread',
     'http/option',
     'resizing',
-    'services/validation',
+    'services/service/store',
     'supervisor/index',
   ],
   offline: [
@@ -336,7 +336,7 @@ test('the parts of a replica import only those that ARCHITECTURE.md lists below 
 
 test('messages are built on routing, and a service on its instance', () => {
   expectNone(upwardImports('src/node/api', ['events', 'messages', 'routing', 'sessions', 'state']));
-  expectNone(upwardImports('src/services', ['service', 'instance.ts', 'call.ts']));
+  expectNone(upwardImports('src/services', ['validation.ts', 'service', 'instance.ts', 'call.ts']));
   const order = ['apply-entry.ts', 'messages', 'context.ts', 'consumers.ts', 'header.ts'];
   expectNone(upwardImports('src/services/service', order));
 });

@@ -7,9 +7,8 @@
 import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
-import { storageOf } from '../../services/service/store.ts';
+import { canSplit, storageOf } from '../../services/service/store.ts';
 import { aliasMin } from '../../services/service/versions.ts';
-import { canSplit } from '../../services/validation.ts';
 import type { Database, SqliteOptions } from '../../sqlite/api.ts';
 import {
   addingFields,

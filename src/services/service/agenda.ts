@@ -5,13 +5,13 @@
 
 import { correctedBeforeMs, stampMsFor } from '../../base/log-time.ts';
 import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
-import { canSplit } from '../validation.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
 import { workflowsKey } from './commands.ts';
 import { blockingConsumerOf, isCrowdedByRefusals } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
+import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
 export function agendaOf(replica: Replica): Agenda {
