@@ -30,7 +30,10 @@ const events = {
   reopened: { level: 'warn', name: 'database-reopened' },
 } as const;
 
-/** See `StoreHome.onTrouble`. */
+/**
+ * Called by a partition's store with its worst problem, or with undefined once it has none
+ * (`StoreHome.onTrouble`).
+ */
 export function noteStoreTrouble(
   replicas: Replicas,
   partitionId: PartitionId,
@@ -78,9 +81,10 @@ export function endStoreTrouble({ stores }: Replicas, partition: Partition): voi
 }
 
 /**
- * Offers the leadership of an unusable or locked replica to one voter after another, and stops an
- * unusable one if there is no other voter. Such a replica must be able to win an election, because
- * no other can if only its log is complete. Called at every tick.
+ * A replica whose store is unusable or locked cannot apply entries, so it should not lead. But it
+ * must be able to win an election, because no other can if only its log is complete. So whenever it
+ * leads, it offers the leadership to one voter after another. An unusable replica is stopped if
+ * there is no other voter. Called at every tick.
  */
 export function attendUnusable(replicas: Replicas, partition: Partition): void {
   if (!isUnusable(partition) && !isLocked(partition)) return;

@@ -74,7 +74,10 @@ function partsOf(command: unknown): Set<Fields> {
   return parts;
 }
 
-/** Whether `part` itself says everything that makes `verdict` look negative. */
+/**
+ * Whether `verdict` may be just this part of the command, or a parsed copy of it: each false flag
+ * and each complaint in `verdict` is in `part` too.
+ */
 function comesFrom(verdict: Fields, part: Fields): boolean {
   if (verdict === part) return true;
   if (isError(verdict) || Array.isArray(verdict)) return false;
@@ -87,15 +90,21 @@ function comesFrom(verdict: Fields, part: Fields): boolean {
   );
 }
 
-/** Whether `verdict` is the parsed command, with fields perhaps dropped, added or converted. */
+/**
+ * Guesses whether a `verdict` that looks negative is really the parsed command, in which a schema
+ * may have dropped, added or converted fields.
+ */
 function isParsedCommand(verdict: Fields, command: Fields): boolean {
   const names = Object.keys(verdict);
   const givenNames = Object.keys(command);
   const matchingNames = givenNames.filter((name) => resembles(verdict[name], command[name], 0));
   const hasNonReportFields = names.some((name) => !reportNames.has(name));
   if (hasNonReportFields && command.success === false) return true;
-  // A default of the schema may have added `success`.
+  // The command has no `success: false`, but a default of the schema may have added it. The verdict
+  // counts as the command if it has most of the command's fields.
   if (hasNonReportFields) return matchingNames.length > givenNames.length / 2;
+  // The verdict has only fields that a report has. It counts as the command if its complaints are
+  // the command's own or, without complaints, if it has all of the command's fields.
   const complaints = complaintNames.filter((name) => !isEmpty(verdict[name]));
   if (complaints.length > 0) return complaints.every((name) => matchingNames.includes(name));
   return givenNames.length > 0 && matchingNames.length === givenNames.length;

@@ -75,9 +75,10 @@ export class Items<Item> {
 const bucketCount = 256;
 
 /**
- * A table keyed by the identity of objects, at 28 to 56 bytes of heap per entry. A program cannot
- * see V8's hash of an object, so the caller passes a hash of its own, which selects a list of Maps.
- * The Maps of one list are filled one after the other.
+ * A table keyed by the identity of objects, at 28 to 56 bytes of heap per entry. It consists of
+ * many small Maps. A program cannot see V8's hash of an object, so the caller passes a hash of its
+ * own, which selects a bucket. A bucket is a list of Maps, which are filled one after the other,
+ * and all searched in a lookup.
  */
 export class ObjectTable<Value> {
   size = 0;

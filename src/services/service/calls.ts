@@ -1,6 +1,8 @@
-// Encodes a caller's command as a log entry, on the caller's node, and decodes it again. An entry
-// names the range of service versions for which its input was parsed. A plain version (`isPlain`)
-// is version 1 of a machine with only `apply`; a build is the bundled code of one version.
+// Encodes a caller's command as a log entry, on the caller's node, and decodes it again. The input
+// is parsed by its schema before it is written, and the partition may run another version of the
+// service than the caller. So an entry names the range of versions for which its input is valid. A
+// *plain* version (`isPlain`) is version 1 of a machine with only `apply`, whose entries have only
+// the command. A *build* is the bundled code of one version.
 
 import { types } from 'node:util';
 import { invalidArgument, type KommanderError } from '../../base/errors.ts';
@@ -85,8 +87,9 @@ function callOf(versions: Versions, command: unknown): Call {
 }
 
 /**
- * The version range that names a build by its alias, for a caller who does not know the version
- * number that the cluster has given it.
+ * The version range of a call to a build; undefined for code that is no build. The cluster gives a
+ * build its version number, which a caller without a node cannot know. So the range names the build
+ * by its *alias*, a number above all versions that is derived from the build's id.
  */
 export function buildSpanOf({
   number,

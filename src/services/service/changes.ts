@@ -1,7 +1,8 @@
-// Tracks the keys for which a replica has run commands, for live queries and for subscriptions to
-// one key. The replica's own node is notified at once, and other nodes ask. None of this is a part
-// of the state, and a replica that nobody has asked keeps nothing. A change is "wide" if it may
-// affect any key.
+// A live query must run again, and a subscription to one key must look for new events, when a
+// command has run for that key. So a replica keeps a bounded log of the keys of its latest
+// commands. Its own node is notified of each at once, and other nodes poll the log (`changesOf`). A
+// change is "wide" if it may affect any key. The log is no part of the state, and is begun only
+// when somebody first asks for it.
 
 import type { ChangeLog, Instance } from '../instance.ts';
 import type { Invocation } from './context.ts';
@@ -72,6 +73,7 @@ export function forgetChanges(instance: Instance<unknown>): void {
   instance.listener?.onLoss();
 }
 
+/** Whether a command of this version may change only the data of its own key. */
 function isolatesKeys({ definition }: Version): boolean {
   return storageOf(definition)?.canSplit ?? definition.keyed === true;
 }

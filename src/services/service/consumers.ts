@@ -1,8 +1,11 @@
-// Applies the entries that open, claim, acknowledge and remove the named consumers of a partition.
-// A consumer is a durable cursor in the journal (the partition's stored events and refusals), kept
-// in `header.marks`. A runner is the subscription that delivers to a consumer, and its claim is its
-// lease on the partition. A hold is a consumer that only keeps records from being dropped; its
-// subscriber stores the cursor itself.
+// Applies the entries that keep the books of a partition's *consumers*. A consumer is a named,
+// durable cursor in the journal (the partition's stored events and refusals), kept in
+// `header.marks`. Keys move between partitions, so a cursor is not one number: its `positions` give
+// each range of key hashes the journal position up to which it is acknowledged, or 0 for none.
+//
+// A *runner* is a subscription that delivers records to a consumer. It must first have the *claim*,
+// a lease that keeps other runners from handling the same keys. A *hold* is a consumer that only
+// keeps records from being dropped; its subscriber stores the cursor itself.
 //
 // Each entry is idempotent. None returns a result, because it would have to go through the
 // application's `resultCodec`.
@@ -103,6 +106,10 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   return undefined;
 }
 
+/**
+ * Applies `claim`, `acknowledge` or `exchange`. Each first ends the runner's own claim and all
+ * expired ones, and may then give it a new claim.
+ */
 function applyRunnerStep(
   context: EntryContext,
   consumer: Consumer,
@@ -127,6 +134,7 @@ function applyRunnerStep(
     if (step.leaseMs > 0 && (isUnclaimed || hadClaim))
       consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs, taken });
   }
+  // Forget the failed attempts of the records that are now acknowledged.
   forgetFinished(consumer);
 }
 
@@ -144,6 +152,7 @@ function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Fail
   const positions = uniformSpans(0);
   for (const range of ownedRanges(marks, step.range)) {
     const given = isHold || existing === undefined ? step.positions : existing.positions;
+    // Fills in the positions that are missing. A string says why reading cannot begin there.
     const start = resumePositionsOf(marks, { ...step, range, positions: given });
     if (typeof start === 'string') return cursorGone(start, name);
     overlay(positions, range, start.positions);
@@ -202,7 +211,9 @@ export function cursorGone(reason: Loss | 'removed', consumer?: string): Failure
 /** How far a consumer is in one partition. */
 export interface ConsumerProgress {
   readonly name: string;
+  /** The journal has dropped records that the consumer has not read. */
   readonly isOvertaken: boolean;
+  /** The time of the oldest event or refusal above the consumer's lowest position. */
   readonly pendingSinceMs: number | undefined;
 }
 

@@ -2,9 +2,11 @@
 // partition's journal records (events and refusals) to a consumer, under a lease that is called its
 // claim.
 //
-// For a consumer with the option `attempts`, a partition tracks the records that are handed out,
-// those whose attempts have failed or were lost, and those that have failed permanently
-// (docs/internals/sessions-and-feeds.md#attempts).
+// For a consumer with the option `attempts`, the partition counts the attempts at each record
+// (docs/internals/sessions-and-feeds.md#attempts). An attempt can end badly in two ways. In a
+// *failure*, the handler has thrown, and the runner reports that. In a *loss*, the claim has
+// expired while the runner had taken the record, for example because its process died. After the
+// last attempt, the record is copied into a dead letter: a journal record of the kind `failed`.
 
 import { errorTextLengthMax } from '../../base/error-text.ts';
 import {
@@ -99,6 +101,7 @@ export function endClaims(consumer: Consumer, runner: string, timeMs: number): v
     if (untilMs <= timeMs) for (const takenRange of taken) addLoss(consumer, takenRange);
 }
 
+/** Counts one more lost attempt for a range of records. */
 function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: PositionRange): void {
   const { failures = [], losses = [] } = consumer.deliveries ?? {};
   const sameLoss = losses.find(

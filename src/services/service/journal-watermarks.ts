@@ -1,9 +1,16 @@
 // The metadata (`Marks`) of a partition's journal, which stores events and refusals for
-// subscribers: the last position, what was dropped, the gaps in positions, and the consumers'
-// cursors. This file also splits and merges that metadata with the partitions
-// (docs/internals/sessions-and-feeds.md#journals-and-cursors). Nearly all of it is kept by hash,
-// because the keys of one partition may have come from several others. `Spans` maps ranges of key
-// hashes to numbers.
+// subscribers, and how it is split and merged with the partitions
+// (docs/internals/sessions-and-feeds.md#journals-and-cursors).
+//
+// Each record has a *position*, its number in the journal, and a subscriber's cursor says up to
+// which position it has read. The metadata lets a partition tell whether a cursor can still be
+// resumed: it has the last position, the last positions that were dropped, and the *gaps*,
+// positions that a restore or merge has skipped. It also has the *consumers*, whose cursors the
+// partition stores.
+//
+// The keys of one partition may have come from several others, each with its own positions. So
+// nearly everything is kept by key hash, in `Spans`, which map ranges of hashes to numbers.
+// `overlay(spans, range, source)` copies the values of `source` within `range` into `spans`.
 
 import { assert } from '../../base/assert.ts';
 import {
@@ -104,8 +111,9 @@ export interface Marks {
 export const gapCountMax = 256;
 
 /**
- * A restore or recovery skips at least twice this many log indexes. Journal positions then jump to
- * the new log index, so that the positions of lost records are never reused.
+ * A restore or recovery skips at least twice this many log indexes, so an index that is this far
+ * above the last position reveals one. Journal positions then jump to that index, so that the
+ * positions of lost records are never reused.
  */
 const gapLengthMin = 2 ** 39;
 
@@ -140,6 +148,7 @@ export function nextPosition(marks: Marks, index: LogIndex): number {
   return ++marks.lastPosition;
 }
 
+/** Raises the last position to `through`, and records the skipped positions as a gap. */
 function skipTo(marks: Marks, through: number): void {
   const { lastPosition: after, leaps } = marks;
   if (through <= after) return;
@@ -176,8 +185,8 @@ export function noteDropped(dropped: Spans, range: SpanRange, position: number):
 }
 
 /**
- * The hash ranges that no split has taken away. An initial partition is never told its range, so
- * for it this may include hashes that it never owned.
+ * The hash ranges that no split has taken away: those where `droppedEvents` is not 0. An initial
+ * partition is never told its range, so for it this may include hashes that it never owned.
  */
 export function ownedRanges({ droppedEvents }: Marks, within: SpanRange = allHashes): SpanRange[] {
   const owned = uniformSpans(0);
@@ -248,18 +257,20 @@ export function mergedMarks(
   { range, sourceIndex }: { readonly range: SpanRange; readonly sourceIndex: LogIndex },
 ): Marks {
   const marks = splitMarks(target, { range, isRest: true });
-  const other = splitMarks(source, { range, isRest: false });
-  if (isJournalUpgraded(other)) upgradeMarks(marks);
-  const highest = Math.max(marks.lastPosition, other.lastPosition);
-  // A side that has had no record since a restore has yet to skip the lost positions.
+  const sourcePart = splitMarks(source, { range, isRest: false });
+  if (isJournalUpgraded(sourcePart)) upgradeMarks(marks);
+  const highest = Math.max(marks.lastPosition, sourcePart.lastPosition);
+  // Both sides continue from the higher position, and the lower side's jump is recorded as a gap.
+  // If neither has had a record since a restore, they also skip the lost positions now, as
+  // `nextPosition` would.
   const through = sourceIndex - highest >= gapLengthMin ? sourceIndex : highest;
-  for (const side of [marks, other]) skipTo(side, through);
+  for (const side of [marks, sourcePart]) skipTo(side, through);
   for (const name of ['origins', 'droppedEvents', 'droppedRefusals'] as const)
-    overlay(marks[name], range, other[name]);
-  marks.leaps.push(...other.leaps);
+    overlay(marks[name], range, sourcePart[name]);
+  marks.leaps.push(...sourcePart.leaps);
   marks.leaps.sort((one, next) => one.through - next.through || one.fromHash - next.fromHash);
   limitGaps(marks);
-  for (const consumer of other.consumers) {
+  for (const consumer of sourcePart.consumers) {
     const targetConsumer = consumerIn(marks, consumer.name);
     if (targetConsumer === undefined) addConsumer(marks, consumer);
     else {

@@ -2,9 +2,12 @@
 // and enforces the retention limits of the partition's version. Every replica drops the same
 // records at the same entry.
 //
-// `header.marks` has the journal's watermarks and its consumers' cursors. Unread records are held
-// (retained) until the journal is full. If a consumer guards them, they are never dropped, and
-// commands are refused instead. An upgraded journal has separate limits for events and refusals.
+// A record is dropped when it is older than `keptMs`, the journal has more than `keptBytes`, and no
+// *consumer* (a durable cursor, stored in `header.marks`) holds it by not having read it yet. Above
+// `bytesMax`, the journal is *full*, and drops recent and held records too. But a consumer may
+// *guard* its unread records: they are then never dropped, and commands are refused instead. An
+// *upgraded* journal, one in the newer format, applies these limits to events and refusals
+// separately.
 
 import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
@@ -45,6 +48,7 @@ export function addRecord(
     kind !== 'failed' || isJournalUpgraded(marks),
     'Invariant: earlier releases know every record',
   );
+  // The first record gives the journal its id, by which a cursor from another cluster is detected.
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
   trimJournal(store, version);
@@ -90,6 +94,7 @@ function trim(
     if (record.kind === 'message') continue;
     const isRetained =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
+    // After a merge, several records may have one position. They are dropped together.
     if (isRetained && byteCount <= targetBytes && record.position > droppedThrough) break;
     if (record.position > guardedAfter) break;
     droppedThrough = record.position;
@@ -116,7 +121,7 @@ export function journalBoundsOf({
   return { keptMs, keptBytes, bytesMax };
 }
 
-/** The records above this position are held. */
+/** Some consumer has yet to read the events above this position. */
 function heldPosition(marks: Marks): number {
   return Math.min(...marks.consumers.map((it) => lowestPositionOf(marks, it, 'event').lowest));
 }
@@ -139,6 +144,7 @@ export function lowestPositionOf(
       from: 'first',
       refusals: kind === 'refusal',
     });
+    // A string is the reason why the consumer cannot resume in this range.
     if (typeof start === 'string') isOvertaken = true;
     else lowest = Math.min(lowest, start.lowest);
   }

@@ -61,6 +61,8 @@ export function raised(
 ): WatermarkRange[] {
   const { space } = added;
   const ofSender = [...receipts.filter((each) => each.space === space), added];
+  // Cut the receiver's hashes at every boundary of a range. Each part gets the highest watermarks
+  // of the ranges that cover it, and neighbours with equal watermarks are joined again.
   const bounds = [...new Set(ofSender.flatMap((each) => [each.fromHash, each.endHash]))];
   bounds.sort((one, other) => one - other);
   const mergedRanges: WatermarkRange[] = [];

@@ -1,7 +1,10 @@
-// Reads a page of one replica's journal (its stored events and refusals) for a subscription, and
-// validates the subscription's cursor against the journal's watermarks (`marks`). A cursor has a
-// position for each range of key hashes (`Spans`). A state machine does not know the hashes of its
-// keys, so the subscription itself filters out the records that it has already seen.
+// Reads a page of one replica's journal (its stored events and refusals) for a subscription, after
+// checking against the journal's metadata (`marks`) that the subscription's cursor can be resumed.
+//
+// Each record has a *position*, its number in the journal. Keys move between partitions, so a
+// cursor has a position for each range of key hashes (`Spans`), or 0 for none. A state machine does
+// not know the hashes of its keys. So a page begins at the cursor's lowest position, and the
+// subscription itself filters out the records that it has already seen.
 
 import {
   isRange,
@@ -45,9 +48,9 @@ export interface JournalCursor {
 }
 
 export interface PageRequest extends JournalCursor {
-  /** The ids of the histories that the cursor comes from; a mismatch makes it `foreign`. */
+  /** The random ids of the journals that the cursor has read; a mismatch makes it `foreign`. */
   readonly origins: Spans;
-  /** Reads from this consumer's positions instead. */
+  /** Reads from the positions of this consumer (a cursor that the partition stores) instead. */
   readonly consumer: string | undefined;
   /** Read-ahead positions, used where they exceed the consumer's. Capped at the last position. */
   readonly ahead?: Spans;
@@ -128,6 +131,8 @@ export function resumePositionsOf(
   { range, positions: given, from, refusals }: JournalCursor,
 ): { readonly positions: Spans; readonly lowest: number } | Loss {
   const { lastPosition, leaps } = marks;
+  // A position beyond the journal's end, or inside a gap that a restore has left, is that of a
+  // record which this cluster does not have.
   const isLost =
     spansWithin(given, range).some(({ value }) => value > lastPosition) ||
     leaps
@@ -138,11 +143,13 @@ export function resumePositionsOf(
   if (isLost) return 'lost';
   const dropped = restrictedTo(marks.droppedEvents, range);
   if (refusals) overlay(dropped, range, marks.droppedRefusals, Math.max);
+  // Hashes without a position begin where `from` says. A position at a gap moves past it.
   const positions = restrictedTo(given, range);
   overlay(positions, range, dropped, (position, oldest) => {
     return position || { first: firstPosition, oldest, now: lastPosition }[from];
   });
   passGaps(positions, leaps);
+  // The cursor is too old if a record above its position has been dropped.
   const spans = spansWithin(positions, range);
   if (spans.some((span) => spansWithin(dropped, span).some(({ value }) => value > span.value)))
     return 'dropped';

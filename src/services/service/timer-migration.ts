@@ -114,13 +114,15 @@ function problemOf(
   const operation = version.commands.get(command);
   if (operation === undefined) return `would fire "${command}", which is gone`;
   const schema = operation.options?.input;
-  // A transforming schema may reject its own output, so a `migrateTimer` overrides this check.
+  // A timer's input is not parsed when it fires, so a changed schema must accept that input as it
+  // is. But a transforming schema may reject its own output, so a `migrateTimer` overrides this
+  // check.
   const formerSchema = former.commands.get(command)?.options?.input;
   const isTrusted = version.definition.migrateTimer !== undefined || schema === formerSchema;
   const mismatch = isTrusted ? undefined : schemaMismatchOf(schema, input);
-  // Each build has its own copy of a schema, so `===` cannot show that it is unchanged, and an
-  // earlier build cannot gain a `migrateTimer`. So accept the timer if both schemas treat its input
-  // alike.
+  // A version with `former` comes from a build (a bundle of the service's code). Each build has its
+  // own copy of a schema, so `===` cannot show that it is unchanged, and an earlier build cannot
+  // gain a `migrateTimer`. So accept the timer if both schemas treat its input alike.
   if (
     version.former !== undefined &&
     isDeepStrictEqual(mismatch, schemaMismatchOf(formerSchema, input))

@@ -1,8 +1,11 @@
-// Estimates the extra heap that a state may need at once: for a snapshot, and for the next growth
-// of its largest collection. The estimate comes from a bounded sample of the state, corrected by
-// what the last complete walk has found. A snapshot must remember the first `firstCountMax`
-// objects, and after them each look-alike: an object with the same fingerprint as another
-// (`look-alikes.ts`).
+// Estimates how much free heap a state in memory needs, so that the node can refuse writes before
+// it runs out. Three things need heap beyond the state itself: a snapshot, a restore, and the next
+// growth of the largest collection. Walking the whole state would take too long. So the estimate
+// comes from a bounded sample, corrected by a `Measure`: what the last complete walk has counted.
+//
+// To preserve shared references, a snapshot *remembers* objects in a Map: the first
+// `firstCountMax`, and after them each *look-alike*, an object with the same fingerprint (shallow
+// hash) as another (`look-alikes.ts`).
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
@@ -85,7 +88,9 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
 }
 
 /**
- * The heap that a snapshot as a table, a restore or growth may need. Takes bounded time.
+ * `spareHeapBytes` is the most that a snapshot in the default encoding, a restore or a collection's
+ * growth may need. `imminentHeapBytes` is the part of it that the next entries will allocate in one
+ * piece. Takes bounded time.
  *
  * @param commandCount the commands applied since the state was created or restored
  */
@@ -139,8 +144,9 @@ export function growthHeapOf(state: object, commandCount: number): number {
 }
 
 /**
- * Samples breadth first. A value taken from a collection stands for its share of all values.
- * `looked` lists the objects that were examined.
+ * Estimates the number of objects from a breadth-first sample. An object's weight is how many
+ * objects it stands for: each of 8 items taken from a list of 800 has the weight 100. `looked`
+ * lists the objects that were examined.
  */
 function sampleOf(
   state: object,

@@ -1,7 +1,8 @@
 // Finds the first path at which the states of two replicas differ, without sending a state. Each
-// replica gives an outline of one object in its state, the focus, with hashes instead of values.
-// Comparing two outlines gives the next focus, until the path is known. This file has the formats,
-// whose bytes are untrusted, and the comparison. `state-outline.ts` makes an outline from a state.
+// replica gives an *outline* of one object in its state, the *focus*: the hashes of its *parts*
+// (properties, items or entries), or of groups of parts if there are many. The first part or group
+// that differs becomes the next focus, until the path is known. This file has the formats, whose
+// bytes are untrusted, and the comparison. `state-outline.ts` makes an outline from a state.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { jsonIn } from '../data/json-codec.ts';

@@ -1,8 +1,11 @@
-// Helps to find where the states of two replicas diverge. It makes the outline of one object of a
-// state (the focus): the hashes of the object's parts. It works in bounded steps. An outline uses
-// the hashes of the state's digest, so it takes as long as a digest, wherever the focus is.
-// `outline.ts` has the format. A part is a property, item or entry of an object, and
-// `../table/graph.ts` explains the graph of hashes.
+// Helps to find where the states of two replicas diverge. It makes the *outline* of one object of a
+// state (the *focus*): the hashes of the object's *parts*, which are its properties, items or
+// entries. `outline.ts` has the format, and compares two outlines.
+//
+// The hashes are those of the state's digest. So the whole state is first walked as for a snapshot,
+// which numbers the objects (one *row* each) and records their references (*edges*). `fold` then
+// gives each row a hash of everything that it leads to (`../table/graph.ts`). An outline thus takes
+// as long as a digest, wherever the focus is. It works in bounded steps.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -39,6 +42,7 @@ export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
   const { graph, keyLists } = yield* withoutBytes(tableOf(state));
   const walk: OutlineWalk = { graph: yield* fold(graph), keyLists, work: 0 };
   let place: NumberedObject | undefined = { object: state, row: 0 };
+  // Descend from the root to the focus. Each step is given by the hash of a part's key.
   for (const keyHash of focus.keys) {
     const outer: NumberedObject = place;
     const [high, low] = [0, 8].map((at) => Number.parseInt(keyHash.slice(at, at + 8), 16) | 0);
@@ -84,6 +88,7 @@ function* visitParts(
   // An array is an array to a program, whether or not it has holes.
   const kind = row.kind === 'Sparse' ? 'Array' : row.kind;
   const [key, value] = [new Hash(), new Hash()];
+  // The row's edges are in the order of those parts that are objects.
   let edge = firstEdgeOf(graph, place.row);
   for (const parts of partsOf(row)) {
     walk.work += 256;
@@ -118,7 +123,11 @@ function hasParts(object: object): boolean {
   return !ArrayBuffer.isView(object) && !(object instanceof Date);
 }
 
-/** Hashes a reference. One that closes a cycle counts by its distance, and returns false. */
+/**
+ * Hashes a reference from the row `from` to the row `target`. Normally that is the target's hash. A
+ * reference back into a cycle is hashed by how far back it leads, and the result is false, so that
+ * the search does not follow it.
+ */
 function tryHashRow(
   { serials, positions, sizes, lows, highs }: FoldedGraph,
   hash: Hash,

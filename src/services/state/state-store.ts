@@ -84,7 +84,10 @@ const codecBytesMax = 4_194_304;
 /** A guess at the heap of a decoded state and its view, for each byte of its encoding. */
 const decodedBytesPerByte = 12;
 
-/** Keeps a state as a table. */
+/**
+ * The store for the default encoding. Writing the table also yields the graph of its objects, from
+ * which the digest is computed, and the counts (`measure`) for estimating the heap.
+ */
 export function tableStore<State extends object>(isCompared: boolean): StateStore<State> {
   let stateBytes: number | undefined;
   let measure: Measure | undefined;

@@ -1,8 +1,12 @@
-// Decodes a snapshot. Its format is a table with one row per object, whose cells are the object's
-// keys and values. This file builds the objects cell by cell, and keeps no row. A cell may refer to
-// a later row, so its slot is left empty and noted as a link, mostly outside the heap. The links
-// are filled in when all rows have been read. A row begins with its kind (`Array`, `Map`, …), which
-// may be preceded by its protection (such as `frozen`, for `Object.freeze`).
+// Builds the objects of a snapshot from the cells that `reader.ts` parses. A snapshot is a table
+// with one *row* per object. A row has the object's kind, perhaps preceded by its protection (such
+// as `frozen`, for `Object.freeze`), and then its keys and values as *cells*. For example,
+// `new Map([['a', { n: 1 }]])` has the rows `["Map","a",[1]]` and `["Object","n",1]`, where `[1]`
+// refers to row 1.
+//
+// No row is kept, and a cell may refer to a row that has not been read yet. So the place of each
+// reference is left empty and noted as a *link*, mostly outside the heap. `end` fills in the links
+// when all rows have been read.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { imminentBytesOf, tableBytesOf } from '../data/growth.ts';
@@ -53,6 +57,7 @@ export class TableBuilder {
   readonly #deferred = new Items<unknown>();
   /** Two numbers per protected object: its row, and its position in `protections`. */
   readonly #protected = new Integers();
+  /** Creates arrays, and plain objects for recently seen lists of keys. */
   readonly #shapes = new Shapes();
   /** Long byte arrays, and the parts that are still to be copied into them. */
   readonly #copies: { readonly bytes: Uint8Array; readonly parts: Uint8Array[] }[] = [];
@@ -72,7 +77,10 @@ export class TableBuilder {
   #count = 0;
   /** The length of a sparse array, or the prototype of a derived object. */
   #lengthOrPrototype: unknown;
-  /** Set at a collection's first reference. All further entries wait too, to keep their order. */
+  /**
+   * A Map or Set keeps the order of insertion, and has no place that could be left empty. So from
+   * its first reference on, all its entries become links, even primitives, and `end` inserts them.
+   */
   #isDeferring = false;
   #byteParts: Uint8Array[] = [];
   /** Up to three digits of Base64 that wait for the rest of their group. */
@@ -303,6 +311,7 @@ export class TableBuilder {
         (object as Map<unknown, unknown>).set(key, value);
         if (target > lastTarget) work += shareKey(value as object, key);
       }
+      // Rows are numbered in the order of their first references, so this one was seen before.
       if (target !== noRow && target <= lastTarget) repeatedCount += 1;
       lastTarget = Math.max(lastTarget, target);
       if (++work < 2 * stepWork) continue;

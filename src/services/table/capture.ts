@@ -3,9 +3,11 @@
 // values. Copying the cells is many times faster than writing them. Strings are not copied, and
 // nothing is hashed or numbered: `captured-rows.ts` does that later, while the value changes again.
 //
-// Every reference gets a row, breadth first, so the nth reference leads to row n + 1. Remembering
-// an object by identity, to notice further references to it, costs three times as much as copying
-// it, so a small shared object may be copied for several of its references.
+// Every reference gets a row, breadth first, so the nth reference leads to row n + 1. To notice
+// that a reference leads to an object that was copied already, that object must be *remembered* in
+// a table by identity, which costs three times as much as copying it. So only large objects and a
+// random sample of the others are remembered. A small shared object may thus be copied for several
+// of its references, and a cycle is followed until it meets a remembered object.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
@@ -59,8 +61,9 @@ const duplicatedBytesMax = 2_048;
 /** One in `2 ** sampleBits` smaller objects is remembered, which reveals sharing and cycles. */
 const sampleBits = 5;
 /**
- * Meeting a remembered object again reveals a cycle or a shared subtree, if it refers to other
- * objects. Each time, this many more non-leaf objects are remembered, besides the sample.
+ * If a remembered object that refers to other objects is met again, the state has a cycle or a
+ * shared subtree, which would be copied repeatedly. So each time, the next so many objects that
+ * refer to others are remembered too, besides the sample.
  */
 const extraRememberedCount = 64;
 
@@ -114,7 +117,7 @@ export class Capture {
             ? this.#tryAddRecord(object)
             : prototype === Array.prototype && this.#tryAddList(object);
         if (!isAdded) yield* this.#addOther(object);
-        this.#remember(object, this.heldBytes - startBytes);
+        this.#maybeRemember(object, this.heldBytes - startBytes);
       }
       this.#endRow();
       const work = cells.length + 4 * heads.length + this.#rememberedRows.work / 4;
@@ -124,6 +127,7 @@ export class Capture {
     }
   }
 
+  /** If the object is remembered, its new row only names the earlier one. */
   #tryAddRepeated(object: object): boolean {
     const row = this.#rememberedRows.get(object);
     if (row === undefined) return false;
@@ -207,7 +211,8 @@ export class Capture {
     else checkPrimitive(cell);
   }
 
-  #remember(object: object, rowBytes: number): void {
+  /** Decides whether to remember the object that has just been copied. */
+  #maybeRemember(object: object, rowBytes: number): void {
     const row = this.heads.length - 1;
     const isExtra = this.#extraToRemember > 0 && this.objects.length > this.firstTargets.at(row);
     if (isExtra) this.#extraToRemember -= 1;

@@ -1,9 +1,13 @@
-// Lets the snapshot writer read a capture (a quick copy of a state) instead of the live value. It
-// gives the writer one row per object, with the numbers that the value itself would have got. As in
-// `row-numbers.ts`, only objects whose fingerprint occurs more than once are remembered. The
-// fingerprints are those of the captured cells, because the objects change meanwhile. A fingerprint
-// is a shallow hash of an object, and a look-alike is an object that shares its fingerprint. A head
-// is the metadata of a captured row, or the number of an earlier row of the same object.
+// Lets the snapshot writer read a capture (a quick copy of a state, see `capture.ts`) instead of
+// the live value, with the same bytes as the result. The two number their rows differently: a
+// capture has a row for every reference, and the snapshot's table has one for every object. So this
+// file must recognise the references that lead to the same object.
+//
+// Remembering all objects by identity would take too much heap. So, as in `row-numbers.ts`, a first
+// pass counts the *fingerprints* (shallow hashes) of all rows. Only an object whose fingerprint
+// occurs more than once, a *look-alike*, can be shared and is remembered. The fingerprints are
+// those of the captured cells, because the objects change meanwhile. A row's *head* is its
+// metadata, or the number of an earlier row of the same object.
 
 import { Integers, Items, ObjectTable } from '../data/long-lists.ts';
 import {
@@ -28,8 +32,9 @@ import { tableOf, type WrittenTable } from './writer.ts';
 export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   const rows = new CapturedRows(capture);
   const root = capture.objects.at(0);
-  // A captured object is no longer plain data. That may have happened after a command removed it
-  // from the state, so walk the live value, which throws only if the problem is real.
+  // A capture does not validate plain objects, so `counting` does, on the live objects. One of them
+  // may have stopped being data only after a command removed it from the state. So if one fails,
+  // walk the live value, which throws only if the problem is real.
   if (!(yield* rows.counting())) yield* withoutBytes(tableOf(root));
   return yield* tableOf(root, rows);
 }
@@ -51,7 +56,10 @@ class CapturedRows implements Rows {
     this.#capture = capture;
   }
 
-  /** What writing the value itself would have to remember, which its spare heap must cover. */
+  /**
+   * How many objects a snapshot without a capture would have to remember. The estimate of the heap
+   * that the state needs is based on this.
+   */
   get rememberedCount(): number {
     return firstCountMax + this.#lookAlikes.size;
   }
@@ -87,6 +95,7 @@ class CapturedRows implements Rows {
     const captureRow = this.#target++;
     const fingerprint = this.#fingerprints.at(captureRow);
     const next = this.objects.length;
+    // `add` returns the count so far. If it is 1, no other reference leads to this object.
     if (this.#counts.add(fingerprint) !== 1) {
       const known = this.#lookAlikes.get(object, fingerprint);
       if (known !== undefined) return known;

@@ -1,8 +1,12 @@
-// Computes the digest of a state, which a snapshot encodes as a table with one row per object. The
-// graph records which row refers to which, with a hash of each row's own cells, outside the heap.
-// Folding this graph gives the digest of a state. The digest is the hash of the tree that a program
-// sees by following references, so it does not tell whether two equal parts are one object. It must
-// not: a constant that `apply` stores is one object before a restore, and two objects after it.
+// Computes the digest of a state. A snapshot encodes the state as a table with one *row* per
+// object. While it is written, a `Graph` records, outside the heap, which row refers to which, and
+// a hash of each row's own keys and values. `fold` then mixes into each row's hash the hashes of
+// the rows that it refers to, as in a Merkle tree. The hash of row 0 is the digest.
+//
+// The digest thus describes the tree that a program sees by following references, and does not tell
+// whether two equal parts are one object. It must not, or equal replicas would seem to differ: if
+// commands store the same constant twice, that is one object on a replica that has kept running,
+// and two on a replica that was restored between the two commands.
 
 import { Hash, tags } from '../data/hash.ts';
 import { Integers } from '../data/long-lists.ts';
@@ -25,9 +29,9 @@ export interface FoldedGraph extends Graph {
   /** The objects before the row in the tree, modulo 2^32. A shared object counts each time. */
   readonly positions: Int32Array;
   /**
-   * The number of objects in a closed row's tree; 0 for other rows. A row is closed if it leads to
-   * no row that was still being hashed at its first visit. Only a closed row's hash means the same
-   * wherever the row occurs.
+   * The number of objects in a closed row's tree; 0 for other rows. A row is *closed* if it is
+   * hashed, and no cycle leads from it back to a row that was visited before it. Only a closed
+   * row's hash means the same wherever the row occurs, and can be reused for further references.
    */
   readonly sizes: Int32Array;
 }
@@ -51,7 +55,9 @@ export function* fold(graph: Graph): Steps<FoldedGraph> {
   const column = (): Int32Array => new Int32Array(edgeEnds.length);
   const folded = { ...graph, serials: column(), positions: column(), sizes: column() };
   const { serials, positions, sizes } = folded;
-  // By depth: the row, its next edge, and the lowest serial of an open row that it leads to.
+  // The stack of the search. By depth: the row, its next edge, and its reach, which is the lowest
+  // serial of a row that it leads to and that is not closed (like the low-link of Tarjan's
+  // algorithm).
   const [rows, nextEdges, reaches] = [column(), column(), column()];
   const hash = new Hash();
   let [depth, serial, position] = [-1, 0, 0];
@@ -65,7 +71,8 @@ export function* fold(graph: Graph): Steps<FoldedGraph> {
     positions[row] = position;
     position = (position + 1) | 0;
   };
-  const add = (low: number, high: number, reach: number): void => {
+  // Mixes the hash of one reference into that of the row on top of the stack.
+  const mixIn = (low: number, high: number, reach: number): void => {
     const row = rows[depth] as number;
     hash.reset(lows.at(row), highs.at(row)).word(low);
     hash.word(high);
@@ -79,18 +86,20 @@ export function* fold(graph: Graph): Steps<FoldedGraph> {
     const row = rows[depth] as number;
     const edge = nextEdges[depth] as number;
     if (edge === edgeEnds.at(row)) {
+      // The row has no more references. It is closed unless it leads back to an earlier row.
       const reach = reaches[depth--] as number;
       if (reach === serials[row]) sizes[row] = position - (positions[row] as number) || 1;
-      if (depth >= 0) add(lows.at(row), highs.at(row), reach);
+      if (depth >= 0) mixIn(lows.at(row), highs.at(row), reach);
       continue;
     }
     nextEdges[depth] = edge + 1;
     const target = edges.at(edge);
+    // The target is new, or part of a cycle, or closed, so that its hash can be reused.
     if (serials[target] === 0) enter(target);
     else if (sizes[target] === 0)
-      add(tags.cycle, position - (positions[target] as number), serials[target] as number);
+      mixIn(tags.cycle, position - (positions[target] as number), serials[target] as number);
     else {
-      add(lows.at(target), highs.at(target), serial);
+      mixIn(lows.at(target), highs.at(target), serial);
       position = (position + (sizes[target] as number)) | 0;
     }
   }

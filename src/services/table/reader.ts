@@ -1,8 +1,11 @@
 // A streaming parser for snapshots, whose format is a table with one JSON array (row) per object.
 // It reads chunks that may end anywhere. The reader keeps at most one unfinished cell, and decodes
-// a long string part by part. `builder.ts` decides what the cells mean. `JSON.parse` is not used,
-// because it needs whole rows, and interns short strings in a table of V8 that blocks the thread
-// when it grows.
+// a long string part by part. `builder.ts` decides what the cells mean. A table is
+// `[1, cell, row, row, …]`: the format's version, the value itself, and the rows. A large one is
+// cut into several such arrays, one per line, and only the first has version and value. A *cell* is
+// a JSON primitive, `[n]` for the object of row n, or a value that JSON lacks, such as `["NaN"]`.
+// `JSON.parse` is not used, because it needs whole rows, and interns short strings in a table of V8
+// that blocks the thread when it grows.
 
 import { constants } from 'node:buffer';
 import { jsonIn } from '../data/json-codec.ts';
@@ -216,7 +219,8 @@ export class TableReader {
   }
 
   /**
-   * Decodes the whole characters of an unfinished string, and leaves a quote and the rest unread.
+   * Decodes an unfinished string as far as possible without cutting a UTF-8 sequence or an escape.
+   * It then writes a quote in front of the unread rest, so that the rest is read like a new string.
    */
   #takePart(): void {
     const bytes = this.#bytes;

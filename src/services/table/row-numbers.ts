@@ -86,8 +86,9 @@ export class RowNumbers implements Rows {
     if (this.#counts === undefined) this.#firstObjects.set(object, next);
     else {
       const fingerprint = this.#fingerprints.of(object);
-      // The fingerprint is counted again, so that the walk ends even in a cycle that a query has
-      // wrongly created after the census.
+      // If the census has seen this fingerprint exactly once, the object is not shared, and need
+      // not be remembered. The check also raises the count, so that the walk ends even in a cycle
+      // that a query has wrongly created after the census.
       if (this.#counts.add(fingerprint) !== 1) {
         const known = this.#lookAlikes.get(object, fingerprint);
         if (known !== undefined) return known;
@@ -149,8 +150,10 @@ export class RowNumbers implements Rows {
   }
 
   /**
-   * An object is entered (queued for its cells to be counted) at most twice: when its fingerprint
-   * is new, and when it is first remembered.
+   * Counts one reference, and enters its object (queues it, so that its own references are
+   * counted). An object with a new fingerprint cannot have been entered before. Any other may have
+   * been, so it is remembered in `entered`, which ends cycles. An object is thus entered at most
+   * twice.
    */
   #count(census: Census, object: object): void {
     const fingerprint = this.#fingerprints.of(object);

@@ -56,7 +56,9 @@ interface PartitionSurvey extends Mutable<Omit<SurveyedPartition, 'digest'>> {
   nextIndex: LogIndex;
   readonly termRuns: TermRun[];
   readonly hash: Hash | undefined;
-  /** Damaged places whose end is only known when the next run is read. */
+  /**
+   * Damaged places whose end is only known when the next readable run shows where entries resume.
+   */
   pending: StoreDamage[];
 }
 

@@ -28,6 +28,7 @@ import { patienceLimits } from './resumed-transfer.ts';
 /** Requested pieces queued for one peer; a leader never requests more at a time. */
 const waitingMax = peerWindowBytes / pieceBytesMax;
 
+/** For `pump`, which calls `sendNext` as long as `hasNext` and the send rate allow. */
 const rules: TransferRules<SnapshotServe> = {
   isWanted: ({ partition }) => partition.stopped === undefined,
   hasNext: (_, { offsets }) => offsets.length > 0,
@@ -75,6 +76,10 @@ function refuseServing(
   });
 }
 
+/**
+ * Finds or begins the transfer to which a request belongs. Undefined if this node must refuse: for
+ * example, its replica may have diverged, it lacks that snapshot, or it runs too many transfers.
+ */
 function serveFor(
   replicas: Replicas,
   partition: Partition,

@@ -112,6 +112,7 @@ export interface Replicas extends Shared {
   readonly pacing: Pacing<Partition>;
   /** The busy leaders that hold appends back from followers outside their quorum. */
   readonly batches: Batches<Partition>;
+  /** A short stop of all appends, which helps a backup to find a consistent cut. */
   readonly appendPause: AppendPause<Partition>;
   /** Answers to applied writes, which are held back and released in batches. */
   readonly answers: Answers;
@@ -128,10 +129,13 @@ export interface Replicas extends Shared {
   readonly outcomes: NodeOutcomes<Partition>;
   readonly memory: MemoryWatch;
   readonly lag: NodeLag;
+  /** When the node next looks for partitions with two voters. */
   readonly voterCheck: VoterCheck;
   /** How often each event was logged in this election timeout. @owner replica/mass-events */
   readonly massEvents: Map<string, number>;
+  /** What the node knows while a partition that it leads waits too long for a sync or a commit. */
   readonly stall: Stall<Partition>;
+  /** The recent stalls of this node's disk and event loop, which lengthen its election timeouts. */
   readonly ownStalls: OwnStalls;
   readonly crashReports: CrashReports;
   readonly stores: Stores;

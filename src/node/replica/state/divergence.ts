@@ -1,5 +1,8 @@
-// What a node keeps about the comparison of replicas' states, which detects divergence. None of
-// this state is stored.
+// What a node keeps in order to detect replicas whose states have diverged. In a comparison, the
+// leader names a log index. Each replica pauses there and takes a sample: a digest of its state, or
+// an outline (the hashes of the parts of one value), which helps to locate a difference. The leader
+// groups the replicas by digest, and sends them the result, the verdict. Nothing here is stored on
+// disk.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -43,7 +46,7 @@ export interface ReplicaComparisons {
    */
   comparedIndex: LogIndex;
   agreedIndex: LogIndex | undefined;
-  /** Its last digest was too long for comparisons between checkpoints. */
+  /** A digest of its state must read too many bytes for comparisons between checkpoints. */
   isLarge: boolean;
   /** The result of the last comparison, whether or not it found a difference. */
   last: Verdict | undefined;

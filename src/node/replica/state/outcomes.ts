@@ -1,16 +1,20 @@
-// What a node keeps in order to compare the outcomes of commands with its peers. Commands are named
-// by the index that the application knows; after a restore, a "stored index" (that of the Raft log)
-// can differ from it (`gaps.ts`). A doubt is a replica's suspicion that it has diverged, and its
-// dissenters are the peers with another outcome. Only doubts are stored on disk. An outcome is
-// "told" if a caller got it.
+// What a node keeps in order to notice that a command has had different outcomes on different
+// replicas. Each replica hashes the outcome of every command, notes whether a caller got it (it was
+// "told"), and regularly fetches the hashes of its peers. If one differs, the replica has a doubt:
+// it suspects that it has diverged from those peers, its dissenters. It then asks for a comparison
+// of the whole states, and may be fenced, which means that it answers no caller. Only doubts are
+// stored on disk.
+//
+// Commands are identified by the index that the application sees. After a restore, that can differ
+// from the "stored index", which is the one in the Raft log (`gaps.ts`).
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 
 /**
- * The outcomes of consecutive indexes. Each has a mark (its status and flags, see `markBits`) and
- * the hash of its result, of 32 bits each.
+ * The outcomes of consecutive indexes. Each is two numbers of 32 bits: a mark, which has its
+ * status, flags and the hash of its effects (`markBits`), and the hash of its result.
  * @owner replica/divergence
  */
 export interface Chunk {
@@ -64,13 +68,15 @@ export interface Doubt {
   groups: Verdict['groups'] | undefined;
   /** A comparison of states has ended, with or without `groups`. */
   isChecked: boolean;
-  /** Another comparison may show something new. */
+  /** A further comparison of states should be requested, because it may show something new. */
   isStale: boolean;
   /** The comparisons requested for this doubt; each doubles the pause before the next. */
   askCount: number;
   /** The replica answers no caller and appends nothing. */
   isFenced: boolean;
-  /** The doubt is stored although the replica is not fenced, because it may yet be. */
+  /**
+   * The doubt is stored on disk although the replica is not fenced, because it may be fenced later.
+   */
   isKept: boolean;
   /** The replica was fenced before a restart, and has forgotten the comparison that showed why. */
   readonly isResumed: boolean;
@@ -91,7 +97,10 @@ export interface Outcomes {
   readonly comparedIndexes: Map<NodeId, LogIndex>;
   /** By peer, the index through which it has fetched these outcomes. */
   readonly fetchedIndexes: Map<NodeId, LogIndex>;
-  /** By peer, the weight of the evidence against it (`weightOf`); absent if there is none. */
+  /**
+   * By peer, the severity of the evidence that it has diverged (`weightOf`); absent if there is
+   * none. It decides between replicas that doubt each other.
+   */
   readonly weights: Map<NodeId, number>;
   /** The peers that lack a success which a caller got from here. */
   readonly contradicted: Set<NodeId>;

@@ -22,7 +22,7 @@ export interface ServiceSteps<Partition> {
   isSurveying: boolean;
   /** The machines whose partitions are being switched, which happens one after the other. */
   readonly switching: Set<string>;
-  /** Whether the migrations that the option `holdVersions` blocks are in a dry run. */
+  /** Whether a dry run is under way for a switch that the option `holdVersions` forbids. */
   isTryingHeld: boolean;
   /** The time that the most recent dry runs of all replicas on this node have cost together. */
   dryRunsMs: number;
@@ -51,7 +51,10 @@ export interface ServiceSteps<Partition> {
   readonly askingNumbers: Map<NodeId, Promise<void>>;
   /** The disk write after which this node has stored `count` build numbers. */
   storingNumbers: { readonly count: number; readonly done: Promise<void> } | undefined;
-  /** What was last told to each service with builds, and logged about it, by its hash space. */
+  /**
+   * For each service with builds, by its hash space: the oldest version that it was last told to
+   * keep, and the last problem that was logged about its build.
+   */
   readonly ofBuilds: Map<
     number,
     { readonly neededVersion: number; readonly problem: string | undefined }
@@ -107,7 +110,10 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
 
 /** What a replica knows of the versions of its machine, without asking the machine. */
 export interface Versioning {
-  /** As of the last entry or snapshot that could change the version. @owner replica/versions */
+  /**
+   * The machine's answer to `agenda()` after the last entry or snapshot that could change the
+   * version. @owner replica/versions
+   */
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
   /** The last switch that was applied since the start, or 0. @owner replica/versions */
   switchIndex: LogIndex;
@@ -116,15 +122,15 @@ export interface Versioning {
   /** The dry run that is under way. */
   trying: Promise<void> | undefined;
   /**
-   * The term in which this leader appends nothing, from the start of its last dry run
-   * (`last-dry-run.ts`) until the switch.
+   * The leader appends nothing between the start of its final dry run (`last-dry-run.ts`) and the
+   * switch, so that the switch migrates the state that was tested. This is the term of that pause.
    */
   heldInTerm?: Term | undefined;
-  /** Whether the leader's `begin` is queued or not applied yet. */
+  /** Whether the entry `begin`, which sets the first version, is queued or not applied yet. */
   isBeginning: boolean;
   /** Until this tick, a caller is assumed to wait for a switch. */
   awaitedUntilTick: number;
-  /** The last demand for a version of a built-in machine that is switched to only on demand. */
+  /** Some built-in machines switch only when a call needs a later version: the last such need. */
   demand?: { readonly version: number; readonly untilTick: number };
 }
 

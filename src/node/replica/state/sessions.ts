@@ -52,17 +52,19 @@ export interface SessionTable {
    */
   index: LogIndex;
   /**
-   * A watermark: at least the `stamp` of every forgotten write. A write without a receipt is
-   * certainly new only if its stamp is higher.
+   * Receipts expire, so a write without one may be new, or a late retry. To tell them apart, every
+   * write has a `stamp` that dates it, and this watermark is at least the stamp of every forgotten
+   * write. A write without a receipt is certainly new only if its stamp is higher.
    */
   forgottenStamp: number;
   /**
-   * The last consecutive placeholders: entries that only reserve indexes for a batch's commands.
+   * Several commands may share one entry, but each needs an index of its own. So that entry is
+   * preceded by placeholders, which only reserve indexes. These are the last consecutive ones.
    */
   placeholders: IndexRun;
-  /** By session. */
+  /** The receipt of each session's last write. */
   readonly writes: CachedResponses;
-  /** By ticket, oldest first. */
+  /** The receipts of the tickets that were committed or rolled back, by ticket, oldest first. */
   readonly decided: LazyMap<string, Receipt>;
   /** The undecided tickets, by name. */
   readonly open: LazyMap<string, Ticket>;
@@ -70,11 +72,13 @@ export interface SessionTable {
   // The rest is not replicated.
   /** The size of the results in all receipts, as far as it counts against their limit. */
   resultBytes: number;
-  /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
+  /**
+   * The number of sessions of each owner (`ownerOf`): those in `writes`, and those in `arriving`.
+   */
   readonly sessionCounts: LazyMap<string, number>;
   /**
-   * As the leader of `fenceTerm`, this replica appends no session entry until it has applied
-   * `fenceIndex`.
+   * A new leader cannot recognise a retry while its log has unapplied entries. So as the leader of
+   * `fenceTerm`, this replica appends no session entry until it has applied `fenceIndex`.
    */
   fenceTerm: Term;
   fenceIndex: LogIndex;
@@ -89,6 +93,7 @@ export interface SessionTable {
   readonly opening: LazyMap<string, number>;
   /**
    * When this replica had reached which index, on its monotonic clock; oldest first, at most 20.
+   * Expiry uses them to translate the age of receipts into a log index.
    */
   readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
   /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */

@@ -1,5 +1,6 @@
 // Queues what the node's only writer (`writer.ts`) has to store: the requests of all partitions, in
-// order, and the node's metadata.
+// order, and the node's metadata. A hard state (term, vote and commit index) in which only the
+// commit index is new is not queued. It is "lazy", and is written when the disk is idle.
 
 import { assert } from '../../../base/assert.ts';
 import type { PartitionId, PartitionWrite } from '../../../ports/wal.ts';
@@ -78,10 +79,11 @@ export function enqueueBase(
 }
 
 /**
- * Stores the commit index, which usually waits for an idle disk. Resolves when the commit index and
- * all requests before it are durable; never, if the node fails first.
+ * Stores the commit index with the next batch, instead of waiting for an idle disk. Resolves when
+ * the commit index and all requests before it are durable; never, if the node fails first.
  *
- * @param behind a partition whose core has something to store, which must come first
+ * @param behind another partition, whose core has something to store that it has not handed out
+ * yet. The commit index is queued only after that.
  */
 export function enqueueCommit(
   replicas: Replicas,
@@ -104,7 +106,7 @@ export function enqueueTrailing({ writer: { trailing } }: Replicas): void {
   while (trailing.length > 0) trailing.shift()?.();
 }
 
-/** Makes the partition dirty when the running write has ended. */
+/** Has the loop return to the partition's queued proposals when the running write has ended. */
 export function proposeAfterWrite({ writer }: Replicas, partition: Partition): void {
   writer.proposers.add(partition);
 }

@@ -1,9 +1,14 @@
-// A busy leader sends each append, and each heartbeat round that confirms reads, only to the
-// quickest followers that make a quorum. The others get the entries in batches, and all learn the
-// commit index with those batches. So those others sync, answer and apply once for many writes. If
-// a quorum is late, a timer sends what was held back, and whoever answers first counts as quickest
-// from then on. Followers with callers of their own come first (`calling-followers.ts`). To Raft
-// these messages are late or lost, so safety does not depend on anything here.
+// Saves the followers of a busy leader work. An entry commits once a quorum has it, so the leader
+// sends each append at once only to the quickest followers that make a quorum with it. For the
+// other followers it holds the appends back, and joins them. Every so often a batch is "due": all
+// followers then get what was held, and learn the commit index. So the others sync, answer and
+// apply once for many writes. Likewise, a round of heartbeats that confirms reads goes only to the
+// quickest followers.
+//
+// If the quorum is late, a timer sends what was held back, and whoever answers first counts as
+// quickest from then on. A "calling" follower, whose own callers wait for entries, gets every entry
+// at once, and is therefore preferred for the quorum (`calling-followers.ts`). To Raft, held
+// messages are late or lost, so safety does not depend on anything here.
 
 import type { RaftState } from '../../../raft/state.ts';
 import {
@@ -31,8 +36,8 @@ const checkMs = 5;
 /** Appends that are further apart, or take longer to commit, are not held. */
 const gapMsMax = 10;
 /**
- * Shorter bursts reach all followers at once. A pause above `gapMsMax` only halves the count of
- * close appends, so one pause is forgiven.
+ * Batching begins after this many "close" appends, each within `gapMsMax` of the one before. A
+ * longer pause only halves their count, so a single pause in a long burst does not end batching.
  */
 const closeAppendsMin = 32;
 const closeAppendsMax = 4 * closeAppendsMin;
@@ -65,11 +70,12 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
     endBatching(replicas, partition);
     return;
   }
-  const isDue =
+  const isBatchDue =
     ++batching.appendCount >= batchAppendsMax ||
     atMs - batching.dueAtMs >= batchMsMax ||
     raft.log.lastIndex - batching.dueIndex >= batchEntriesMax;
-  if (batching.isOn && !isDue) return;
+  if (batching.isOn && !isBatchDue) return;
+  // A batch is due: `tryBatch` holds no entry up to `dueIndex`, so these now go to all followers.
   batching.isOn = true;
   batching.dueIndex = raft.log.lastIndex;
   batching.dueAtMs = atMs;
@@ -80,8 +86,8 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * Notes that all nodes may wait for the log as it is now, so nothing is held back until it is
- * applied.
+ * Called after an append that all nodes may wait for, such as a checkpoint. Nothing is held back
+ * until the log is applied up to its present end.
  */
 export function noteAwaitedByAll(replicas: Replicas, partition: Partition): void {
   if (partition.batching === undefined) return;
@@ -109,7 +115,7 @@ export function endBatching(replicas: Replicas, partition: Partition): void {
 
 /**
  * Sends or holds an append of a partition that is batching.
- * @returns false if the append is left to the caller
+ * @returns false if it did neither, and the caller must deal with the append
  */
 export function tryBatch(replicas: Replicas, partition: Partition, next: AppendEntries): boolean {
   const { batching, raft } = partition;
@@ -119,11 +125,14 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     endBatching(replicas, partition);
     return false;
   }
+  // Note how long the last batch took to commit. Calling followers are measured against that.
   if (next.leaderCommit >= batching.dueIndex)
     batching.dueTookMs ??= nowMs(replicas) - batching.dueAtMs;
+  // The first `neededCount` followers in `byMatch` are then the ones that make the quorum.
   sortFollowers(raft, batching, batching.byMatch, matchScoreOf);
   if (batching.calling.has(next.to)) return false;
   const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
+  // Join the append to the one held for this follower. If that is impossible, send the held one.
   const held = batching.appends.get(next.to);
   let message = next;
   let bytes = payloadBytesOf(next.entries);
@@ -132,13 +141,15 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     bytes += held.bytes;
   } else if (held !== undefined) sendMessage(replicas, partition, held.message);
   const { entries, leaderCommit } = message;
-  const isDue = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
+  const hasDueEntries = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
   const isFollowerStalled = progress.state !== 'replicate' || progress.isPaused;
-  if (!isDue && !isFollowerStalled && bytes < bytesMax) {
+  if (!hasDueEntries && !isFollowerStalled && bytes < bytesMax) {
+    // Hold an append that only tells the commit index, or whose follower the quorum does not need.
     if (entries.length === 0 || batching.byMatch.indexOf(next.to) >= batching.neededCount) {
       batching.appends.set(next.to, { message, bytes });
       return true;
     }
+    // This follower gets the entries now, but the new commit index only with the next batch.
     if (leaderCommit > batching.dueCommitIndex) {
       sendMessage(replicas, partition, { ...message, leaderCommit: batching.dueCommitIndex });
       batching.appends.set(next.to, { message: noticeAfter(message), bytes: 0 });
@@ -198,6 +209,10 @@ function scheduleHeldCheck(replicas: Replicas, partition: Partition): void {
   batches.timer ??= settings.clock.setTimer(checkMs, () => checkHeldMessages(replicas));
 }
 
+/**
+ * Runs every `checkMs`. Sends the held messages if the writes have ended, or if the quorum is late:
+ * an entry or a read that was already waiting at the previous check is still waiting.
+ */
 function checkHeldMessages(replicas: Replicas): void {
   const { batches } = replicas;
   batches.timer = undefined;
@@ -241,7 +256,7 @@ function follows(next: AppendEntries, { term, prevLogIndex, entries }: AppendEnt
   return next.term === term && next.prevLogIndex === prevLogIndex + entries.length;
 }
 
-/** The commit notice of an append that has entries. */
+/** An append without entries that follows `message`, and only tells its commit index. */
 function noticeAfter(message: AppendEntries): AppendEntries {
   const { index, term } = message.entries.at(-1) as Entry;
   return { ...message, prevLogIndex: index, prevLogTerm: term, entries: [] };
@@ -269,6 +284,10 @@ function sortFollowers(
   }
 }
 
+/**
+ * Lists the other voters, and counts how many of them must be asked at once: all of them in a joint
+ * configuration, or if this leader is no voter.
+ */
 function noteMembers({ id, confState }: RaftState, batching: Batching): void {
   const { voters, votersOutgoing } = confState;
   const others = voters.filter((voter) => voter !== id);

@@ -57,9 +57,10 @@ export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Part
 }
 
 /**
- * Breaks a tie between two pre-candidates. When a peer's request for a pre-vote has crossed this
- * replica's own request, the replica may repeat its own instead of answering. Of two replicas with
- * equal logs, only one does so, and wins.
+ * Breaks a tie between two pre-candidates with equal logs, whose requests for a pre-vote have
+ * crossed. If each granted the other's request, both would campaign, and might split the vote. So
+ * on a crowded node, one of the two (see `outranks`) repeats its own request instead of answering,
+ * and wins.
  * @returns whether this replica did, so that the peer's request is to be dropped
  */
 export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
@@ -94,6 +95,9 @@ function isGrantedPreVote(message: Message): message is RequestVoteResponse {
   return message.type === 'requestVoteResponse' && message.preVote && !message.rejected;
 }
 
+/**
+ * Whether this replica wins the tie: the lower replica id does in even partitions, else the higher.
+ */
 function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestVote): boolean {
   if (!isCrowded(replicas) || !request.preVote || raft.role !== Role.preCandidate) return false;
   // A replica that cannot win must not block the other for ever.

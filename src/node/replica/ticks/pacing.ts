@@ -1,7 +1,14 @@
-// Leaves out the messages of a busy leader that say nothing new. A *commit notice*, an append
-// without entries, is held back when the next append is likely to follow and to say the same. A
-// node with many partitions awake sends fewer heartbeats, and so does an idle partition 0. To Raft
-// these messages are late or lost, so safety does not depend on anything here.
+// Saves messages of a busy leader that would say nothing new. The messages of the Raft cores pass
+// through `sendPaced`.
+//
+// After a commit, the core sends each follower a *commit notice*: an append without entries, which
+// only tells the commit index. During a *streak* of appends in quick succession, the next append
+// will tell it anyway. So the notice is held back, and is dropped when that append comes. If none
+// comes, it is sent when the node is idle, or after `heldTicksMax` ticks.
+//
+// Heartbeats are thinned out too: on a node with many partitions that are awake (get ticks), and in
+// an idle partition 0. To Raft, all these messages are late or lost, so safety does not depend on
+// anything here.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import {
@@ -45,8 +52,10 @@ const denseAwakeMax = 64;
 const sparseHeartbeats = 5;
 
 /**
- * Notes that the leader has appended proposals.
- * @param isAwaited whether all nodes may wait for one of the proposals
+ * Called when the leader has appended proposals. Counts the streak, during which `batching.ts` may
+ * also hold back entries from the followers that the quorum does not need.
+ * @param isAwaited whether all nodes may wait for one of the proposals, such as a checkpoint.
+ * Nothing is then held back until it is applied.
  */
 export function noteAppended(
   replicas: Replicas,
@@ -87,14 +96,18 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     const { pace } = partition;
     if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
+    // `tryBatch` sends the append itself, or holds it back for a later batch (`batching.ts`).
     if (tryBatch(replicas, partition, message) || tryHoldNotice(replicas, partition, message))
       return;
     if (!isReplicating(partition, message)) return sendProbe(replicas, partition, message);
   } else if (message.type === 'heartbeat') {
+    // A heartbeat that confirms reads may be held back from followers that the quorum does not
+    // need.
     const isLeftOut = message.readRound === undefined ? isHeartbeatOmitted : tryHoldRound;
     if (isLeftOut(replicas, partition, message)) return;
   } else if (message.type === 'readIndexResponse') {
     const { reads } = partition.raft;
+    // If a quorum has confirmed a read in this tick, note which followers were the quickest.
     if (reads.leaseFromTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
     noteReader(replicas, partition, message.to);
   } else if (message.type !== 'heartbeatResponse' && message.type !== 'readIndex') {
@@ -131,6 +144,7 @@ function tryHoldNotice(replicas: Replicas, partition: Partition, message: Append
   return true;
 }
 
+/** Drops the notice that is held for a follower, because a new append tells the commit index. */
 function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
   for (let at = 0; at < held.length; at++) {
     if (held[at]?.to !== to) continue;
@@ -140,7 +154,8 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
 }
 
 /**
- * The most ticks until a leader next asks a follower that it has not heard since its quorum check.
+ * The longest gap between two heartbeats to a follower that has not answered since the leader's
+ * last quorum check.
  */
 export function heartbeatGapTicks(replicas: Replicas): number {
   return (
@@ -173,8 +188,9 @@ function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: H
     pace.formerBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
-  // An acknowledged append since the former heartbeat has done the work of this heartbeat. So a
-  // follower's longest silence is two periods.
+  // If the follower has acknowledged an entry that was appended since the previous heartbeat was
+  // due, it has heard from the leader, and needs no heartbeat now. So a follower goes without a
+  // message for two periods at most.
   const progress = raft.progress.get(message.to);
   return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
 }
@@ -204,10 +220,11 @@ export function noteReader(replicas: Replicas, partition: Partition, id: Replica
 }
 
 /**
- * Sends the commit index before a leader applies entries. If one of them takes seconds, all
- * replicas then spend that time together, and none misses the others. Otherwise they would spend it
- * one after the other, with an election each time. A busy node omits this message, unless it has
- * recently stalled or the entries are of an earlier term.
+ * Sends the commit index before a leader applies entries. A command that takes seconds blocks each
+ * node that applies it. If only the leader were blocked, the followers would time out and elect
+ * another, which would be blocked in its turn. With the commit index, all replicas are blocked at
+ * the same time. A busy node omits this message, unless it has recently stalled or the entries are
+ * of an earlier term.
  *
  * @param firstTerm of the entries to apply
  * @returns whether it has sent the index
@@ -242,7 +259,7 @@ export function sendNoticesIfIdle(replicas: Replicas): void {
   // The callers of these entries are answered only in the next turn.
   if (replicas.turns.toApply.size > 0) pacing.heldInTurn = replicas.turns.count + 1;
   if (pacing.heldInTurn >= replicas.turns.count) scheduleTurn(replicas);
-  else if (!isWriting(replicas)) sendOlderNotices(replicas, 0);
+  else if (!isWriting(replicas)) sendNoticesHeldFor(replicas, 0);
 }
 
 function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
@@ -253,11 +270,11 @@ function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
 export function sendOverdueNotices(replicas: Replicas): void {
   replicas.pacing.recentAppendCount >>= 1;
   if (replicas.pacing.holders.length === 0) return;
-  sendOlderNotices(replicas, heldTicksMax);
+  sendNoticesHeldFor(replicas, heldTicksMax);
   scheduleTurn(replicas);
 }
 
-function sendOlderNotices(replicas: Replicas, ticks: number): void {
+function sendNoticesHeldFor(replicas: Replicas, ticks: number): void {
   replicas.pacing.holders = replicas.pacing.holders.filter((partition) => {
     const pace = partition.pace as Pace;
     if (replicas.node.tickCount - pace.heldAtTick >= ticks) sendNotices(replicas, partition);

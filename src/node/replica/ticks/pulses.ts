@@ -1,8 +1,11 @@
-// The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions
-// (idle ones, which get no ticks). An exchange is this node's record of the pulses to and from one
-// peer. Pulses also carry notices, which say that a leader has fallen asleep or a replica is awake
-// (`sleeping.ts`), and repeat them until they are confirmed. Whenever an exchange changes its
-// state, the replicas that rely on it wake.
+// An idle partition sleeps: its replicas get no ticks, so they send no heartbeats, and would not
+// notice a dead peer. Instead, each node sends each peer one periodic heartbeat for all partitions,
+// the *pulse*. An *exchange* is this node's record of the pulses to and from one peer. It is `up`
+// while each of the two hears the other. Whenever that changes, the sleeping replicas that rely on
+// the peer wake.
+//
+// Pulses also carry *notices*, which say that a leader has fallen asleep or that a replica is awake
+// (`sleeping.ts`). Notices are numbered, and repeated until the peer confirms their number.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
@@ -84,6 +87,8 @@ export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem):
     wakeDependents(replicas, exchange);
   }
   exchange.heardAtTick = replicas.node.tickCount;
+  // A pulse names the start of this node that the peer hears. Unless that is the present start, the
+  // pulse's notices and its confirmation are ignored.
   exchange.isHeardBack = pulse.heardStartedAt === replicas.node.startedAt;
   reviewExchange(replicas, exchange);
   if (!exchange.isHeardBack) return;
@@ -96,6 +101,7 @@ export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem):
     exchange.receivedNumber = notice.number;
     handleNotice(replicas, exchange, notice);
   }
+  // Confirm the notices at once.
   if (notices.length > 0) sendPulse(replicas, exchange, []);
 }
 
@@ -138,8 +144,8 @@ function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
 
 /**
  * Wakes the sleeping replicas whose leader or follower is on this peer. On a node with many
- * partitions, a leader does not wake for a follower that is down, but only removes it from its
- * sleep's partners.
+ * partitions, a leader does not wake for a follower that is down, but only stops counting it among
+ * the followers that sleep with it.
  */
 function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
   const { replicaId } = exchange;
@@ -161,7 +167,8 @@ function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
 
 function reportSilentLeader(replicas: Replicas, raft: Raft, leader: ReplicaId): void {
   reportSilent(raft, leader);
-  // The queue of campaigns spreads them, so the random part of the timeout would only add to the
-  // outage.
+  // Treat the silence like a lost connection, so that the follower campaigns soon. On a node with
+  // many partitions, campaigns are queued and so spread out anyway (`campaigns.ts`). Waiting for
+  // the random part of the timeout would only add to the outage.
   if (isCrowded(replicas)) reportUnreachable(raft, leader);
 }

@@ -1,8 +1,11 @@
-// Decides when an idle replica sleeps (stops its ticks and heartbeats) and when it wakes. A
-// sleeping core takes messages as always and only gets no ticks, so safety does not depend on
-// anything here. Liveness rests on one rule: a replica that wakes sends a notice to its partners,
-// which are a follower's leader, or a leader's sleeping followers. Notices travel in the
-// node-to-node heartbeats of `pulses.ts`.
+// Decides when an idle replica sleeps (gets no ticks, and so sends no heartbeats and starts no
+// election) and when it wakes. A leader falls asleep first, and sends its followers a *notice*,
+// upon which they fall asleep too. Notices travel in the node-to-node heartbeats of `pulses.ts`,
+// and a `PulseExchange` stands for the peer at the other end.
+//
+// A sleeping core still handles messages, so safety does not depend on anything here. Liveness
+// rests on one rule: a replica that wakes sends a notice to its *partners*, which are a follower's
+// leader, or a leader's sleeping followers.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogPosition } from '../../../raft/log.ts';
@@ -17,7 +20,7 @@ import { guard, watch } from '../turns.ts';
 
 /**
  * Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each
- * tick of a watched replica.
+ * tick of a replica that the timer visits.
  * @returns whether a leader has fallen asleep
  */
 export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
@@ -26,6 +29,7 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
     if (!canKeepSleeping(replicas, partition, quiet.sleep)) wake(replicas, partition);
     return false;
   }
+  // Partition 0 sleeps only on a crowded node: one with more than 256 partitions.
   if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return false;
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
@@ -33,7 +37,7 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const idleTicksMin =
     isCrowded(replicas) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
   if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return false;
-  const partners = sleepingFollowers(replicas, raft);
+  const partners = followersToSleepWith(replicas, raft);
   if (partners === undefined) return false;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
   if (!matchesSleep(partition, sleep)) return false;
@@ -87,8 +91,9 @@ export function noteCandidate(
 }
 
 /**
- * Every notice ends the present sleep. If it announces a new sleep that this follower cannot join,
- * the follower says so, which wakes its leader.
+ * Handles a peer's notice, which first ends any present sleep. If the notice says that the leader
+ * has fallen asleep (`asleepAt`), this follower falls asleep too, provided that its term and log
+ * match. Otherwise it answers that it is awake, which wakes the leader.
  */
 export function handleNotice(
   replicas: Replicas,
@@ -97,8 +102,8 @@ export function handleNotice(
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
-    // The leader needs no answer to its notice, and would mistake an answer for the end of its next
-    // sleep.
+    // If the notice is from this follower's leader, end the sleep here, so that `wake` sends no
+    // notice back. The leader needs none, and would mistake it for the end of its next sleep.
     if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
     wake(replicas, partition);
     watch(replicas, partition);
@@ -118,7 +123,7 @@ export function handleNotice(
 function canKeepSleeping(replicas: Replicas, partition: Partition, sleep: Sleep): boolean {
   const { raft } = partition;
   if (!matchesSleep(partition, sleep)) return false;
-  return raft.role !== Role.leader || sleepingFollowers(replicas, raft) !== undefined;
+  return raft.role !== Role.leader || followersToSleepWith(replicas, raft) !== undefined;
 }
 
 /**
@@ -135,7 +140,7 @@ function matchesSleep(partition: Partition, { leader, term, index }: Sleep): boo
  * The followers that a leader can sleep with: all but those that are down. Undefined while the
  * leader needs its ticks.
  */
-function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | undefined {
+function followersToSleepWith(replicas: Replicas, raft: Raft): PulseExchange[] | undefined {
   const { log, confState } = raft;
   if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
   if (raft.transferee !== undefined || raft.reads.rounds.length > 0) return undefined;
@@ -155,6 +160,7 @@ function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | un
   return voteResult(confState, present) === 'won' ? followers : undefined;
 }
 
+/** Queues a notice for the next pulse. Without `asleepAt`, it says that this replica is awake. */
 function notify(
   exchange: PulseExchange,
   partitionId: PartitionId,

@@ -1,6 +1,9 @@
-// What a replica knows of the version of its machine. The machine may be in another thread, so the
-// replica asks it whenever the version may have changed, with `agenda()`, and keeps the answer as
-// `versioning.facts`. A switch is the entry at which the state migrates to a later version.
+// Tracks which version of its service a replica's state has, and which versions this node has the
+// code of. The state machine knows both, but may run in another thread. So whenever they may have
+// changed, the replica calls the machine's `agenda()`, and caches the answer as `versioning.facts`.
+// Version 0 means that no entry has chosen a version yet. A *switch* is the entry at which the
+// state migrates to a later version. A *build* is a bundle of a service's code, to which the
+// cluster gives a version number.
 
 import { isThenable } from '../../../base/thenables.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -28,10 +31,12 @@ import { markDirty } from '../turns.ts';
 import { ungatedVersionMax } from './switch-plan.ts';
 
 /**
- * Called when a machine is created, after a snapshot, a split, a merge or a switch, and when the
- * cluster has numbered a build.
+ * Tells the machine which builds the cluster has numbered, asks it for its versions, and caches the
+ * answer. Called when a machine is created, after a snapshot, a split, a merge or a switch, and
+ * when the cluster has numbered a build.
  *
- * @param neededVersion see `BuildNews`
+ * @param neededVersion tells the machine that no replica on this node will need an earlier version
+ * again
  */
 export function reviewVersion(
   replicas: Replicas,
@@ -42,7 +47,8 @@ export function reviewVersion(
   try {
     agenda = partition.machine?.agenda?.({ ...buildNewsOf(replicas, partition), neededVersion });
   } catch (error) {
-    // The timers or the journal are damaged. The rebuild is followed by another review.
+    // A damaged store may be unable to read its timers or its journal. The machine is asked again
+    // once the replica has been rebuilt.
     if (!isUnusable(partition)) throw error;
   }
   if (agenda === undefined) return;
@@ -63,12 +69,15 @@ export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
   return { space, history: historyOf(replicas.cluster.map.builds, space) };
 }
 
-/** The id of one of the latest frozen versions. */
+/** The id of a version's code. Only the latest versions made by `kommander freeze` have one. */
 export function codeIdAt(facts: Versioning['facts'], version: number): string | undefined {
   return facts.codeIds?.[facts.newestVersion - version];
 }
 
-/** Keeps the machine's answer, and notes which features of the release it shows to be in use. */
+/**
+ * Caches the machine's answer. If the answer shows that the state uses a feature which earlier
+ * releases of Kommander lack, the node notes that too.
+ */
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
   const formerVersion = partition.versioning?.facts.version;
   partition.versioning ??= {
@@ -99,8 +108,8 @@ export function noteSwitch({ versioning }: Partition, index: LogIndex): void {
 }
 
 /**
- * Whether a write must wait for the partition's first version. Otherwise its caller's code would
- * choose that version, which other replicas may lack.
+ * Whether a write must wait until the leader has given a new partition its first version. If it did
+ * not wait, the code of its caller would determine that version, which other replicas may lack.
  *
  * @throws UPGRADE_NEEDED
  */
@@ -161,12 +170,19 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
   return Math.min(needed, missingVersionOf(partition.stopped) ?? needed);
 }
 
-/** The version in which a start would begin; 0 if that is not known, and undefined without data. */
+/**
+ * The version of the stored state, from which a restart would begin. That is the present version,
+ * provided that the stored state includes the last switch, split and merge. Otherwise it is not
+ * known, and the result is 0. Undefined if this node has no data of the partition.
+ */
 export function storedVersionOf(replicas: Replicas, partition: Partition): number | undefined {
   const { versioning, ranging, storage, raft } = partition;
   if (!hasReplica(partition) && (raft.log.lastIndex === 0 || ranging.applied.isEmptied))
     return undefined;
   const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
+  // After a split or merge, a restart may also need the data of another partition: while this one's
+  // state is stored only in the source's log (`isBorrowed`), or while a partition that has left the
+  // map still has data here (`retired`).
   const isStored =
     changedIndex <= storage.baseIndex &&
     !isBorrowed(storage.durableBase) &&

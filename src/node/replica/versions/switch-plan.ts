@@ -1,8 +1,13 @@
-// Decides from a survey (the versions that all members report) which version of its service a
-// partition may run, and what keeps it from a later one. The leader, a caller who waits and the
-// status of an upgrade all use these pure rules. A gate lists the members that block a feature:
-// their release lacks it or is unknown, or they have the option `holdGeneration`. A built-in
-// machine is one whose code comes with Kommander.
+// Decides to which version of its service a partition may switch (migrate) during a rolling
+// deployment, and which members keep it from a later one. The input is a *survey*: what each member
+// has reported about its code and its replica. Each member yields a *limit*, the latest version
+// that it allows, and the lowest limit decides. The leader, a caller who waits and the status of an
+// upgrade all use these pure rules.
+//
+// Kommander's own release can limit the version too. A *gate* lists the members that block one of
+// its features: their release lacks the feature or is unknown, or they have the option
+// `holdGeneration`. A *built-in* machine is one whose code comes with Kommander. A *build* is a
+// bundle of a service's code, which a member *offers* to the cluster as its newest version.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -17,16 +22,20 @@ export interface Facts {
   readonly oldestVersion: number;
   readonly newestVersion: number;
   readonly isBuiltIn: boolean;
+  /** The version at which the node pins the partition, for example by `holdVersions`. */
   readonly heldVersion: number | undefined;
-  /** See `neededVersionOf`. */
+  /** The oldest version whose code the replica may need at its next start. */
   readonly neededVersion: number | undefined;
   readonly replica: ReplicaFacts | undefined;
 }
 
-/** The facts, and the ids of the node's latest frozen versions, beginning with the newest. */
+/**
+ * The report, with the ids of the code of the node's latest versions from `kommander freeze`,
+ * beginning with the newest.
+ */
 export interface CodeFacts extends Facts {
   readonly codeIds?: readonly string[] | undefined;
-  /** Present if the service has builds, on that node and on this one. */
+  /** The node's build. Present if the service has builds, on that node and on this one. */
   readonly offer?: Offer | undefined;
 }
 
@@ -55,11 +64,11 @@ export interface Member {
 
 export interface Survey {
   readonly members: readonly Member[];
-  /** What is in the way of the feature `services`. */
+  /** The members that block the feature `services`, and so any switch. */
   readonly gate: readonly FeatureObstacle[];
-  /** What is in the way of the versions of built-in machines beyond `ungatedVersionMax`. */
+  /** The members that block the versions of built-in machines beyond `ungatedVersionMax`. */
   readonly laterGate?: readonly FeatureObstacle[];
-  /** What is in the way of the feature `builds`. */
+  /** The members that block the feature `builds`. */
   readonly buildGate?: readonly FeatureObstacle[];
   /** For some partitions, a version that every member has because it comes with its release. */
   readonly assuredVersions?: ReadonlyMap<PartitionId, number>;
@@ -84,10 +93,10 @@ export interface SwitchPlan {
   readonly untried: readonly NodeId[];
 }
 
-/** An obstacle, and the latest version that it allows. */
+/** The latest version that a member allows, and why. 0 allows no switch at all. */
 type Limit = readonly [version: number, reason: VersionObstacle['reason'], message: string];
 
-/** A member, as far as one partition is concerned. */
+/** A member's report on one partition, and the reason for which each gate lists it, if it does. */
 interface Party extends Pick<Member, 'nodeId' | 'contact' | 'busy'> {
   readonly facts: CodeFacts | undefined;
   readonly hasReplica: boolean;
@@ -106,6 +115,7 @@ export function planSwitch(
   const parties = partiesOf(survey, partitionId);
   const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
+  // The member with the newest build; undefined if the service has no builds.
   const newestOfferer = leadingOf(parties);
   const limits = parties.map((party) => {
     const buildObstacle = newestOfferer && buildObstacleOf(party, newestOfferer);
@@ -161,20 +171,23 @@ export function failedDryRun(
 function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
   const { members, gate, laterGate = [], buildGate = [] } = survey;
   const replicaReports = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
-  const [newest] = replicaReports.sort((one, other) => other.confIndex - one.confIndex);
+  // The latest Raft configuration that any replica reports says who has a replica.
+  const [newestReport] = replicaReports.sort((one, other) => other.confIndex - one.confIndex);
   const isBuiltIn = members.some(({ facts }) => facts?.get(partitionId)?.isBuiltIn);
   const parties = members.map(({ nodeId, replicaId, contact, busy, facts }) => ({
     nodeId,
     contact,
     busy,
     facts: facts?.get(partitionId),
-    hasReplica: newest?.replicaIds.includes(replicaId) ?? true,
+    hasReplica: newestReport?.replicaIds.includes(replicaId) ?? true,
     gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
     laterGate: isBuiltIn ? laterGate.find((each) => each.nodeId === nodeId)?.reason : undefined,
     buildGate: buildGate.find((each) => each.nodeId === nodeId)?.reason,
   }));
   if (!isBuiltIn) return parties;
-  // A silent member makes no dry run, but its release may still limit the version.
+  // A built-in machine comes with the release, and its migrations cannot fail. So its switch does
+  // not wait for a member that has not reported, unless a gate lists that member. If only
+  // `laterGate` does, the member limits the version, but need not make a dry run.
   return parties.flatMap((each) => {
     if (each.facts ?? each.gate) return each;
     return each.laterGate ? { ...each, hasReplica: false } : [];
@@ -182,8 +195,8 @@ function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
 }
 
 /**
- * Two branches may have frozen different code under one number. Only the members that differ from
- * the first one with that version are named.
+ * Two branches of a project may have frozen different code under one version number. A member whose
+ * code differs from that of the first member with this version allows only the versions before it.
  */
 function codeLimitOf(party: Party, parties: readonly Party[]): Limit | undefined {
   const idOf = ({ facts }: Party, version: number): string | undefined =>
@@ -220,7 +233,10 @@ const gatedLimits: Readonly<Record<FeatureObstacle['reason'], Limit>> = {
   ],
 };
 
-/** The release of a member limits a built-in machine even while that member is down. */
+/**
+ * As `limitOf`, but a member in `laterGate` allows a built-in machine no version beyond
+ * `ungatedVersionMax`, even while that member is down.
+ */
 function gatedLimitOf(party: Party, version: number): Limit | undefined {
   const { facts, gate, laterGate } = party;
   if (laterGate === undefined) return limitOf(party, version);
@@ -270,8 +286,9 @@ export function lackText({ offer }: CodeFacts, version: number): string {
 }
 
 /**
- * A partition without a version waits for nobody. It begins with the latest one that all can run.
- * A replica that has not answered is assumed to have only the earliest one, or the `assured` one.
+ * The version with which a new partition begins; 0 if none can be chosen yet. It is the latest one
+ * that all members can run. A replica that has not answered is not waited for: it is assumed to
+ * have only the earliest version, or the `assured` one, which comes with every member's release.
  */
 function firstVersion(parties: readonly Party[], assured: number): number {
   const factsWithCode = parties.flatMap(({ facts }) => (facts?.newestVersion ? facts : []));
@@ -281,8 +298,8 @@ function firstVersion(parties: readonly Party[], assured: number): number {
   const heldVersionMin = Math.min(
     ...factsWithCode.map(({ heldVersion = Infinity }) => heldVersion),
   );
-  const leading = leadingOf(parties);
-  if (leading !== undefined) return firstBuildOf(parties, leading, heldVersionMin);
+  const newestOfferer = leadingOf(parties);
+  if (newestOfferer !== undefined) return firstBuildOf(parties, newestOfferer, heldVersionMin);
   const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
   return Math.min(
     latest,

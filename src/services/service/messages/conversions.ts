@@ -39,6 +39,7 @@ export function* outputOf(schema: Schema | undefined, senderInput: unknown): Par
  * schema converts as the sender's does.
  *
  * @param texts the message's input and the schema's output, by `encodeValue`
+ * @param origin the command that has sent the message, with the input that it was given
  */
 export function* secondConversion(
   schema: Schema | undefined,
@@ -72,7 +73,10 @@ export function* convertsUnrepeatably(schema: Schema | undefined, input: string)
   return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
 }
 
-/** The conversions that are not idempotent, unlike trimming or a default. */
+/**
+ * The conversions that are not idempotent, unlike trimming or a default. Each converted value is
+ * put into the input, and the schema runs again, to see whether it changes once more.
+ */
 function* unrepeatableConversions(
   schema: Schema | undefined,
   texts: { readonly input: string; readonly output: string },

@@ -1,11 +1,13 @@
-// Applies the entries that deliver messages (commands sent by other commands). A batch runs the
-// messages that are above their watermarks (`../message-watermarks.ts`) and then raises the
-// watermarks, so a duplicate batch does no harm. A message that cannot run yet holds back only the
-// later ones from the same hash. If a message fails, the same entry either sends a reply (an
-// "answer", which runs the sender's `onRefusal` or `onReply`) or stores it as a dead letter.
+// Applies the entries that deliver messages, which are commands that other commands have sent. The
+// sender keeps a message in its journal, where it has a *position*, and sends batches until it has
+// arrived. So a batch may come twice. The receiver therefore keeps watermarks
+// (`../message-watermarks.ts`): it runs only the messages above them, and then raises them.
 //
-// Unsent and failed messages are records of the partition's journal. `space` identifies the sending
-// service, and a message's `fromHash` is the hash of the sender's key.
+// Messages keep their order if their senders' keys have the same hash (`fromHash`). So a message
+// that cannot run yet is *held* back together with the later ones from that hash, and the rest of
+// the batch runs. If a message fails, the same entry either sends an *answer*, a message that runs
+// the sender's `onRefusal` or `onReply`, or stores it in the journal as a dead letter. `space`
+// identifies the sending service.
 
 import { assert } from '../../../base/assert.ts';
 import { type Spans, update } from '../../../base/hash-spans.ts';
@@ -50,8 +52,9 @@ export interface Arrival extends EntryContext {
 }
 
 /**
- * The code and the kept details of a failure, and its text, which may differ between replicas and
- * so is only logged. The result for an `onReply` has this form too, with an empty code.
+ * What must be answered or stored for a message that was handled: the code and details of its
+ * failure or, for `onReply`, an empty code with the result as `details`. The `text` of an error may
+ * differ between replicas, and so is only logged.
  */
 export interface Fault {
   readonly code: string;
@@ -60,7 +63,8 @@ export interface Fault {
 }
 
 /**
- * The `BatchReport` is returned as a failure, because a result would go through the application's
+ * Applies a batch at its receiver, or deletes delivered messages at their sender (`forget`). A
+ * `BatchReport` is returned as a failure, because a result would go through the application's
  * codec.
  */
 export function applyMessageStep(
@@ -86,10 +90,12 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   const { space, range, messages } = batch;
   store.header.messages ??= noMessageMarks();
   const marks = store.header.messages;
-  // Avoids deadlock: a partition with a full outbox still accepts messages from a fuller one. So
-  // among partitions that send to each other, the fullest can always send.
+  // A partition whose outbox (its unsent messages) is full holds back messages that may send more.
+  // Two such partitions could wait for each other for ever. So it still accepts them from a sender
+  // that is at least as full, and the fullest partition can always send.
   const isCrowded =
     isOutboxFull(store, version) && store.journal.tally.bytes.message > batch.unsentBytes;
+  // The new watermarks: the batch's positions, but below the first held message of each hash.
   const positions: Spans = batch.positions.map(({ endHash, value }) => ({ endHash, value }));
   const heldHashes = new Set<number>();
   const report = { held: [] as number[], answered: [] as number[], reason: '' };
@@ -160,8 +166,9 @@ function reasonToWait(
 ): string | undefined {
   if (version.number < firstVersion || version.number > lastVersion)
     return `it runs version ${version.number}`;
-  const blocker = blockingConsumerOf(store, version);
-  if (blocker !== undefined) return `its journal is full for the consumer "${blocker.name}"`;
+  const blockingConsumer = blockingConsumerOf(store, version);
+  if (blockingConsumer !== undefined)
+    return `its journal is full for the consumer "${blockingConsumer.name}"`;
   if (
     onRefusal === undefined &&
     store.journal.tally.bytes.failed >= journalBoundsOf(version).bytesMax

@@ -1,5 +1,8 @@
-// Reads pages of a replica's unsent messages from its journal, and validates each with its
-// receiver's schemas. The relay (the leader's task that delivers messages) asks for these pages.
+// A message is a command that another command has sent. It waits in the sender's journal until the
+// relay, a task of the sender's leader, has delivered it. This file answers the relay's query for a
+// page of those messages. It also parses each with the schemas of all versions of its receiver. A
+// message with an asynchronous schema is returned as *pending*, and the relay asks for it
+// separately.
 
 import { assert } from '../../../base/assert.ts';
 import { isWhole } from '../../../base/hash-spans.ts';
