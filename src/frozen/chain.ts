@@ -1,6 +1,11 @@
 // Links the definitions of frozen bundles (code that `kommander freeze` has bundled) into the
-// versions of one service. A bundle knows neither its number nor its predecessor, so that old
-// bundles can be removed without changing the others.
+// versions of one service: a chain in which each definition has its `version` number, and names the
+// one before it as `previous`. A bundle itself knows neither, so that old bundles can be removed
+// without changing the others.
+//
+// `chainOf` does this for a folder of release 0.5.0, whose `record` (`versions.json`) lists the
+// numbered bundles and their SQL files. The other exports also serve the present format, in
+// `builds/`.
 
 import { invalidOption } from '../base/errors.ts';
 import { sqlOfFiles } from '../base/migration-files.ts';
@@ -94,6 +99,7 @@ export function earlierChain(last: AnyDefinition['previous'], codecs: Codecs): D
   return previous;
 }
 
+/** Adds `previous`, and the migration from it. `sql` has the files that are new in this version. */
 function linked(
   definition: AnyDefinition,
   { previous, sql }: { readonly previous: Defined | undefined; readonly sql: string },
@@ -124,7 +130,10 @@ function afterSql(sql: string, migrate: AnyDefinition['migrate']): AnyDefinition
   };
 }
 
-/** A field that is new in `initial` gets its initial value, unless `migrate` has given it one. */
+/**
+ * The migration of a state in memory from `previous`: runs the written `migrate`, and then gives
+ * each field that is new in `initial` its initial value, unless `migrate` has given it one.
+ */
 export function addingFields(
   { initial, migrate: writtenMigrate, stateCodec }: AnyDefinition,
   previous: AnyDefinition,

@@ -1,8 +1,14 @@
-// Turns builds (a service's bundled code with its migrations) into service definitions. One kind is
-// the definition of a version, with the tables that all its migrations lead to. The other is that
-// of an upgrade step, which migrates the state from one version to another. A version is a build
-// that the cluster has numbered. A build's `written` is its definition as the application wrote it,
-// and `hasFolder` says that its tables come from a folder of SQL files.
+// Turns builds into the definitions that `defineMachine` takes. A build is a service's bundled code
+// with its migrations, and a version is a build that the cluster has numbered. A build's `written`
+// is its definition as the application wrote it, and `hasFolder` says that its tables come from a
+// folder of SQL files.
+//
+// The written definition is not enough, because it knows neither its version number nor what the
+// cluster ran before. After a rollback, for example, the tables have been changed by migrations
+// that the build does not have. So two kinds of definition are derived from it:
+//
+// - `definitionOf`: the code of one version, with the tables that all migrations so far lead to.
+// - `stepOf`: the same, plus the migration that brings the state there from an earlier version.
 
 import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
@@ -43,8 +49,9 @@ function aliasOf(id: string): number {
 }
 
 /**
- * The definition of a version. It has neither a migration nor a `previous`, unless it is the
- * service's first build, which may follow hand-written versions.
+ * The definition of a version, without a migration or a `previous`. The exception is the service's
+ * first build (`isFirst`), which keeps both if it follows hand-written versions. It also gets no
+ * `id`, because the cluster may have run the same code before it was bundled.
  */
 export function definitionOf(
   linker: Linker,
@@ -80,10 +87,15 @@ function initialOf(
   if (!build.hasFolder || (isOwn && written.initial !== undefined))
     return written.initial as Initial;
   const ownKeys = keysOf(written.initial);
+  // The history has the routing keys of the tables that only other builds know.
   const otherKeys = history.version.keys.map(({ table, column }) => [table, column] as const);
   return tablesOf(linker, schema, ownKeys && { ...Object.fromEntries(otherKeys), ...ownKeys });
 }
 
+/**
+ * The SQL of all applied migration files, in the order in which the cluster has run them. A file's
+ * text comes from the build if it has that file, and otherwise from the cluster's history.
+ */
 function schemaOf(
   buildMigrations: readonly BuildMigration[],
   appliedMigrations: readonly KnownMigration[],
@@ -99,6 +111,7 @@ function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
   return sqlite({ schema, ...(keys && { keys }), _isHistory: true } as SqliteOptions);
 }
 
+/** The option `keys` of an `initial` that `sqlite()` has made: each table's routing key column. */
 function keysOf(initial: object | undefined): Keys | undefined {
   const { _shape = '{}' } = Object(initial) as { readonly _shape?: string };
   return (JSON.parse(_shape) as SqliteOptions).keys;
@@ -136,7 +149,10 @@ export function foreignKeysOf(
   );
 }
 
-/** A migration that an upgrade step runs: an SQL file, or the `migrate` of the build `code`. */
+/**
+ * A migration that the state still lacks: an SQL file, or the `migrate` of the build `code`. For a
+ * state in memory, `before` is the build that preceded `code`.
+ */
 export type DueMigration =
   | { readonly name: string; readonly sql: string }
   | { readonly code: LoadedBuild; readonly before: LoadedBuild | undefined };
@@ -172,6 +188,8 @@ export function stepOf(
   const timerMigrations = due.flatMap((each) =>
     'code' in each ? (each.code.written.migrateTimer ?? []) : [],
   );
+  // `migrateTimer: () => undefined` declares that the timers stay as they are. It is not recorded
+  // as a migration, so it is missing from `due`.
   if (keepsTimers(own.written)) timerMigrations.push(() => undefined);
   const migrateTimer =
     timerMigrations.length === 0 ? undefined : chainTimerMigrations(timerMigrations);
@@ -223,6 +241,7 @@ function memoryMigration(
         ],
   );
   const definitions = [from, ...intermediates, { ...to, migrate: undefined }] as AnyDefinition[];
+  // Each step runs a definition's `migrate`, and adds the fields that are new in its `initial`.
   const steps = definitions
     .slice(1)
     .flatMap((each, at) => addingFields(each, definitions[at] as AnyDefinition) ?? []);

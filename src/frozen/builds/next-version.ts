@@ -1,6 +1,8 @@
 // During a deployment, works out the proposal that makes a build (a service's bundled code and
-// migrations) the cluster's next version, or why it cannot become one. These functions are pure, so
-// all nodes with the same build and the same history agree.
+// migrations) the cluster's next version, or why it cannot become one. Both depend on the history,
+// in which the cluster records the build of each version and every migration that has run. A build
+// may lack some of those migrations, as after a rollback, and may bring new ones. These functions
+// are pure, so all nodes with the same build and the same history agree.
 
 import {
   type BuildHistory,
@@ -12,7 +14,10 @@ import {
 import { exactHash } from '../hashes.ts';
 import type { Build, BuildMigration } from './format.ts';
 
-/** The comment by which a file says that it changes the meaning of data. */
+/**
+ * The comment by which an SQL file says that it changes the meaning of data. A build that lacks
+ * such a file must not run on the migrated state.
+ */
 const irreversible = /^--\s*kommander:\s*irreversible\s*$/m;
 
 const rollbackAdvice =
@@ -48,38 +53,43 @@ export interface ProposalBasis {
 }
 
 /**
- * @returns the proposal, with placeholders for `keys` and `since`; undefined if it needs SQL from
- * the last build, and this node lacks that build
+ * The addition to the history that gives the build its version number. It lists the migrations that
+ * are new, and those whose SQL the history must store from now on.
+ *
+ * @returns the proposal, with placeholders for `keys` and `since` (see `NumberedBuild`); undefined
+ * if it needs SQL from the last build, and this node lacks that build
  * @throws Error the SQL that only other builds have is too long
  */
 export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | undefined {
   const { history, number } = basis;
-  const known = history?.migrations ?? [];
+  const applied = history?.migrations ?? [];
   const buildMigrations = new Set(build.migrations.map(({ name }) => name));
-  const changed: KnownMigration[] = [];
-  // If this build lacks an applied migration, the history must keep that migration's SQL from now
-  // on. Where the history does not have the SQL yet, take it from the last build.
-  for (const each of known.filter(
+  const withNewlyStoredSql: KnownMigration[] = [];
+  // A version's tables are defined by the SQL of all applied migrations. The history normally has
+  // only their names and hashes, because the build has their SQL. If this build lacks one, the
+  // history must keep that SQL from now on. Where it does not have it yet, take it from the last
+  // build.
+  for (const each of applied.filter(
     ({ name, sql }) => !buildMigrations.has(name) && sql === undefined,
   )) {
     const sql = basis.lastBuild()?.migrations.find(({ name }) => name === each.name)?.sql;
     if (sql === undefined) return undefined;
-    changed.push({ ...each, sql });
+    withNewlyStoredSql.push({ ...each, sql });
   }
-  const length = [...known, ...changed].reduce((sum, { sql = '' }) => sum + sql.length, 0);
+  const length = [...applied, ...withNewlyStoredSql].reduce((sum, { sql = '' }) => sum + sql.length, 0);
   if (length > historyLimits.sqlLengthMax)
     throw new Error(
       `it lacks migrations of ${length} characters, of which the cluster can keep ${historyLimits.sqlLengthMax}. ${rollbackAdvice}`,
     );
-  const names = new Set(known.map(({ name }) => name));
-  const added = build.migrations.filter(({ name }) => !names.has(name)).map(knownOf);
+  const appliedNames = new Set(applied.map(({ name }) => name));
+  const added = build.migrations.filter(({ name }) => !appliedNames.has(name)).map(knownOf);
   const version = {
     ...plainVersion(build, number),
-    migrationCount: known.length + added.length,
+    migrationCount: applied.length + added.length,
     cancelled: cancelledFor(build, history),
   };
   const after = history?.versions.at(-1)?.number ?? 0;
-  return { after, version, migrations: [...changed, ...added] };
+  return { after, version, migrations: [...withNewlyStoredSql, ...added] };
 }
 
 /** The build as a version that has had exactly its own migrations. */
@@ -95,16 +105,23 @@ export function plainVersion(build: Build, number: number): NumberedBuild {
   };
 }
 
+/** A migration as the history first records it: without its SQL. */
 export function knownOf({ name, hash, sql }: BuildMigration): KnownMigration {
   return { name, hash, isReversible: sql !== undefined && !irreversible.test(sql), sql: undefined };
 }
 
-/** The commands whose timers an operator wants cancelled when the cluster switches to the build. */
+/**
+ * The commands whose timers an administrator wants cancelled when the cluster switches to the
+ * build.
+ */
 export function cancelledFor({ id }: Build, history: BuildHistory | undefined): readonly string[] {
   return history?.cancelling?.build === id ? history.cancelling.commands : [];
 }
 
-/** Distinguishes a version from all others that might get its number. */
+/**
+ * An id that tells this version from any other that might compete for its number: the id of its
+ * build, plus a hash of the commands whose timers it cancels.
+ */
 export function idOf({ build, cancelled }: Pick<NumberedBuild, 'build' | 'cancelled'>): string {
   return cancelled.length === 0 ? build : `${build}-${exactHash(JSON.stringify(cancelled))}`;
 }

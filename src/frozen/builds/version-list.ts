@@ -1,10 +1,19 @@
-// Maps the version numbers of a service to its builds (bundled code) on one node, for one state of
-// the cluster's build history. It covers the versions that the cluster has numbered, the "base"
-// versions from before its first recorded number, and the "candidate": the version that this node's
-// build would become. A `Numbering` is immutable; a new history makes a new one. The `image` is the
-// folder of builds that the node was deployed with, and `image.own` its current build. The
-// `library` finds builds there or on the node's disk. A version's `meaning` is what defines it: its
-// entry in the history, and all migrations applied up to it.
+// Tells a node which code a version number of a service stands for, and how to migrate a state from
+// one version to another. Log entries and states name a version only by its number. The cluster's
+// history says which build (bundled code with migrations) has each number, and which migrations
+// have run. A `Numbering` is the immutable view of one such history; a new history makes a new one.
+// It covers three kinds of version, in ascending order:
+//
+// 1. Base versions, which the cluster may have run before it had a history: the first build that
+//    `kommander freeze` made, with any hand-written versions before it, or else the numbered
+//    bundles of release 0.5.0.
+// 2. The versions that the history records.
+// 3. The candidate: the build that this node was deployed with, unless it is the last version
+//    already. It provisionally gets the next number.
+//
+// The `image` is the folder of builds that the node was deployed with, and `image.own` its current
+// build. The `library` finds builds there or on the node's disk. A version's `meaning` is what
+// defines it: its entry in the history, and all migrations applied up to it.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -45,6 +54,7 @@ export interface Setting {
 /** The versions that a cluster may be in without having recorded them. */
 interface BaseVersions {
   readonly oldest: Pick<Version, 'number' | 'isPlain'>;
+  /** The number and the build id of the newest base version. */
   readonly number: number;
   readonly build: string;
   /** Absent for the versions of release 0.5.0. */
@@ -56,6 +66,7 @@ interface BaseVersions {
 /** This node's build, while it has no number. */
 interface Candidate {
   readonly meaning: VersionHistory;
+  /** What the cluster must commit to give it its number. Absent if this node cannot propose it. */
   readonly proposal?: BuildProposal | undefined;
   /** Why it cannot become a version; completes a sentence that begins with "the build". */
   readonly refusal?: string;
@@ -65,9 +76,11 @@ interface Candidate {
 export class Numbering {
   readonly history: BuildHistory | undefined;
   readonly base: BaseVersions | undefined;
+  /** The last version that has a number, and its build id; 0 and empty if there is none. */
   readonly lastNumber: number;
   readonly lastBuild: string;
   readonly candidate: Candidate | undefined;
+  /** The version of this node's own build: the candidate, or else the last version. */
   readonly newest: Version;
   readonly #setting: Setting;
   readonly #steps = new Map<string, Version | Error>();
@@ -124,7 +137,10 @@ export class Numbering {
     return steps.concat(last);
   }
 
-  /** The ids from the newest version down, as far as they go. */
+  /**
+   * The code id of each version that has one, newest first. Nodes compare these to see whether they
+   * mean the same code by a number.
+   */
   ids(): string[] {
     const recorded = this.history?.versions.filter(({ isFirst }) => !isFirst) ?? [];
     const numbered = this.base?.meaning === undefined ? (this.base?.versions() ?? []) : [];
@@ -134,7 +150,7 @@ export class Numbering {
     ].reverse();
   }
 
-  /** A stored build may be damaged, which only reading it shows. */
+  /** Reads the build instead of asking `library.has`, because a stored build may be damaged. */
   #hasLastBuild(): boolean {
     return this.#setting.library.find(this.lastBuild) !== undefined;
   }
@@ -165,13 +181,17 @@ export class Numbering {
     return made.get(key);
   }
 
-  /** The first build that the cluster has recorded takes precedence over the one in the folder. */
-  #baseOf(recorded: NumberedBuild | undefined): BaseVersions | undefined {
+  /**
+   * Finds the base versions, given the oldest version of the history. If the history marks that as
+   * the first build, it takes precedence over the first build of the folder. Undefined if this node
+   * lacks the build, or the history no longer reaches back to the base versions.
+   */
+  #baseOf(oldestRecorded: NumberedBuild | undefined): BaseVersions | undefined {
     const { image, library } = this.#setting;
     // Whether the recorded history begins with this version (if `isFirst`), or directly after it.
     const leadsTo = (number: number): boolean =>
-      recorded === undefined || recorded.number === number + Number(!recorded.isFirst);
-    if (image.numbered !== undefined && recorded?.isFirst !== true) {
+      oldestRecorded === undefined || oldestRecorded.number === number + Number(!oldestRecorded.isFirst);
+    if (image.numbered !== undefined && oldestRecorded?.isFirst !== true) {
       const { definition, id, migrationNames } = image.numbered;
       const { all, oldest, newest } = versionsOf(definition);
       const base = {
@@ -183,7 +203,7 @@ export class Numbering {
       };
       return leadsTo(newest.number) ? base : undefined;
     }
-    const id = recorded?.isFirst ? recorded.build : image.first;
+    const id = oldestRecorded?.isFirst ? oldestRecorded.build : image.first;
     const build = id === undefined ? undefined : library.find(id);
     const number = build?.version ?? 1;
     if (build === undefined || !leadsTo(number)) return undefined;
@@ -219,6 +239,8 @@ export class Numbering {
       const draft = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
       const all = [...(history?.migrations ?? []), ...(draft?.migrations ?? [])];
       const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
+      // As after a rollback, the cluster has run migrations that this build lacks. Then the last
+      // build is needed, for the routing keys of the tables that this build does not know.
       const hasForeignMigrations = migrations.length > build.migrations.length;
       if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild()))
         return { meaning: unproposed };
@@ -226,6 +248,7 @@ export class Numbering {
       const keys = foreignKeysOf(linker, image.own, { migrations, last });
       const proposal = { ...draft, version: { ...draft.version, keys } };
       const meaning = { version: proposal.version, migrations };
+      // Throws if the definition is invalid with these tables.
       this.#versionOf(meaning);
       return { meaning, proposal };
     } catch (error) {
@@ -252,17 +275,21 @@ export class Numbering {
     return must(this.#steps.get(key), 'a step is made or has failed');
   }
 
+  /**
+   * The version `to`, with a `migrate` that runs all migrations which a state of version `from`
+   * lacks. It also cancels the timers that the versions in between would have cancelled.
+   */
   #newStep(from: number, to: number): Version {
     const [former, target, meaning] = [this.at(from), this.at(to), this.#meaningAt(to)];
-    const isDescribed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
-    if (former === undefined || target === undefined || meaning === undefined || !isDescribed)
+    const isNumberedOrProposed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
+    if (former === undefined || target === undefined || meaning === undefined || !isNumberedOrProposed)
       throw new Error(`this node lacks a build of the versions ${from} to ${to}`);
     const appliedNames = new Set(
       this.#isInBase(from)
         ? this.base?.migrationNames
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
-    const ownBuild = this.#loaded(meaning.version.build);
+    const targetBuild = this.#loaded(meaning.version.build);
     const dueMigrations = meaning.migrations.flatMap(
       ({ name, sql: recordedSql }): DueMigration[] => {
         if (appliedNames.has(name)) return [];
@@ -270,13 +297,13 @@ export class Numbering {
           sql = recordedSql,
           build,
           before,
-        } = ownBuild.build.migrations.find((it) => it.name === name) ?? {};
+        } = targetBuild.build.migrations.find((it) => it.name === name) ?? {};
         if (sql !== undefined) return [{ name, sql }];
-        const code = build === undefined ? ownBuild : this.#loaded(build);
+        const code = build === undefined ? targetBuild : this.#loaded(build);
         return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
       },
     );
-    const ends = { from: former.definition, to: target.definition, own: ownBuild };
+    const ends = { from: former.definition, to: target.definition, own: targetBuild };
     const definition = stepOf(this.#setting.linker, ends, dueMigrations);
     const skippedVersions = this.history?.versions.filter(
       ({ number }) => number > from && number < to,

@@ -1,9 +1,16 @@
-// The `Versions` of a service with builds on one node (docs/internals/builds.md). A build is the
-// service's bundled code with its migrations. The versions follow the cluster's build history,
-// which the node passes to `hear`, and store the builds that the node needs. The `image` is the
-// folder of builds that the node was deployed with. `home` is what the node provides, such as the
-// place to store builds. The `Numbering` maps version numbers to builds, and its `candidate` is the
-// node's own build while that has no number.
+// Gives a node the code for each version number of a service that is deployed as builds
+// (docs/internals/builds.md). A build is the service's bundled code with its migrations. The
+// cluster records in a history which build has which number, and the node passes each new history
+// to `hear`. This class then updates its `Numbering`, the immutable map from numbers to code. It
+// also stores the builds on the node's disk, because a partition may still need one that the next
+// deployment no longer carries.
+//
+// - The `image` is the folder of builds that the node was deployed with; `image.own` is the current
+//   one.
+// - The `candidate` is that build while the cluster has not yet given it a number.
+// - The `base` is the versions that the cluster may have run before it had a history.
+// - `home` is what the node provides: a place to store builds, and whether to run the source
+//   instead of its own build.
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
@@ -22,10 +29,10 @@ export class BuildVersions implements Versions, Builds {
   readonly #source: AnyDefinition | undefined;
   readonly #home: BuildsHome | undefined;
   #numbering: Numbering;
-  /** The id of the service's hash space, once the node has reported it. */
+  /** The number by which the cluster identifies the service (its hash space), once it is known. */
   #space: number | undefined;
   /** Caches the last version that `at` has returned, other than the newest. */
-  #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
+  #cached: { readonly numbering: Numbering; readonly version: Version } | undefined;
   #isOwnBuildStored = false;
   #storeFailure: string | undefined;
   /** Lazily cached values that are derived from the numbering. */
@@ -50,6 +57,7 @@ export class BuildVersions implements Versions, Builds {
     this.#numbering = new Numbering(this.#setting, undefined);
     this.check();
     const { proposal } = this.#numbering.candidate ?? {};
+    // Outside a node, no cluster will number the build, so act as if one had.
     if (home === undefined && proposal !== undefined)
       this.#numbering = new Numbering(this.#setting, historyWith(proposal));
   }
@@ -60,6 +68,7 @@ export class BuildVersions implements Versions, Builds {
     if (refusal !== undefined) throw asError(cause ?? `it ${refusal}`);
   }
 
+  /** A new instance for the same service, for use on a node. */
   on(home: BuildsHome): Versions {
     return new BuildVersions(this.#setting.image, this.#source, home);
   }
@@ -72,6 +81,7 @@ export class BuildVersions implements Versions, Builds {
     return this.#numbering.lastNumber;
   }
 
+  /** The oldest version from which this node has the code of every version up to the last. */
   get oldest(): Versions['oldest'] {
     if (this.#derived.oldest !== undefined) return this.#derived.oldest;
     let number = this.lastNumber + 1;
@@ -80,10 +90,11 @@ export class BuildVersions implements Versions, Builds {
     return this.#derived.oldest;
   }
 
+  /** The numbered versions that a partition may be in, as far back as this node has their code. */
   get all(): readonly Version[] {
     if (this.#derived.all !== undefined) return this.#derived.all;
     const all: Version[] = [];
-    for (let number = this.lastNumber; number >= this.#since; number--) {
+    for (let number = this.lastNumber; number >= this.#oldestVersionInUse; number--) {
       const version = this.at(number);
       if (version === undefined) break;
       all.unshift(version);
@@ -93,7 +104,7 @@ export class BuildVersions implements Versions, Builds {
   }
 
   /** The oldest version that a partition may still be in. */
-  get #since(): number {
+  get #oldestVersionInUse(): number {
     return this.#numbering.history?.versions.at(-1)?.since ?? 1;
   }
 
@@ -104,10 +115,10 @@ export class BuildVersions implements Versions, Builds {
 
   #cachedVersionAt(number: number): Version | undefined {
     const numbering = this.#numbering;
-    if (this.#last?.numbering === numbering && this.#last.version.number === number)
-      return this.#last.version;
+    if (this.#cached?.numbering === numbering && this.#cached.version.number === number)
+      return this.#cached.version;
     const version = numbering.at(number);
-    if (version !== undefined) this.#last = { numbering, version };
+    if (version !== undefined) this.#cached = { numbering, version };
     return version;
   }
 
@@ -124,35 +135,44 @@ export class BuildVersions implements Versions, Builds {
     return this.#derived.ids;
   }
 
+  /**
+   * What the node needs in order to agree with the other members on the next version. While the
+   * history is empty, `adoption` is the proposal that records the folder's first build in it.
+   */
   facts(): BuildFacts {
     const { history, base, candidate, lastNumber, lastBuild } = this.#numbering;
     const { id: build } = this.#setting.image.own.build;
     const { number: oldest } = this.oldest;
-    const meaning = history?.versions.length ? undefined : base?.meaning;
+    const unrecordedFirst = history?.versions.length ? undefined : base?.meaning;
     return {
       build,
       isFirst: candidate === undefined && lastNumber === base?.number,
       lastNumber,
       lastBuild,
-      lackedBuild: oldest > this.#since ? this.buildAt(oldest - 1) : undefined,
+      lackedBuild: oldest > this.#oldestVersionInUse ? this.buildAt(oldest - 1) : undefined,
       problem: candidate?.refusal ?? this.#storeFailure,
       isRefused: candidate?.refusal !== undefined,
       proposal: candidate?.proposal,
-      adoption: meaning && { after: 0, ...meaning },
+      adoption: unrecordedFirst && { after: 0, ...unrecordedFirst },
     };
   }
 
+  /**
+   * Takes the cluster's present history, and stores the node's own build. With `neededVersion`, the
+   * oldest version that a replica on this node still needs, it also deletes obsolete builds.
+   */
   hear({ space, history, neededVersion }: BuildNews): void {
     const { library, image } = this.#setting;
     if (this.#home === undefined) return;
     if (this.#space === undefined) library.open(new BuildStore(this.#home.store, space));
     this.#space ??= space;
-    // A machine that was made in a dry run, or whose partition is gone, may have lost its space.
+    // A machine that was made in a dry run, or whose partition is gone, may report another hash
+    // space. That history is not this service's.
     if (space !== this.#space) return;
-    if (history !== undefined && history !== this.#numbering.history) this.#adopt(history);
+    if (history !== undefined && history !== this.#numbering.history) this.#takeHistory(history);
     if (!this.#isOwnBuildStored) this.#storeOwnBuild();
     if (neededVersion === undefined) return;
-    const from = Math.min(neededVersion, this.#since);
+    const from = Math.min(neededVersion, this.#oldestVersionInUse);
     const neededVersions = history?.versions.filter(({ number }) => number >= from) ?? [];
     const baseBuild =
       from <= (this.#numbering.base?.number ?? 0) ? (this.#numbering.base?.build ?? []) : [];
@@ -162,7 +182,7 @@ export class BuildVersions implements Versions, Builds {
     this.#derived = {};
   }
 
-  #adopt(history: BuildHistory): void {
+  #takeHistory(history: BuildHistory): void {
     const previousHistory = this.#numbering.history;
     if (isDeepStrictEqual(history, previousHistory)) return;
     const previousLast = previousHistory?.versions.at(-1);
@@ -179,7 +199,7 @@ export class BuildVersions implements Versions, Builds {
     this.#numbering = new Numbering(this.#setting, history);
     this.#derived = {};
     for (const { number, build } of history.versions)
-      if (number >= this.#since) this.#setting.library.tryKeep(build);
+      if (number >= this.#oldestVersionInUse) this.#setting.library.tryKeep(build);
   }
 
   /** The next image may not carry this build, so the node offers it only once it is stored. */

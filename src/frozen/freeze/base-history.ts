@@ -1,9 +1,13 @@
-// The first step of `kommander freeze` for a service, before its code is bundled: reads what its
-// folder has frozen so far, drops what `--replace` withdraws, and adds the SQL files as they are
-// now. A build is the service's bundled code with its migrations, and a `serial` counts the builds
-// of a folder. A head is the item of `builds.json` that names the current build; after a Git merge
-// there may be several. `record` lists the numbered versions that release 0.5.0 has frozen instead
-// of builds.
+// The first step of `kommander freeze` for a service, before its code is bundled into a new build
+// (the code with its migrations). It works out the baseline on which that build is made: it reads
+// what the service's folder has frozen so far, and adds the SQL files as they are now. A cluster
+// may have run a frozen migration, so that must not change, unless the user withdraws it with
+// `--replace`.
+//
+// The folder numbers its builds with a `serial`, and each migration has the serial of the build
+// that introduced it. A head is the item of `builds.json` that names the current build; after a Git
+// merge there may be several. A folder of release 0.5.0 has a `record` of numbered versions instead
+// of builds, and their numbers count as serials.
 
 import { resolve } from 'node:path';
 import type { Build, BuildMigration } from '../builds/format.ts';
@@ -25,6 +29,10 @@ export interface Order extends Service {
   readonly replaced?: string | number | undefined;
 }
 
+/**
+ * What a new build starts from. `Inheritance` adds the migrations that are `frozen` so far, the
+ * test whether `--replace` withdraws one, and the `serial` of the new build.
+ */
 export interface FreezeBaseline extends Inheritance {
   readonly order: Order;
   /** Without the replaced versions of release 0.5.0. */
@@ -52,11 +60,14 @@ export function freezeBaselineOf(order: Order): FreezeBaseline {
   const replaced = replacedOf(order, { frozen, lastSerial, isNumbered: heads.length === 0 });
   const isReplaced = (each: BuildMigration): boolean =>
     typeof replaced === 'number' ? each.serial >= replaced : each.name === replaced;
+  // With `--replace N`, the new build takes the place of build N and of all later ones.
   const serial = typeof replaced === 'number' ? replaced : lastSerial + 1;
   const stored = {
     ...folderContents,
     record: folderContents.record && recordBefore(order, folderContents.record, serial),
   };
+  // A head's `first` is the build that a cluster is assumed to run if it has recorded none. The new
+  // build becomes the first if nothing is frozen yet, or if it replaces the first.
   const firstBuildIds = new Set(heads.flatMap(({ first }) => first ?? []));
   if (firstBuildIds.size > 1)
     throw refusal(
@@ -118,6 +129,10 @@ function replacedOf(
   );
 }
 
+/**
+ * Drops the versions from `number` on. If none is left, the service counts as never frozen. That is
+ * allowed only if the record still began with the very first frozen version, which has no `id`.
+ */
 function recordBefore(
   { name }: Order,
   record: VersionsRecord,

@@ -1,9 +1,13 @@
 // Retention for `kommander freeze`: decides which builds (bundled versions of a service) stay in
-// its folder. A node keeps the builds that it was deployed with, so the earlier ones serve only a
-// node with an empty disk, and a restore. The head is the item of `builds.json` that names the
-// `current` build, the `earlier` ones, and the `first` (which a cluster is assumed to run if it has
-// recorded none). `heads` are those found in the file: several after a Git merge. `record` lists
-// the numbered versions that release 0.5.0 has frozen instead of builds.
+// the service's folder, which is deployed with the application. A node stores every build that it
+// was deployed with, so earlier builds in the folder serve only a node with an empty disk, and a
+// restore. A build also stays while a migration of another build needs its code (`pinnedBy`).
+//
+// The folder's head, an item of `builds.json`, names the `current` build, the `earlier` ones, and
+// the `first` (which a cluster is assumed to run if it has recorded none). `heads` are the heads
+// that were in the file before this freeze: several after a Git merge. `record` lists the numbered
+// versions that release 0.5.0 has frozen instead of builds. `committedBuild` recovers a dropped
+// build from the history of Git.
 
 import { type Build, type Head, pinnedBy } from '../builds/format.ts';
 import type { Contents, FolderContents } from './folder.ts';
@@ -69,9 +73,10 @@ export interface Needs {
 /** The folder with exactly the builds that a cluster needs, as far as it or Git still has them. */
 export function prunedContents(service: Service, contents: Contents, needs: Needs): Contents {
   const { record, head, builds } = contents;
+  // Without a head, the last version of release 0.5.0 is the current code, so it always stays.
   const versions = record?.versions.filter(
-    ({ number }, at, availableBuilds) =>
-      number >= needs.version || (head === undefined && at === availableBuilds.length - 1),
+    ({ number }, at, all) =>
+      number >= needs.version || (head === undefined && at === all.length - 1),
   );
   const prunedRecord = record && versions?.length ? { ...record, versions } : undefined;
   if (head === undefined) return { ...contents, record: prunedRecord };

@@ -1,8 +1,13 @@
-// Validates a new build for `kommander freeze`: loads its bundle as a node would, so that code
-// which a node would refuse is never frozen. A `FreezeBaseline` is the state before this freeze:
-// `order` is the service with its command-line options, `stored` its folder, and `currents` the
-// last frozen build (several after a Git merge). The folder's `record` lists the numbered versions
-// that release 0.5.0 froze.
+// Validates a new build (a service's bundled code with its migrations) for `kommander freeze`, so
+// that code which a node would refuse is never frozen. `loaded` runs the bundle, `checkDefinition`
+// checks the definition that it exports, and `tryBuild` opens the build as a node would during a
+// deployment. The last functions tell whether two definitions have the same `migrate`, so that a
+// migration that stays in the source does not run twice.
+//
+// A `FreezeBaseline` is the state before this freeze: `order` is the service with its command-line
+// options, `stored` the contents of its folder, and `currents` the last frozen build (several after
+// a Git merge). `isFirst` says that the new build is the service's first. The folder's `record`
+// lists the numbered versions that release 0.5.0 froze instead of builds.
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -76,7 +81,10 @@ async function bundlesOf(
   return bundles;
 }
 
-/** Checks what only the source's definition shows. @throws INVALID_ARGUMENT */
+/**
+ * Checks the definition as the source has it: it must be complete and, unless this is the first
+ * build, have no fields left over from an earlier version. @throws INVALID_ARGUMENT
+ */
 export async function checkDefinition(
   baseline: FreezeBaseline,
   next: Partial<AnyDefinition>,
@@ -109,16 +117,18 @@ export async function tryBuild(
   const first = isFirst ? current : undefined;
   try {
     const image = imageOf(folder, { current, first }, createRequire(order.module));
-    // Skipped with `--replace`: the build is not meant for a cluster that has run the old
-    // migration.
-    for (const before of order.replaced === undefined ? currents : []) {
+    // Tell the new build that the cluster runs the previous one as version 1, and check that it can
+    // follow. This is skipped with `--replace`: the build is not meant for a cluster that has run
+    // the old migration.
+    for (const previousBuild of order.replaced === undefined ? currents : []) {
       const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
-      const migrations = before.migrations.map(knownOf);
-      const history = historyWith({ after: 0, version: plainVersion(before, 1), migrations });
+      const migrations = previousBuild.migrations.map(knownOf);
+      const history = historyWith({ after: 0, version: plainVersion(previousBuild, 1), migrations });
       opened.hear({ space: 0, history });
       opened.check();
     }
-    // Also open the build without any history from a cluster.
+    // Also open the build without any history from a cluster. If it follows the versions of release
+    // 0.5.0, `between` throws unless a state can migrate from the last of them.
     const withoutHistory = new BuildVersions(image);
     if (image.numbered !== undefined)
       withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);

@@ -1,8 +1,16 @@
-// Decides what `kommander freeze` does for each service. Nothing is written here, so that a refusal
-// for one service leaves the folders of all services unchanged. An `Order` is a service with its
-// command-line options, and a `FreezeBaseline` its state before this freeze. In a folder, a head
-// names the current build (`currents`); a Git merge leaves several heads. The `record` lists the
-// numbered versions that release 0.5.0 froze.
+// Decides what `kommander freeze` does for each service. It bundles the source, and compares it
+// with the last build (bundled code with migrations) in the service's folder. If code or migrations
+// have changed, it makes and validates a new build. The resulting `Plan` has the folder's new
+// contents. Nothing is written here, so that a refusal for one service leaves the folders of all
+// services unchanged.
+//
+// An `Order` is a service with its command-line options. Its `FreezeBaseline` is the state before
+// this freeze:
+//
+// - `stored` is what the folder contains. Its head names the current build; a Git merge leaves
+//   several heads, and so several `currents`. Its `record` lists the numbered versions that release
+//   0.5.0 froze instead of builds.
+// - `frozen` are the migrations frozen so far, and `migrations` the same with today's SQL files.
 
 import { resolve } from 'node:path';
 import { sqlOfFiles } from '../../base/migration-files.ts';
@@ -66,21 +74,21 @@ export async function plansFor(
 ): Promise<Plan[]> {
   const baselines = orders.map(freezeBaselineOf);
   const schemaIn = (folder: string): string => {
-    const start = baselines.find(({ order }) => order.folder === folder);
-    const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
+    const baseline = baselines.find(({ order }) => order.folder === folder);
+    const files = filesOf(baseline?.migrations ?? inheritanceOf(storedIn(folder)));
     if (files.length > 0) return sqlOfFiles(files);
     throw refusal(
       `${shown(folder)} has no schema. If the service was frozen before, restore that folder from your version control; otherwise name a folder of SQL files with --migrations`,
     );
   };
   const plans: Plan[] = [];
-  for (const start of baselines) plans.push(await planFor({ ...tools, schemaIn }, start));
+  for (const baseline of baselines) plans.push(await planFor({ ...tools, schemaIn }, baseline));
   return plans;
 }
 
-async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
+async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
   const { esbuild } = tools;
-  const { order: service, stored, migrationsFolder } = start;
+  const { order: service, stored, migrationsFolder } = baseline;
   const bundle = await bundleOf(esbuild, service);
   const code = exactHash(await withoutLayout(esbuild, bundle.text));
   // The fingerprints by which a later freeze recognizes unchanged code.
@@ -90,25 +98,26 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
     migrationsFolder,
     sources: bundle.sources,
   };
-  const changes = changesOf(start, bundle);
-  if (await isFrozen(esbuild, start, made)) {
-    const contents = await withUpdatedSourceLines(tools, { start, bundle, origin });
+  const changes = changesOf(baseline, bundle);
+  if (await isFrozen(esbuild, baseline, made)) {
+    const contents = await withUpdatedSourceLines(tools, { start: baseline, bundle, origin });
     if (!hasIndex(service, contents)) changes.push(shown(resolve(service.folder, service.index)));
     return { service, contents, changes, isNew: false, migrations: [] };
   }
   if (bundle.refusal !== undefined) throw bundle.refusal;
-  const build = await newBuild(tools, { start, bundle, made });
-  const serial = start.isFirst ? (build.version ?? 1) : start.serial;
+  const build = await newBuild(tools, { start: baseline, bundle, made });
+  // The serial counts the folder's builds. The first build continues from a hand-written `version`.
+  const serial = baseline.isFirst ? (build.version ?? 1) : baseline.serial;
   const earlierBuildIds = [
     ...stored.heads.map(({ current }) => current),
     ...stored.heads.flatMap((each) => each.earlier),
   ];
   // `first` is the build that a cluster is assumed to run if it has recorded none.
-  const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
+  const first = baseline.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
   const head: Head = { current: build.id, serial, earlier: earlierBuildIds, first, ...origin };
   const contents = contentsAfterFreeze(service, { ...stored, head, build });
-  await tryBuild(start, contents);
-  const known = new Set(start.frozen.map(({ hash, name }) => `${hash} ${name}`));
+  await tryBuild(baseline, contents);
+  const known = new Set(baseline.frozen.map(({ hash, name }) => `${hash} ${name}`));
   const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
   const files = build.migrations.filter(({ sql }) => sql !== undefined);
   const firstNew = files.findIndex((each) => !isKnown(each));
@@ -126,10 +135,10 @@ async function planFor(tools: Tools, start: FreezeBaseline): Promise<Plan> {
 /** Whether the last frozen build already has the source's present code and migrations. */
 async function isFrozen(
   esbuild: Esbuild,
-  start: FreezeBaseline,
+  baseline: FreezeBaseline,
   made: Build['made'],
 ): Promise<boolean> {
-  const { order, stored, currents, frozen, migrations } = start;
+  const { order, stored, currents, frozen, migrations } = baseline;
   const last = stored.record?.versions.at(-1);
   const frozenHashes = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
   if (frozenHashes === undefined || stored.heads.length > 1) return false;
@@ -146,6 +155,7 @@ async function isFrozen(
     (frozenHashes.esbuild !== made.esbuild && frozenHashes.inputs === made.inputs)
   )
     return true;
+  // Release 0.5.0 bundled with other options, so its hash is compared with such a bundle.
   return currents.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order));
 }
 
@@ -167,7 +177,8 @@ async function withUpdatedSourceLines(
   if (head === undefined || current === undefined)
     return contentsOf({ ...stored, record: stored.record && { ...stored.record, ...origin } });
   const script = await scriptOf(esbuild, order, bundle);
-  // The text is never replaced: a cluster may run it.
+  // The frozen text is never replaced, because a cluster may run it. So the new line numbers
+  // (`places`) are taken only if they describe that very text.
   const isSameText = withSchemas({ ...bundle, text: script.text }, schemaIn) === current.text;
   const build = isSameText ? { ...current, places: script.places } : current;
   return contentsAfterFreeze(order, { ...stored, head: { ...head, ...origin }, build });
@@ -183,6 +194,8 @@ async function newBuild(
   await checkEnvironment(service, bundle, module);
   await checkDefinition(start, definition);
   const isInMemory = migrationsFolder === undefined && !storageOf({ initial: definition.initial });
+  // The options `migrate` and `migrateTimer` become a new migration, unless they are frozen
+  // already.
   const hash = await sourceMigrationOf(esbuild, start, definition);
   const migrations = withCode(
     { ...start, frozen: start.migrations },

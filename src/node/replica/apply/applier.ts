@@ -1,8 +1,16 @@
 // Applies committed entries to the state machine: in order, in batches, and never concurrently
-// within a partition. The entries of each `Ready` become a queue of units of work (`ApplyUnit`: a
-// batch of entries, a restore, a snapshot and so on); an asynchronous state machine delays the
-// units after it. An exception stops the replica (hazard 32), because skipping an entry would make
-// it diverge silently. Only an operator may decide that (`skips`).
+// within a partition. An exception stops the replica (hazard 32 in docs/internals/hazards.md),
+// because skipping an entry would make it diverge silently. Only an administrator may decide that
+// (`skips`).
+//
+// The entries of each `Ready` become a queue of units of work (`ApplyUnit`): a batch of the
+// application's entries, a single entry of the library's own, a restore, a snapshot and so on. A
+// last unit, `done`, tells the Raft core that those entries are applied. An asynchronous unit
+// delays the units after it. A pause is work that must see the state at exactly one index, such as
+// a digest; it runs between two units.
+//
+// A restored cluster leaves gaps in its log indexes (`gaps.ts`). The state machine then knows an
+// older entry by its original index, which differs from the index at which it is stored.
 
 import { decode } from '../../../base/codec.ts';
 import { serviceStepCodec } from '../../../ports/service-steps.ts';
@@ -81,10 +89,12 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * Executes a unit, unless it needs a state that this node has deleted (`isEmptied`), or the
- * machine's own store while that is unusable. The latter applies only to stores that also keep
- * results (`recallsResults`). If the store turns out to be unusable during the unit, the unit is
- * skipped too.
+ * Executes a unit, or skips it because there is no state to work on. That has two causes:
+ *
+ * - This node has deleted the replica's state (`isEmptied`), and no snapshot has replaced it yet.
+ * - The machine's own store, such as an SQLite database, is unusable, or turns out to be during the
+ *   unit. This applies only to stores that also keep results (`recallsResults`). The skipped
+ *   entries stay in the log.
  */
 function executeOrSkip(
   replicas: Replicas,
@@ -156,6 +166,7 @@ function nextBatch(
   const isTimed = partition.machine !== undefined || replicas.events.hasEntryListeners;
   const countMax = isTimed ? applying.countMax : Number.POSITIVE_INFINITY;
   let { entries, from = 0 } = unit;
+  // If the batch has room, add the entries of the units that are queued behind this one.
   if (applying.units.length > 1 && entries.length - from < countMax) {
     entries = withBacklog(partition, from === 0 ? entries : entries.slice(from));
     from = 0;
@@ -224,6 +235,8 @@ function applySystem(
 ): Promise<void> | undefined {
   const { entry, type } = unit;
   if (type === systemTypes.range) {
+    // The entry is a step of a split or merge. It is not applied if the node stops meanwhile. The
+    // step may change the machine's version, so `reviewVersion` asks the machine for that again.
     return tryApplyStep(replicas, partition, entry).then((isApplied) => {
       reviewVersion(replicas, partition);
       if (isApplied) finish(replicas, partition, [entry], undefined);
@@ -251,7 +264,13 @@ function applySystem(
   });
 }
 
-/** @throws APPLY_FAILED */
+/**
+ * Applies an entry that the leader has appended for a service, for example to `fire` its timers, or
+ * to `switch` it to a later version, which migrates the state. If a switch will take long, the
+ * peers are told first.
+ *
+ * @throws APPLY_FAILED
+ */
 function applyServiceStep(
   replicas: Replicas,
   partition: Partition,
@@ -286,6 +305,7 @@ export async function restoreApplied(
 ): Promise<void> {
   const { applying, ranging } = partition;
   const { index, confState, data } = snapshot;
+  // The snapshot has no results, so callers who wait for an entry in it get "outcome unknown".
   settleSkipped(partition, index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.taking;
@@ -298,8 +318,8 @@ export async function restoreApplied(
   await restoreState(replicas, partition, snapshot);
   enterStage(applying, stage);
   endSnapshotHold(replicas, partition, storedName(data));
-  // Late answers from an earlier leader may have reported indexes below the snapshot in the
-  // meantime.
+  // Fail such callers once more: during the restore, an earlier leader may have answered that it
+  // had appended a forwarded write at an index that the snapshot covers.
   settleSkipped(partition, index);
   noteApplied(replicas, partition, index);
   noteCheckpoint(replicas, partition, index);
@@ -309,6 +329,7 @@ export async function restoreApplied(
 
 const noSkips: readonly never[] = [];
 
+/** Called when entries are applied: gives their callers the results, and advances `lastApplied`. */
 function finish(
   replicas: Replicas,
   partition: Partition,
@@ -319,8 +340,8 @@ function finish(
   if (last === undefined) return;
   countApplied(replicas, partition, entries);
   replicas.meters.appliedEntries += entries.length;
-  // An entry that an operator has skipped was replaced by an empty one. Its caller must not see
-  // that as a success.
+  // An entry that an administrator has skipped was replaced by an empty one. Its caller must not
+  // see that as a success.
   for (const skip of replicas.skips.decided.get(partition.id)?.entries ?? noSkips) {
     if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
       settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');
@@ -341,8 +362,8 @@ function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex):
   if (partition.membership.waits.length > 0) settleMembershipWaits(replicas, partition);
   if (applying.isRestored || applying.lastApplied < applying.restoreThroughIndex) return;
   applying.isRestored = true;
-  // The pages read for the restart are no longer needed; an idle partition should use little
-  // memory.
+  // The replay after a restart is complete. The entries that were read from disk for it are no
+  // longer needed; an idle partition should use little memory.
   partition.pages.clear();
   replicas.events.emit('restoreFinished', {
     partitionId: partition.id,

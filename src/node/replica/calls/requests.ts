@@ -1,6 +1,8 @@
-// Submits checked writes, reads and queries to a replica of this node, and rejects them with
-// PARTITION_MOVED if a split or merge has changed its key range since they were routed
-// (`rangeVersion`).
+// Submits writes, reads and queries to this node's replica ("here"), after `arguments.ts` has
+// checked them. A read only waits until the replica's state is as fresh as the caller has asked
+// for; a query then also runs the state machine's `query`. Each call carries the version of the
+// partition's key range by which it was routed (`rangeVersion`). If a split or merge has changed
+// the range since, the call fails with PARTITION_MOVED.
 
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
@@ -70,6 +72,7 @@ export function writeHere(
 ): Promise<CommitResult> {
   checkServing(replicas, partition);
   try {
+    // Concurrent writes share one proposal where they can.
     const shared = tryShareProposal(replicas, partition, write, rangeVersion, probe);
     return shared ?? writeAlone(replicas, partition, write, rangeVersion, probe);
   } catch (error) {
@@ -104,12 +107,14 @@ export async function readHere(
     checkServing(replicas, partition);
     const { consistency, mayForward, signal } = read;
     const isAborted = signal?.aborted === true;
-    const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
-    const index = isAborted || isRefused ? undefined : knownIndex(replicas, partition, read);
+    const needsOtherLeader = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
+    // The index that the read must see, if it is known without asking other nodes, as under a
+    // lease. If that index is applied, the read is answered at once.
+    const index = isAborted || needsOtherLeader ? undefined : knownIndex(replicas, partition, read);
     const result = isReadable(partition, index)
       ? positionOf(partition)
       : await waited<ReadResult>(read, (wait) => {
-          if (isRefused) throw notLeader(replicas, partition);
+          if (needsOtherLeader) throw notLeader(replicas, partition);
           submitWaitingRead(replicas, partition, wait, index ?? consistency);
         });
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
@@ -165,6 +170,8 @@ export async function queryHere(
         // A slow query ends when its node closes.
         checkOpen(replicas);
         if (!isUnusable(partition)) throw error;
+        // The machine's store is damaged. NOT_LEADER makes a caller that can do so retry at the
+        // leader.
         throw read.mayMove === true ? notLeader(replicas, partition) : damageOf(partition);
       },
     ),

@@ -1,8 +1,15 @@
-// Pure rules for a replica that may have diverged, because a command had another outcome on a peer.
-// That suspicion is a doubt, and the peer is a dissenter. The rules decide how the outcomes differ,
-// whether the replica must stop answering (be fenced), and from whom it may take its state. What
-// callers were given counts as right. The majority does not decide, because it may be wrong halfway
-// through a deployment.
+// Replicas exchange hashes of the outcomes of their commands. If a command had another outcome on a
+// peer, this replica suspects that its own state has diverged. That suspicion is a doubt, and the
+// peer is a dissenter. The replica then has the digests of the states compared, which may show that
+// the difference was harmless. These pure rules decide how bad a difference is, whether the replica
+// must stop answering callers (be fenced), and whose state may replace its own.
+//
+// The outcome that a caller was given ("told") counts as right. The majority does not decide,
+// because it may be wrong halfway through a deployment.
+//
+// Each outcome has a mark (`markBits`): its status (success, refusal or bug), a hash of its
+// effects, and two flags. `told` says that a caller got it, and `misfit` that an SQL statement
+// could not be prepared.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
@@ -28,16 +35,23 @@ const graceMs = 400;
 
 /**
  * Whether a caller got this outcome and may rely on it. A caller who is told of a bug is promised
- * nothing. A mark holds the status and flags of an outcome (`markBits`): `told` if a caller got it,
- * and `misfit` if an SQL statement could not be prepared.
+ * nothing.
  */
 export function isBinding(mark: number): boolean {
   return (mark & markBits.told) !== 0 && (mark & markBits.status) !== statuses.bug;
 }
 
 /**
- * Classifies how this replica's outcome differs from a peer's. Undefined if the difference gives no
- * reason to suspect this replica. `differences` explains the kinds, from the mildest to the worst.
+ * Classifies how this replica's outcome differs from a peer's, given that it does. Undefined if the
+ * difference gives no reason to suspect this replica. The kinds, from the mildest to the worst:
+ *
+ * - `untold`: no caller is known to rely on either outcome.
+ * - `unconfirmed` (not returned here): a misfit here, and the peer has forgotten its own outcome.
+ * - `result`: only the returned value differs from what the peer's caller got.
+ * - `effects`: the status is the same, but the events, timers, rows or the refusal differ.
+ * - `surplus`: the peer's caller got a refusal, and this replica did not refuse.
+ * - `lacking`: the command has succeeded on the peer, and not here.
+ * - `misfit`: an SQL statement could not be prepared here, unlike on the peer.
  */
 export function differenceOf(ownMark: number, peerMark: number): Difference | undefined {
   const [ownStatus, peerStatus] = [ownMark & markBits.status, peerMark & markBits.status];
@@ -90,9 +104,13 @@ function majorityOf(doubt: Doubt, { voters }: ReplicaGroup): readonly NodeId[] |
 }
 
 /**
- * Whether a dissenter no longer counts, because it is in doubt itself or cannot lead. Otherwise no
- * replica might be left to answer. `weights` has the severity of the evidence against each peer
- * (`weightOf`).
+ * Whether a dissenter no longer counts against this replica. Replicas may doubt each other, and if
+ * all were fenced, none would be left to answer. So once the states have been compared, a dissenter
+ * is overruled in three cases:
+ *
+ * - It is no voter, and so cannot lead, and this replica is in the majority.
+ * - Its own doubt weighs more than this replica's. `weights` has the `weightOf` each peer's doubt.
+ * - Both weigh the same, and there is no majority that excludes this replica.
  */
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
@@ -128,12 +146,17 @@ export function judge(
   // If all replicas differ, none is the reference. But an SQL statement never fails to prepare by
   // chance, so it counts even then.
   if (difference !== 'misfit' && doAllDiffer(groups)) return rulingWithoutEvidence;
+  // No digests have shown yet that the states differ. Without that proof, do not fence for a kind
+  // of difference that is unconfirmed or was harmless before. A differing result gets a grace
+  // period.
   if (doubt.groups === undefined) {
     if (difference === 'unconfirmed' || !isWorse(difference, harmless))
       return rulingWithoutEvidence;
     const mayBeHarmless = difference === 'result' && !doubt.isResumed;
     if (mayBeHarmless && (isChecked || ageMs < graceMs)) return rulingWithoutEvidence;
   }
+  // Fence if the commands ended with different statuses, or if at least two replicas agree, and so
+  // can serve as the reference. A replica that is fenced already stays so.
   const differsOnlyInValues = !isWorse(difference, 'effects');
   if (doubt.isFenced || !differsOnlyInValues || groups.some(({ length }) => length > 1))
     return 'fenced';
@@ -150,8 +173,11 @@ export function judge(
 }
 
 /**
- * The replicas whose state may replace this one without an operator: they are a majority, have what
- * callers were given, and lack no success that a caller got from here.
+ * The replicas whose state may replace this one without an administrator. They must belong to a
+ * majority that has the outcome which callers were given. Nor may the replacement lose a success
+ * that a caller got from this replica: no member of that majority may be known to lack one
+ * (`contradicted`), and a source's outcomes must have been compared through the last one
+ * (`toldIndex`). A peer that is in doubt itself (`weights`) is no source.
  */
 export function sourcesOf(outcomes: Outcomes, replicaGroup: ReplicaGroup): NodeId[] {
   const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;

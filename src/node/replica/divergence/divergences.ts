@@ -1,13 +1,16 @@
-// Tracks a replica's doubt: the suspicion that its state has diverged from that of its peers. The
-// doubt begins when a command has had another outcome on a peer, which is then a dissenter. It ends
-// if a comparison of states shows that the difference was harmless. Meanwhile the rules
-// (`divergence-rules.ts`) may fence the replica: it then keeps its log and its vote and applies
-// entries, but leaves its callers and the leadership to others.
+// Tracks a replica's doubt: the suspicion that its state has diverged from that of its peers.
 //
-// A verdict is the result of a comparison of states; its `groups` are the replicas with equal
-// digests. A doubt `isChecked` once a comparison has ended, `isStale` while another one may show
-// something new, and `isKept` if it is stored although the replica is not fenced yet. `isErratic`
-// means that no two replicas have the same state. `../state/outcomes.ts` defines all fields.
+// 1. `raiseDoubt`: a command has had another outcome on a peer, which is then a dissenter.
+// 2. `compareStates`: the replica asks the leader to compare the digests of all states. The result
+//    is a verdict, whose `groups` are the replicas with equal digests.
+// 3. `reviewDoubt`: a peer whose state proves equal is no longer a dissenter, and the doubt ends
+//    when none is left. Meanwhile the rules (`divergence-rules.ts`) may fence the replica: it then
+//    keeps its log and its vote and applies entries, but leaves its callers and the leadership to
+//    others.
+//
+// A doubt `isChecked` once a comparison has ended, and `isStale` while another one may show
+// something new. It is stored on disk if it `isFenced`, or `isKept` because it may yet be;
+// `isUnstored` asks for that write. `../state/outcomes.ts` defines all fields.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -41,7 +44,10 @@ import { outcomeAt, outcomesOf } from './outcome-history.ts';
 import { smallMsMax } from './schedule.ts';
 import { replicaNodes } from './verdicts.ts';
 
-/** Exponential backoff between comparisons. `factor` keeps them within 2 % of the time. */
+/**
+ * Exponential backoff between comparisons. The pause is also at least `factor` times as long as the
+ * last comparison took, up to `msMax`, which keeps comparisons within 2 % of the time.
+ */
 const comparisonBackoff = {
   firstMs: 250,
   doubledMsMax: 60_000,
@@ -63,14 +69,20 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   const { difference, index, dissenter, isTold } = evidence;
   assert(dissenter !== replicas.settings.nodeId, 'a dissenter is another replica');
   const outcomes = outcomesOf(partition);
-  const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
-  outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || doAllDiffer(verdict.groups));
+  const differingVerdict = comparisonsOf(replicas.comparisons, partition.id).difference;
+  // Once a comparison has shown that no two replicas have the same state (`isErratic`), none can be
+  // the reference, so differences are ignored. Only a `misfit` still counts: an SQL statement that
+  // cannot be prepared here, unlike on the peer.
+  outcomes.isErratic = differingVerdict !== undefined && (outcomes.isErratic || doAllDiffer(differingVerdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
   const previousDoubt = outcomes.doubt;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
   // compared, so that the difference is reported.
-  if (difference === 'untold' && (previousDoubt || verdict || !isLeading(replicas, partition)))
+  if (difference === 'untold' && (previousDoubt || differingVerdict || !isLeading(replicas, partition)))
     return;
+  // A replica has one doubt, about its worst difference. A worse one replaces the doubt, and
+  // inherits its dissenters and its fence, unless no caller had got the earlier outcomes
+  // (`untold`).
   let doubt = previousDoubt;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
     const inheritedDoubt = previousDoubt?.difference === 'untold' ? undefined : previousDoubt;
@@ -79,6 +91,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
     doubt.isFenced = inheritedDoubt?.isFenced ?? false;
     doubt.isLogged = inheritedDoubt?.isLogged ?? false;
     doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
+    // Compare at once, unless a difference this bad has proved harmless before.
     if (isWorse(difference, outcomes.harmless)) outcomes.askAtMs = Number.NEGATIVE_INFINITY;
     outcomes.doubt = doubt;
     replicas.outcomes.doubted.add(partition);
@@ -158,7 +171,7 @@ export function isUndecided({ outcomes }: Partition): boolean {
   return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);
 }
 
-/** The peers from which this replica may be rebuilt without an operator. */
+/** The peers from which this replica may be rebuilt without an administrator. */
 export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
   const { outcomes } = partition;
   if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
@@ -201,7 +214,11 @@ function replicaGroupOf(replicas: Replicas, partition: Partition): ReplicaGroup 
   };
 }
 
-/** Learns from the last comparison of states, whoever has asked for it. */
+/**
+ * Updates the doubt from the last comparison of states, whoever has asked for it. Peers with this
+ * replica's digest are no longer dissenters, and their kind of difference counts as harmless. If a
+ * dissenter has another digest, the doubt keeps the groups as its proof.
+ */
 function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
   const outcomes = outcomesOf(partition);
   const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
@@ -211,7 +228,8 @@ function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt
   const equalDissenters = ownGroup.filter((nodeId) => doubt.dissenters.has(nodeId));
   if (equalDissenters.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
     outcomes.harmless = doubt.difference;
-  // Equal states say nothing about a difference that came after them.
+  // The states were equal, but a further difference was found after that index, so the dissenters
+  // remain.
   if (equalDissenters.length > 0 && index < doubt.lastIndex) {
     doubt.isChecked = doubt.groups !== undefined;
     return;
@@ -298,8 +316,9 @@ function setFenced(
 }
 
 /**
- * Hands over the leadership of a fenced replica. Such a replica must be able to win an election,
- * because no other can if only its log is complete.
+ * Hands over the leadership of a fenced replica to a voter that is not in doubt itself (`weights`),
+ * preferably a dissenter. A fenced replica is not barred from elections instead, because it may be
+ * the only one whose log is complete enough to win.
  */
 function handOver(replicas: Replicas, partition: Partition, { dissenters }: Doubt): void {
   const { raft, outcomes } = partition;

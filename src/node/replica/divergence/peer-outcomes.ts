@@ -1,9 +1,15 @@
-// Compares the outcomes of commands that a peer has reported with this replica's. A difference
-// raises a doubt (the suspicion that this replica has diverged), with that peer as its dissenter.
-// An outcome is "told" if a caller got it. Each outcome is a hash and a mark (status and flags),
-// and the `trail` has this replica's recent ones. Two things are recorded about each peer: it is
-// `contradicted` if it lacks a success that a caller got from this replica, and `weights` has the
-// weight of the evidence that the peer itself has diverged.
+// Compares the outcomes of commands that a peer has reported with this replica's recent ones (its
+// `trail`). Each outcome is a hash and a mark (status and flags), and is "told" if a caller got it.
+// A difference can count against either side:
+//
+// - Against this replica, it raises a doubt: the suspicion that this replica has diverged. The peer
+//   becomes a dissenter of that doubt. If the doubt holds, the replica is fenced: it answers no
+//   caller.
+// - Against the peer, if that lacks a success which a caller got from this replica. The peer is
+//   then `contradicted`, and its state must not replace this one automatically.
+//
+// The peer also reports its own doubt. `weights` keeps the severity of that doubt, which decides
+// between replicas that doubt each other.
 
 import { assert } from '../../../base/assert.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -55,6 +61,10 @@ interface Reply {
   readonly answer: OutcomesResponse;
 }
 
+/**
+ * Takes a peer's response: notes what it says about the peer, raises a doubt if it has evidence
+ * against this replica, and applies the rules to the doubt again.
+ */
 export function compareWithPeerOutcomes(
   replicas: Replicas,
   partition: Partition,
@@ -79,6 +89,8 @@ export function compareWithPeerOutcomes(
   const { doubt } = outcomes;
   if (doubt === undefined) return;
   replicas.outcomes.isUnstored ||= doubt.isFenced && !wasContradicted && contradicted.has(peer);
+  // The doubt collects every replica's outcome of the disputed command, to see who agrees with
+  // whom. If the last comparison of states left this peer out, another one is worthwhile.
   const outcome =
     doubt.index === question.doubtIndex
       ? answer.doubtedOutcome
@@ -108,10 +120,11 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
 }
 
 /**
- * Whether a majority that includes this peer lacks an outcome that a caller got from this replica
- * before its restart. The restart has erased that outcome here. Only the peers' doubts still show
- * it, and they end if this replica gets a worse doubt. So this replica must record the
- * contradiction itself.
+ * Whether this peer is in doubt because it lacks an outcome that a caller got from this replica,
+ * while this replica has since forgotten that outcome, as in a restart. If the peer's dissenters
+ * are no majority, the majority may lack the outcome too, and its state must not replace this one.
+ * Only the peers' doubts still show that, and they end if this replica gets a worse doubt. So this
+ * replica must record the contradiction itself.
  */
 function majorityLacksForgottenOutcome(
   { settings }: Replicas,
@@ -125,9 +138,14 @@ function majorityLacksForgottenOutcome(
 }
 
 /**
- * Evidence for which the dissenter's outcome is not at hand: the doubt of a peer with the same
- * outcome as this replica, or an SQL statement that cannot be prepared here. It is needed because a
- * dissenter forgets its outcomes when it restarts, as it does in a deployment.
+ * A peer forgets its outcomes when it restarts, as it does in a deployment, so a direct comparison
+ * may be impossible. This finds evidence without the dissenter's outcome, in two cases:
+ *
+ * - The peer is in doubt about a command, and this replica had the same outcome as the peer. Then
+ *   the peer's dissenters count against this replica too.
+ * - An SQL statement could not be prepared here (`misfitIndex`), and the peer has no outcome of
+ * that
+ *   command.
  */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;

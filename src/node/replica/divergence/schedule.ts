@@ -1,6 +1,8 @@
 // Schedules the automatic comparisons of replicas' state digests, which detect divergence: at every
 // checkpoint, and half a minute after a write while the state is small. The leader begins a
-// comparison. A follower that was left out, for example because it has restarted, asks for one.
+// comparison, and sends each replica the result (the verdict). A follower that was left out, for
+// example because it has restarted, asks for one. `comparisons.due` has the partitions that have
+// changed since their last comparison, by ascending time.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -51,6 +53,7 @@ export function compareAtCheckpoint(
     isOnlyIfSmall: false,
     focus: undefined,
   };
+  // Every replica computes its digest now, unasked, while its state is still at the checkpoint.
   void sampleOf(replicas, partition, { ...sampleRequest, comparisonId: checkpointComparisonId });
   if (!isLeading(replicas, partition)) return;
   const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
@@ -63,6 +66,7 @@ export function tickComparisons(replicas: Replicas): void {
   if (comparisons.due.size === 0 || replicas.node.state !== 'running') return;
   const now = nowMs(replicas);
   for (const [id, due] of comparisons.due) {
+    // Until `spentUntilMs`, earlier digests have used up their share of the processor.
     if (due.atMs > now || comparisons.spentUntilMs > now) return;
     if (comparisons.runningCount >= runningMax) return;
     comparisons.due.delete(id);

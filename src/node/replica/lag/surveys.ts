@@ -1,8 +1,17 @@
-// Decides which replicas lag: those that have not applied what a peer had applied an election
-// timeout before. The cause does not matter: the disk, the state machine, a restore or a backlog.
-// The measure is a peer, not the commit index, so load that slows all replicas alike makes none of
-// them lag. A survey asks the peers for their applied indexes, and ends with a verdict on each
-// replica. It begins only after a committed entry has waited here for an election timeout.
+// Decides which of this node's replicas lag, so that their callers can turn to the leader, and a
+// lagging leader can hand over its leadership. A replica lags if it has not applied what a peer had
+// applied an election timeout before. The cause does not matter: the disk, the state machine, a
+// restore or a backlog. The measure is a peer, not the commit index, so load that slows all
+// replicas alike makes none of them lag. The check has three steps:
+//
+// 1. Once per election timeout, a replica becomes a suspect if it has not applied what was known to
+//    be committed at the previous check (`expectedIndex`).
+// 2. If there are suspects, a survey asks the peers for their applied indexes.
+// 3. An election timeout later, `judge` gives its verdict on each suspect: it lags if it has still
+//    not reached the highest of those indexes (`missedIndex`).
+//
+// The whole node has "lasting lag" if a lagging replica applies nothing at all, or has lagged for
+// long.
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -124,6 +133,7 @@ async function survey(replicas: Replicas, suspects: readonly Partition[]): Promi
     hasSoundPeer: false,
   };
   lag.dueTick = Number.POSITIVE_INFINITY;
+  // `quiet.exchanges` tracks the node-to-node heartbeats (pulses) with each peer.
   const reachablePeers = [...quiet.exchanges.values()].filter(({ state }) => state !== 'down');
   await Promise.all(reachablePeers.map((exchange) => ask(replicas, exchange, results)));
   lag.dueTick = replicas.node.tickCount + settings.electionTicks;

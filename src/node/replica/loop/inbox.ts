@@ -1,4 +1,7 @@
-// Dispatches each item of a peer's frame (a batch of messages) to the module that handles it.
+// Dispatches each item of a peer's frame (a batch of messages) that concerns a partition: Raft
+// messages, forwarded proposals and their responses, and the pieces of snapshots. A Raft message
+// passes several filters before `stepPartition` gives it to the core. A filter may drop it, which
+// is safe because Raft tolerates lost messages.
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
@@ -42,6 +45,8 @@ export function receiveForPartition(
     endSnapshotReceive(partition);
     return;
   }
+  // If an administrator has decided to skip an entry, the replica ignores each peer until that peer
+  // has stored the same decision (`../skip-gate.ts`).
   const mayBeGated = isForReplica && replicas.skips.decided.size > 0;
   if (mayBeGated && !passesSkipGate(replicas, partition, from)) return;
   switch (item.kind) {
@@ -82,28 +87,41 @@ function receiveMessage(
   const isResponse = message.type === 'appendEntriesResponse';
   if (!isResponse) noteLeaderPosition(replicas, partition, message);
   if (!canTake(replicas, partition, message)) {
+    // A stalled leader asks whether its entries arrive. They do, although this one is dropped.
     if (message.type === 'appendEntries') noteReceiving(replicas.peers, from);
     return;
   }
+  // Two shortcuts for latency: a message that only serves a read is handled at once, and one about
+  // a write may start the main loop's next turn early.
   if (message.type !== 'appendEntries' && message.type !== 'appendEntriesResponse') {
     if (tryStepForRead(replicas, partition, message)) return;
   } else hurryForPeer(replicas);
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
+  // After a start, exchange no votes with a peer before its first gossip: it may know that this
+  // node's directory is an outdated copy.
   if (isVote && awaitsFirstGossip(replicas.peers, from)) return;
+  // While it has promised a leader lease, this replica helps to elect nobody.
   if (isVote && breaksPromise(replicas, partition, message)) return;
-  // The core answers the announcement of a deposed leader; the current leader's transfer continues.
+  // `installSnapshot` only announces a snapshot; the core gets it once all pieces have arrived. A
+  // deposed leader's announcement goes straight to the core, which answers it, so that the current
+  // leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
     beginSnapshotReceive(replicas, partition, from, message);
     return;
   }
   if (message.type === 'requestVote') {
+    // The request may wake a sleeping replica. If it has crossed this replica's own request for a
+    // pre-vote, `tryOutbid` may drop it and repeat that one, to avoid a split vote.
     noteCandidate(replicas, partition, message.from);
     if (tryOutbid(replicas, partition, message)) return;
   }
+  // A busy leader times the acknowledgements of the followers on which callers wait (`calling`).
   if (message.type === 'appendEntriesResponse' && partition.batching?.calling.size)
     noteAcknowledged(replicas, partition, message);
+  // The follower keeps rejecting appends after an entry that it has acknowledged.
   if (isResponse && showsLostLog(replicas, partition, from, message))
     replicas.owner.onLostLog(from);
+  // During a split or merge, an append may have to wait, or be cut short.
   const accepted =
     message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;
   if (accepted !== message) noteReceiving(replicas.peers, from);

@@ -1,6 +1,11 @@
-// What a tick does for the partitions. A tick visits only the watched partitions. Whatever touches
-// a partition makes it watched, and it stays watched while its core needs ticks or a caller has a
-// deadline.
+// What a tick of the node's timer does for the partitions: it ticks their Raft cores, and expires
+// the deadlines of their callers. A node may have thousands of partitions, so two things save work:
+//
+// - An idle partition sleeps (`quiet.sleep`): its core gets no ticks, so it sends no heartbeats and
+//   starts no elections. A tick visits only the watched partitions. Whatever touches a partition
+//   makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
+// - Only a limited number of campaigns begin in one tick. The other partitions wait in a queue
+//   (`quiet.isQueued`).
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -26,9 +31,12 @@ import { guard, markDirty, unwatch, watch } from '../turns.ts';
 export function tickPartitions(replicas: Replicas): void {
   const urgentCampaigns: Partition[] = [];
   for (const partition of replicas.turns.watched) {
+    // A leader that falls asleep first notes its commit index, which learners must reach.
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
     adaptTimeout(replicas, partition);
+    // A tick that would start a campaign is put off, except in partition 0. Below, `nextCampaigns`
+    // picks those that may campaign now, beginning with the partitions in which callers wait.
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
     else if (!canVote(replicas, partition)) forgetSilentLeader(replicas, partition);
     else if (partition.id === 0) tickCore(replicas, partition);
@@ -65,6 +73,7 @@ export function sweepPartitions(replicas: Replicas): void {
 
 function takesTick(replicas: Replicas, partition: Partition): boolean {
   if (partition.quiet.sleep !== undefined || partition.stopped !== undefined) return false;
+  // A replica that has promised a leader lease cannot win an election yet, so its timer waits.
   return !awaitsPromise(replicas, partition);
 }
 

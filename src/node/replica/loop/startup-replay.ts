@@ -1,5 +1,15 @@
-// Brings the state machines of a starting node up to date with its store: first the snapshots, then
-// the committed entries.
+// Brings the state machines of a starting node up to date with its store. Each partition is
+// restored in two phases: `beginRestore` loads the snapshot at which its log begins (its base), and
+// `endRestore` waits until the committed entries after it are applied.
+//
+// Partitions replay their entries one after the other, because they may depend on each other:
+//
+// - The target of a split may have no snapshot yet. Its base is then "borrowed": it gets its state
+//   only when the source replays the split (`ranges/in-memory.ts`).
+// - The target of a merge may need the source's final state before it is the source's turn. It then
+//   has the source restored at once, through `restoreNow`.
+//
+// A node with very many partitions (`isCrowded`) loads small snapshots concurrently.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Timer } from '../../../ports/clock.ts';
@@ -36,9 +46,8 @@ export async function restoreAll(
   await openSnapshots(replicas);
   const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
   const bases = served.map((each) => [each, each.storage.durableBase] as const);
-  // A partition that gets its state from a split must wait, because the split may be applied long
-  // before the loop below reaches that partition. Its base is "borrowed": that state is stored only
-  // in the log of the split's source (`ranges/in-memory.ts`).
+  // The source may replay a split long before the loop below reaches the target. So a partition
+  // with a borrowed base must apply nothing until its own first phase has run.
   const resumeApplying = new Map<Partition, () => void>();
   for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
     const untilBaseRestored = (): Promise<void> =>
@@ -116,6 +125,7 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
   // A replayed split has just given this partition a state, and restores that state itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
+  // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
 }
 
@@ -146,9 +156,11 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     };
     const { clock, electionMs } = replicas.settings;
     let timer: Timer | undefined;
-    const checkReplayBehind = (): void => {
+    // Once per election timeout, check whether the start can go on without waiting for this
+    // replica. If so, `noteServedByPeer` makes local reads wait until the replay is complete.
+    const checkBackgroundReplay = (): void => {
       timer = clock.setTimer(electionMs, () => {
-        if (!mayReplayBehind(replicas, partition)) return checkReplayBehind();
+        if (!mayReplayInBackground(replicas, partition)) return checkBackgroundReplay();
         noteServedByPeer(replicas, partition, partition.applying.restoreThroughIndex);
         settle(resolve);
       });
@@ -161,7 +173,7 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     };
     replicas.events.on('restoreFinished', finished);
     replicas.events.on('replicationError', failed);
-    if (partition.machine?.agenda !== undefined) checkReplayBehind();
+    if (partition.machine?.agenda !== undefined) checkBackgroundReplay();
     markDirty(replicas, partition);
   });
 }
@@ -172,7 +184,7 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
  * migration again and again. The replica then catches up like one that lags. But splits and merges
  * must be replayed in their order.
  */
-function mayReplayBehind(replicas: Replicas, partition: Partition): boolean {
+function mayReplayInBackground(replicas: Replicas, partition: Partition): boolean {
   const { cluster, ranges, partitions } = replicas;
   return (
     (isSwitching(replicas, partition) || isLocked(partition)) &&

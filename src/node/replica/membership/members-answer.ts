@@ -1,8 +1,11 @@
 // Answers who the members of a partition are, and which learners have caught up. Only the leader
 // knows both, and it answers after a quorum has confirmed that it leads. The request is sent like a
 // proposal, so that the asking node needs no replica, and peers of earlier releases refuse the
-// request instead of ignoring it. The answer travels in the details of a refusal, the only place
-// for a result in that format.
+// request instead of ignoring it. The response to a proposal has no field for a result, so the
+// answer travels in the details of a refusal.
+//
+// A node that has lost its disk is readmitted as a new replica, which takes the place of its former
+// one in each partition. A former voter is a learner until it has caught up.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
@@ -108,9 +111,11 @@ function performRequest(
   const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
   if (transferee !== undefined) transferLeadership(raft, transferee);
   if (!settles || settlingIndex(partition) !== undefined) return;
-  // A replica that acknowledges this entry has stored the commit index that came with it.
-  // Otherwise, the remaining voters could restart with former members, and wait for the votes of
-  // nodes that are gone.
+  // Followers store the commit index lazily. If the remaining voters restarted before they had
+  // stored that the last change of members is committed, they would come back with the former
+  // members, and wait for the votes of nodes that are gone. So append an empty entry: a replica
+  // that acknowledges it has stored the commit index that came with it. Once that entry is
+  // committed, the members are settled.
   if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
   membership.settling = {
     term: raft.currentTerm,
@@ -127,7 +132,8 @@ function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex 
 /** The members as this leader knows them, without asking a quorum. */
 export function membersOf(replicas: Replicas, partition: Partition): LeaderAnswer {
   const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
-  // A new leader has not noted a commit index yet.
+  // A learner has caught up if it has what was committed at the leader's last periodic check. A new
+  // leader has made no such check yet.
   const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
   const isReady = (replica: ReplicaId): boolean =>
     hasCaughtUp(replicas, partition, replica, committedBefore);

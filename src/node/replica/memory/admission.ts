@@ -1,6 +1,11 @@
-// Refuses the writes that may add data while the node of any replica is short of memory. The
-// caller's node decides, before the write is in any queue: every node is notified of shortages
-// (`memory-usage.ts`), and the library's own entries never come this way.
+// Refuses a write that may add data, with MEMORY_FULL, while the node of any replica of its
+// partition is short of memory. Every replica must apply a committed write, so the refusal has to
+// come first: the caller's node decides, before the write is in any queue. It can do so because a
+// full node sends all nodes a notice, which they keep in `shortages` (`memory-usage.ts`). A write
+// is also refused if the writes that already wait in the partition may fill this node's heap.
+//
+// Writes that add no data (`isFreeing`), such as deletes, always pass. The library's own entries
+// never come this way.
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';

@@ -1,5 +1,7 @@
-// Fails a restore, or the replay of the log at a start, just before the process would run out of
-// memory, and estimates how much memory the node needs.
+// A process that runs out of memory while it loads its state is killed without advice. So this file
+// checks the memory during the restore of a snapshot, and during the replay of the log at a start,
+// and fails with MEMORY_FULL just before it would run out. The error estimates how much memory the
+// node needs. "Imminent" bytes are those that are about to be allocated in one piece.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
@@ -93,6 +95,9 @@ function checkFits(
   replicas.memory.firstReading ??= reading;
   const reason = exhaustedLimit(reading, imminentHeapBytes);
   if (reason === undefined) return reading;
+  // The first reading shows what the process needs without any state. The growth since then is
+  // extrapolated to the data that is not loaded yet. The total must stay below `share` of the
+  // limit, because writes are refused from there on.
   const emptyReading = replicas.memory.firstReading;
   const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'

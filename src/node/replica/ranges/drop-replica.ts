@@ -1,8 +1,14 @@
-// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to
-// other nodes, or has left the map. A replica that was moved away keeps its term, its vote and the
-// end of its log. It may be added again under the same id, and a member that is behind may ask for
-// its vote, so it must not look like a new replica. A partition that has left the map (by a merge
-// or removal) is called retired.
+// Frees the disk and memory of replicas that this node no longer needs. There are two cases:
+//
+// - The partition has moved to other nodes (`emptyReplica`). The replica keeps its term, its vote
+//   and the index and term at which its log ends. It may be added again under the same id, and a
+//   member that is behind may ask for its vote, so it must not look like a new replica.
+// - The partition has left the map, by a merge or a removal, and is called retired (`dropRetired`).
+//   In a merge, the source is first sealed (frozen by a log entry), and then the target takes its
+//   state. So the source must stay while the target may still need that state.
+//
+// A base is the index and state at which a stored log begins. A log is dropped by storing a base
+// that has no state (`emptiedData`).
 
 import { must } from '../../../base/assert.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
@@ -97,8 +103,10 @@ export function dropRetired(replicas: Replicas): void {
       // The source of a merge may finish storing its final state, which saves the target a snapshot
       // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
-      // Only a node with the right code can tell whether another partition needs this state.
+      // The replica has stopped because this node lacks the code of its version. Only a node with
+      // that code can tell whether another partition needs this state.
       if (missingVersionOf(partition.stopped) !== undefined) continue;
+      // The target of a merge or split may need this replica until it has stored its own state.
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
       if (needsFinalSnapshot(replicas, partition)) {
@@ -165,6 +173,7 @@ async function dropState(replicas: Replicas, partition: Partition): Promise<void
   const { snapshots } = partition;
   await snapshots.receiving;
   if (replicas.node.state !== 'running') return;
+  // Register a partly received snapshot, so that the sweep deletes it too.
   if (snapshots.draft !== undefined) adoptSnapshot(partition, snapshots.draft);
   sweepSnapshots(replicas, partition);
   await emptyMachine(replicas, partition).catch((error: unknown) => {

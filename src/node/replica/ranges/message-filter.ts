@@ -1,6 +1,13 @@
-// Holds back the messages of a leader that this replica cannot take because of a split, a merge or
-// its own removal. To Raft, these messages are late or lost. Where waiting does not help, the
-// replica asks for a snapshot.
+// Holds back the appends of a leader that this replica cannot take yet. To Raft, these messages are
+// late or lost. Where waiting does not help, the replica asks for a snapshot. There are four cases:
+//
+// - The replica was removed, and its state deleted (`isEmptied`). Now that it is added again, it
+//   needs a snapshot.
+// - The partition is the target of a split that this node's replica of the source (the `parent`)
+//   has yet to apply. That will give it its state.
+// - The replica is new, and its node may lack the code for the service's oldest entries.
+// - The append has a `merge` entry, and the final state of the merge's source is not on this disk.
+//   A replica must not accept that entry, because it could not apply it.
 
 import { nothing, whole } from '../../../base/codec.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -42,7 +49,8 @@ export function screenAppend(
   }
   // An empty log may belong to the target of a split that this node has yet to apply.
   const parent = raft.log.lastIndex === 0 ? awaitedParent(replicas, partition) : undefined;
-  // A rejection would make the leader send the state that this node is about to have.
+  // A rejection would make the leader send the state that this node is about to have. So hold the
+  // append back for an election timeout, and beyond that while the split is being applied.
   if (parent !== undefined)
     return tryHoldBack(replicas, partition, from, message) || parent.ranging.isChanging
       ? undefined
@@ -51,9 +59,11 @@ export function screenAppend(
     askForSnapshot(replicas, partition, from);
     return undefined;
   }
-  const at = firstMergeWithoutSource(replicas, partition, message.entries);
-  if (at === undefined) return message;
-  if (at > 0) return { ...message, entries: message.entries.slice(0, at) };
+  const mergeAt = firstMergeWithoutSource(replicas, partition, message.entries);
+  if (mergeAt === undefined) return message;
+  if (mergeAt > 0) return { ...message, entries: message.entries.slice(0, mergeAt) };
+  // The first entry is such a merge. Wait an election timeout for the source's state. After that,
+  // if the merge is committed, ask for a snapshot from after it.
   const isCommitted = message.leaderCommit > message.prevLogIndex;
   if (!tryHoldBack(replicas, partition, from, message) && isCommitted)
     askForSnapshot(replicas, partition, from);
@@ -75,6 +85,7 @@ export function noteRangeStored(replicas: Replicas, partition: Partition): void 
   resumeHeld(replicas, partition);
   if (target !== undefined) resumeHeld(replicas, target);
   if (changeOf(replicas.cluster.map, partition.id) === undefined) return;
+  // Callers that are backing off until the split or merge has advanced may retry at once.
   endPauses(replicas.peers);
 }
 

@@ -1,6 +1,12 @@
-// Applies the steps of a split or merge: the entries `split`, `seal` (which freezes the source of a
-// merge) and `merge`. The source partition gives a key range, and the target takes it. A restart
-// applies these entries again, so each is idempotent.
+// Applies the log entries (steps) by which a source partition gives a key range to a target:
+//
+// - `split`, in the source's log: creates the target on this node from the range (`seedTarget`),
+//   and then deletes the range from the source (`replaceRange`).
+// - `seal`, in the source's log: freezes the source for a merge.
+// - `merge`, in the target's log: adds the sealed source's state to the target (`takeSource`).
+//
+// Each step also raises the version of the partition's range. A restart applies these entries
+// again, so each is idempotent.
 
 import { must } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
@@ -46,8 +52,8 @@ export async function tryApplyStep(
   if (missingMethodNames !== '')
     throw machineFailed(partition, `lacks ${missingMethodNames} for a split or merge`);
   ranging.isChanging = true;
-  // The step is committed, so its driver may continue while the replicas apply it. `fence.ts`
-  // blocks writes until they have.
+  // The step is committed, so answer its proposer now: the next phase may begin while the replicas
+  // apply it. `fence.ts` blocks writes until they have.
   settleApplied(replicas, partition, [stored], undefined);
   // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
@@ -58,8 +64,9 @@ export async function tryApplyStep(
   // A state machine with its own durable store (one that has `appliedIndex`) may have this step
   // already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
-    // The index in a machine's own store does not show the step. So the commit index is stored
-    // first, and a restart applies the step again before anybody reads the state.
+    // The machine's own store may make the step durable without advancing its `appliedIndex`, so
+    // after a crash that index would not show the step. So the commit index is stored first, and a
+    // restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
     const isStopped = (): boolean => isNodeStopped(replicas) || partition.stopped !== undefined;
     const run = async (): Promise<boolean> => {
@@ -92,8 +99,8 @@ export async function tryApplyStep(
   );
   ranging.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
-  // During a restart, a machine with its own store may already lack the keys of a later split, so
-  // `takeDueRangeSnapshots` takes the snapshot later.
+  // Take no snapshot during the replay at a start: a machine with its own store may already lack
+  // the keys of a later split. `takeDueRangeSnapshots` takes the snapshot later.
   if (applying.isRestored) storeStep(replicas, partition, step);
   return !isNodeStopped(replicas);
 }
@@ -120,8 +127,11 @@ async function stoppingTargetOnFailure<Result>(
 }
 
 /**
- * Arranges for the state after the step to become durable. A merge waits for the stored state of
- * its source, and a source is kept until its target has stored its own state.
+ * Arranges for the state after the step to become durable, because others wait for that: a merge
+ * needs the stored state of its source, and a source is kept until its target has stored its own
+ * state. If a seal is durable already, the appends that waited for it are resumed. After a copy in
+ * memory, snapshots are taken a little later. Otherwise a seal or merge is followed by a snapshot
+ * at once; a split has already stored one for its target.
  */
 function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): void {
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)

@@ -1,6 +1,11 @@
-// Runs queries of services directly on this node's replica, without encoding them. The queries that
-// one read-index request has confirmed run together, in one pass after the main loop's turn, so
-// that no code of the application runs inside the loop.
+// Runs queries of services directly on this node's replica, without encoding them. A query first
+// waits like any read until the replica is recent enough, and then joins `reads.readable`. The
+// queries that one read-index request has confirmed run together, in one pass after the main loop's
+// turn, so that no code of the application runs inside the loop.
+//
+// This is a shortcut. Where it does not work, `caller.fail()` without an error makes the caller
+// send the query again by the usual, encoded path. `instance` is the service behind the partition's
+// state machine, and `direct` its interface for unencoded queries.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
@@ -119,6 +124,7 @@ function giveAnswer(
   caller: QueryCaller,
   answer: CallAnswer,
 ): void {
+  // An answer is `[version, result]`.
   if (answer.length > 1) return caller.resolve(answer[1]);
   // The answer has only a version: the service's version does not support the query. If the
   // partition has no version yet (0), or runs builds, `fail()` resends the query by the encoded
@@ -129,8 +135,8 @@ function giveAnswer(
 }
 
 function giveError(partition: Partition, caller: QueryCaller, error: unknown): void {
-  // The query has hit a failure of this replica, which is no fault of its caller. `fail` without an
-  // error resends the query by the usual, encoded path.
+  // The query has hit a failure of this replica, which is no fault of its caller. So it is sent
+  // again by the encoded path.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
   if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
   else

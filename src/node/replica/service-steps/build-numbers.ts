@@ -1,7 +1,12 @@
-// Assigns version numbers to builds (the bundled code of a service). Partition 0 commits a build's
-// number just before the first partition begins with it or switches to it, so a build whose
-// migration fails its dry run leaves no trace in the cluster. This file also finds out which
-// members have stored the numbers (`../build-gate.ts`).
+// Assigns version numbers to builds (the bundled code of a service). The numbers are part of the
+// partition map, so partition 0 commits them. It does so just before the first partition begins
+// with a build or switches (migrates) to it, so a build whose migration fails its dry run leaves no
+// trace in the cluster. Until then, the service reports the request for its number as
+// `facts._build.proposal`.
+//
+// Entries name a version only by its number, so a node must have stored a number before it gets
+// such entries (`../build-gate.ts`). The first half of this file asks the members how many numbers
+// they have stored.
 
 import { whole } from '../../../base/codec.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -39,7 +44,7 @@ export const numbersTopic: Topic<number, number, Replicas> = {
       () => knownCount() >= wantedCount,
     );
     const count = knownCount();
-    // The map is stored with the next write.
+    // The map reaches the disk only with the next write of the log, so force one, once per count.
     if (serviceSteps.storingNumbers?.count !== count)
       serviceSteps.storingNumbers = {
         count,
@@ -94,14 +99,15 @@ export async function prepareNumber(
   const proposal = await proposalFor(replicas, partition, version);
   return async () => {
     if (proposal !== undefined) await commitNumber(replicas, partition, proposal);
-    // The leader may apply the step before its own disk has it.
+    // Wait until the replicas have stored the number. That includes this node, because a leader may
+    // apply an entry before its own disk has it.
     const { nodeId } = replicas.settings;
-    const holders = [...partition.raft.progress.keys()].map((each) =>
+    const replicaNodeIds = [...partition.raft.progress.keys()].map((each) =>
       replicas.peers.nodeIds.get(each),
     );
     const nodesToAsk = new Set([
       nodeId,
-      ...connectedIds(replicas.peers).filter((each) => holders.includes(each)),
+      ...connectedIds(replicas.peers).filter((each) => replicaNodeIds.includes(each)),
     ]);
     await Promise.all([...nodesToAsk].flatMap((each) => askForNumbers(replicas, each) ?? []));
     const facts = versioning?.facts;
@@ -132,7 +138,9 @@ async function proposalFor(
   if (latest >= version) throw partitionBusy(partition.id, `version ${version} is taken`);
   const history = historyOf(replicas.cluster.map.builds, buildNewsOf(replicas, partition).space);
   const earliest = partitionVersions.reduce((one, other) => Math.min(one, other), version);
-  // A partition without an answer, or one that a split has just made, may be in any version.
+  // `since` is a lower bound on the versions that partitions are in, which tells the nodes which
+  // builds to keep. A partition without an answer, or one that a split has just made, may be in any
+  // version; then the previous bound stays. Version 0 means that a partition has reported none.
   const isKnown = !machineSurvey.isOutdated && (earliest > 0 || history === undefined);
   const since = isKnown ? earliest || (latest ? 1 : version) : history?.versions.at(-1)?.since;
   return { ...proposal, version: { ...proposal.version, since: since ?? 1 } };

@@ -1,6 +1,11 @@
 // Background maintenance of builds (the bundled code of a service), on every node, whether or not
-// it leads. The node tells its services of newly numbered builds, gets their first build recorded
-// in the partition map, and lets them delete the builds that it no longer needs.
+// it leads. The partition map gives each build a version number. The node tells its services of
+// newly numbered builds, gets their first build recorded in the map, and lets them delete the
+// builds that it no longer needs.
+//
+// `reviewVersion` passes the map's history of builds to a partition's machine, and notes what the
+// machine reports back in `versioning.facts`. Only a service with builds reports `facts._build`.
+// The partitions of one service share a hash space, so `space` identifies the service.
 
 import { isDeepStrictEqual } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
@@ -56,6 +61,8 @@ function maintainBuilds(
   const { build, isRefused, lastNumber = 0 } = facts ?? {};
   const problem = buildProblemOf(facts);
   const before = ofBuilds.get(space);
+  // The oldest version in which a replica here would start after a restart; 0 if that is unknown.
+  // When it rises, the service is told, and may delete older builds.
   const neededVersion = spacePartitions.reduce(
     (least, each) => Math.min(least, storedVersionOf(replicas, each) ?? least),
     lastNumber,
@@ -65,10 +72,12 @@ function maintainBuilds(
     const fields = { machine: machineNameOf(replicas, first), build, reason: `it ${problem}` };
     replicas.observe({ level: 'error', name: 'build-refused', fields });
   }
-  // A problem for which the build was not refused, such as a full disk, may have passed.
+  // A problem for which the build was not refused, such as a full disk, may have passed. Asking the
+  // machines again makes them retry.
   if (facts?.problem !== undefined && !isRefused)
     for (const each of spacePartitions) reviewVersion(replicas, each);
   if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);
+  // While the map has no history, `adoption` is the request that records the first build.
   const onFirstBuild = spacePartitions.find(({ versioning: { facts } = {} }) => {
     return facts !== undefined && facts.version === facts._build?.adoption?.version.number;
   });

@@ -2,6 +2,11 @@
 // of its service. A migration that throws in the switch itself would stop all replicas at once.
 // Every replica makes the dry run, because nodes may have different builds of one version while a
 // correction is being deployed.
+//
+// The leader asks for a dry run with `dryRunTopic`. The replica keeps the result in
+// `versioning.dryRun` for a limited time, because the state keeps changing. A dry run begins in a
+// pause of the applier, between two entries. If the migration is `blocking`, no entry is applied
+// until the dry run ends.
 
 import { flag, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -62,9 +67,10 @@ export function validDryRun(replicas: Replicas, partition: Partition): DryRun | 
   const dryRun = lastDryRunOf(partition);
   if (dryRun === undefined) return undefined;
   if (dryRun.failure !== undefined) return isLongAgo(replicas, dryRun) ? undefined : dryRun;
+  // A split or merge has changed the partition's keys since.
   if (dryRun.index < partition.ranging.sinceIndex) return undefined;
-  const roundMs = serviceSteps.dryRunsMs + partitions.size * settings.tickMs;
-  const staleAtMs = dryRun.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
+  const allDryRunsMs = serviceSteps.dryRunsMs + partitions.size * settings.tickMs;
+  const staleAtMs = dryRun.endedMs + 2 * settings.electionMs + passedFactor * allDryRunsMs;
   return nowMs(replicas) < staleAtMs ? dryRun : undefined;
 }
 
@@ -98,8 +104,9 @@ export function tryMigration(
     onTurn?.();
     return tryFromPause(replicas, partition, versioning, version);
   };
-  // The dry run of a built-in machine, or one without a migration, disturbs nobody, and must not
-  // wait for the long one of another service.
+  // Dry runs take turns: on this node behind `lastDryRun`, and among the nodes in
+  // `runExclusiveDryRun`. But that of a built-in machine, or one without a migration, disturbs
+  // nobody, and must not wait for the long one of another service.
   const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
     ? dryRun()
@@ -164,6 +171,7 @@ function tryFromPause(
   };
   const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
   const { commitIndex, lastIndex } = partition.raft.log;
+  // The leader's final dry run, during which it appends nothing, must see its whole log.
   const pause: Pause = {
     index: blocksWritesForDryRun(partition) ? lastIndex : commitIndex,
     miss,

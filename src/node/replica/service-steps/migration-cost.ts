@@ -1,7 +1,11 @@
 // Estimates for how long the migration of a service to a later version will block this node, and
-// prepares the cluster for that. The nodes take turns: only one at a time makes a dry run of a
-// migration. If the dry run may block its event loop for long, the node first hands its leaderships
-// over.
+// prepares the cluster for that. A migration runs as a dry run (stage `trial`), and later for real
+// at a log entry called the switch. If it blocks the event loop, the node falls silent, and its
+// peers would consider it down. So the node first tells them for how long that may last
+// (`silentMsMax`, see `running-migrations.ts`).
+//
+// The nodes take turns: only one at a time makes a dry run. If the dry run may block its event loop
+// for long, the node first hands its leaderships over.
 
 import type { MigrationKind } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -105,6 +109,10 @@ export async function runExclusiveDryRun(
   endMigration(replicas, migration);
 }
 
+/**
+ * Announces a dry run to the peers, whose answers list their own. If none has one, it is this
+ * node's turn. Otherwise the announcement is withdrawn, and the result is undefined.
+ */
 async function tryTakeTurn(
   replicas: Replicas,
   partition: Partition,
@@ -169,15 +177,16 @@ export function announcingSwitch(
     silentMsMax,
   });
   const end = (): void => endMigration(replicas, migration);
+  // The other replicas apply the switch too. Those of an earlier release do not report that.
   if (migrationKindOf(partition, version) !== 'none' && !partition.versioning?.facts.isBuiltIn)
     for (const replicaId of partition.raft.progress.keys())
       presumeBusy(replicas, replicas.peers.nodeIds.get(replicaId), migration);
   const { node, peers, settings } = replicas;
-  const isAwaited = silentMsMax > 0 && node.state === 'running' && peers.table.size > 0;
+  const mustTellPeersFirst = silentMsMax > 0 && node.state === 'running' && peers.table.size > 0;
   const applyIfOpen = (): Promise<void> | undefined => (node.isDrained ? undefined : apply());
   let work: Promise<void> | undefined;
   try {
-    work = isAwaited
+    work = mustTellPeersFirst
       ? reportMigrationsToPeers(replicas, settings.tickMs).then(applyIfOpen)
       : apply();
     return work?.finally(end);

@@ -1,6 +1,11 @@
 // Every node tells the others which migrations of services it is running: dry runs (`trial`), and
-// real switches to a later version. From that they know whose turn it is, how long a dry run takes,
-// and that a node which falls silent is busy and not down.
+// real switches to a later version. From that they know whose turn it is to make a dry run, how
+// long a dry run takes, and that a node which falls silent is busy and not down.
+//
+// `serviceSteps` keeps this node's `migrations`, the last report of each peer (`ofPeers`), and the
+// peers that must still be told when this node's migrations have ended (`informed`). A migration's
+// `silentMsMax` is how long it may keep its node from answering. Its `step` is what it is doing, in
+// a few words, and `stayCount` counts the consecutive checks that found it at that step.
 
 import { choice, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -127,6 +132,8 @@ export function tickMigrations(replicas: Replicas): void {
   const { migrations, informed, ofPeers } = serviceSteps;
   for (const [peer, peerReport] of ofPeers) {
     if (hasContact(peers, peer)) peerReport.heardTicks += 1;
+    // A report that is not repeated expires: soon while the peer is in contact, and otherwise only
+    // after the silence that it has announced.
     const heardMs = underWayLimits.heardElectionsMax * settings.electionMs;
     const silentMs = Math.max(0, ...peerReport.migrations.map(({ silentMsMax }) => silentMsMax));
     const isOver =

@@ -1,6 +1,14 @@
-// A survey asks all members which versions of a service they have the code of, and which version
-// their replicas run. It decides whether a partition may switch to a later version. Nothing is kept
-// from one survey to the next: a node may have been restarted with other code.
+// Before a partition switches to a later version of its service, all members must have the code of
+// that version. A survey finds that out: it asks all members which versions they have the code of,
+// which version their replicas run, and how their dry runs of the migration have ended.
+// `planSwitch` decides from the result. Nothing is kept from one survey to the next: a node may
+// have been restarted with other code.
+//
+// A member is asked with up to three calls. `versionsTopic` gets its `Facts` about each partition.
+// For versions that `kommander freeze` has bundled, `codeIdsTopic` gets ids that show whether two
+// nodes mean the same code by a number. `offersTopic` gets the build that the member was deployed
+// with, which it "offers" as the newest version. `versioning.facts` is what this node's own machine
+// has last reported.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -124,7 +132,8 @@ function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
 }
 
 /**
- * Notes that a caller waits for the partition's switch. The note lasts two election timeouts: the
+ * Notes that a caller waits for the partition's switch, because some services switch only on
+ * demand, and has a leader look at the partition at once. The note lasts two election timeouts: the
  * caller polls, but each of its surveys may wait for a silent member.
  */
 function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
@@ -194,6 +203,7 @@ export async function surveyVersions(
   );
   return {
     members,
+    // The members whose release lacks a feature that a switch may need, or holds it back.
     gate: featureObstacles(peers, 'services'),
     laterGate: featureObstacles(peers, 'queues'),
     buildGate: featureObstacles(peers, 'builds'),

@@ -1,5 +1,11 @@
-// Lets a caller wait until a partition has switched to the version of its service that the call
-// needs, unless something blocks that switch.
+// During a deployment, a call may need a later version of its service than its partition runs. This
+// file lets the caller wait until the partition has switched to that version, and fails the call
+// early if something blocks the switch.
+//
+// The wait polls. Each round surveys the members' versions (`survey.ts`), and `planSwitch` turns
+// the answers into a plan: the partition's `version` (0 if it has none yet), the `nextVersion` that
+// all members can run, and the `obstacles`, such as a member that is down or a failed dry run of
+// the migration.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -48,6 +54,7 @@ export async function awaitSwitch(
   let obstacles: readonly VersionObstacle[] = [];
   const isSwitched = await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
+    // A built-in machine switches to its later versions only while a caller keeps demanding that.
     if (isGated(replicas, demand)) demandVersion(replicas, demand);
     const surveyResult = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
     const plan = surveyResult && planSwitch(surveyResult, partitionId);
@@ -56,6 +63,7 @@ export async function awaitSwitch(
       plan.nextVersion > version
         ? await obstaclesInDryRun(replicas, { partitionId, plan }, limits)
         : plan.obstacles;
+    // Keep waiting for a member that merely has not answered, or is down within the grace period.
     const isBlocked = obstacles.some(
       ({ reason }) =>
         reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= graceUntilMs),
@@ -71,9 +79,9 @@ export async function awaitSwitch(
 const optionalElectionsMax = 5;
 
 /**
- * Resolves once the partition has left the version, or something blocks that. Writes wait for this,
- * so a member that is silent for a quarter of an election timeout already counts as an obstacle,
- * and so does a long dry run.
+ * For a call that can also run in the present version: resolves once the partition has left that
+ * version, or something blocks the switch. Writes wait for this, so a member that is silent for a
+ * quarter of an election timeout already counts as an obstacle, and so does a long dry run.
  *
  * @throws NODE_CLOSED
  */

@@ -1,7 +1,17 @@
-// Upgrades the version of a service. The leader gives its partition a first version, and switches
-// it to a later one when a survey of the members (`survey.ts`) shows that they can run it
-// (`../versions`) and the migration has passed its dry runs (`dry-runs.ts`). The first switch of a
-// machine waits for the dry runs on all its partitions (`first-switch.ts`).
+// The leader's part in upgrading a service. Two log entries set a partition's version: `begin`
+// gives a new partition (version 0) its first, and `switch` migrates the state to a later one. A
+// partition is "behind" while it needs one of them. A switch takes these steps:
+//
+// 1. A survey of the members (`survey.ts`) shows that they can run the version (`../versions`).
+// 2. The migration passes a dry run on each replica (`dry-runs.ts`). The first switch of a machine
+//    waits for the dry runs on all its partitions (`first-switch.ts`).
+// 3. If the migration can fail on new data, the leader blocks writes and makes a last dry run
+//    (`last-dry-run.ts`).
+// 4. If the service is deployed as builds (bundled code), the cluster commits the build's version
+//    number. Then the leader appends `switch`.
+//
+// `versioning.facts` is what the machine has last reported about its versions. It has `_build` only
+// for a service with builds, and `isBuiltIn` for a machine that comes with Kommander.
 
 import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -66,10 +76,12 @@ function isBehind(replicas: Replicas, partition: Partition): boolean {
   const { version, newestVersion, isOnDemand } = versioning.facts;
   if (version === newestVersion || !mayAppendSteps(replicas, partition)) return false;
   if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
+  // Such a machine leaves its version only while a caller waits for that.
   if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
     return false;
   if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;
   if (version >= wantedVersionOf(replicas, partition)) return false;
+  // The option `holdVersions` may pin the partition at a version.
   return version < (heldVersionOf(replicas, partition) ?? newestVersion);
 }
 
@@ -151,6 +163,7 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
   try {
     checkUpgraded(replicas.peers, 'services');
     if (versioning.facts._build) await (await prepareNumber(replicas, partition, version))();
+    // A `journal` entry also begins the partition, with the later format of its journal of events.
     const isUpgraded =
       versioning.facts.journal !== undefined && isFeatureAvailable(replicas.peers, 'journals');
     await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
@@ -183,11 +196,12 @@ async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Pro
   const { first, partitions, version } = group;
   const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
   if (isAllowed) return true;
+  // `due` has the dry runs that have not passed yet. Those that have failed are asked for first.
   const failed = due.filter(({ hasFailed }) => hasFailed);
   for (const { partitionId, nodeId } of failed) {
     if (await askForDryRun(replicas, nodeId, { partitionId, version })) continue;
-    // While one dry run fails, the other partitions are tried once, so that the operator learns of
-    // all failures.
+    // While one dry run fails, the other partitions are tried once, so that the administrator
+    // learns of all failures.
     for (const partition of partitions)
       if (partition.versioning?.dryRun?.version !== version && isBehind(replicas, partition))
         await tryMigration(replicas, partition, version);
@@ -245,10 +259,11 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    const isDue = (): boolean =>
+    // After a last dry run, the switch is safe only while writes are still blocked.
+    const mayAppendSwitch = (): boolean =>
       !isMerging() && (!needsLastRun || blocksWritesForDryRun(partition));
-    if (assignBuildNumber !== undefined && isDue()) await assignBuildNumber();
-    if (!isDue()) return;
+    if (assignBuildNumber !== undefined && mayAppendSwitch()) await assignBuildNumber();
+    if (!mayAppendSwitch()) return;
     checkUpgraded(replicas.peers, 'services');
     switching = appendSwitch(replicas, partition, version);
   } finally {
@@ -292,6 +307,8 @@ async function appendSwitch(
   try {
     return (await submitStep(replicas, partition, { kind: 'switch', version })).index;
   } catch (error) {
+    // The proposal may have timed out during a long migration. If the switch is applied after all,
+    // it has succeeded.
     const limits = limitsIn(replicas, Number.POSITIVE_INFINITY);
     await poll(replicas.peers, limits, () => !isSwitching(replicas, partition));
     const index = partition.versioning?.switchIndex;

@@ -1,6 +1,12 @@
 // A leader keeps its log for a follower that is catching up. Otherwise the next checkpoint would
 // drop the entries that the follower lacks, and under steady writes the follower would get one
-// snapshot after the other without ever catching up.
+// snapshot after the other without ever catching up. The leader gives up on a follower that stays
+// silent, or keeps falling further behind.
+//
+// `retention.catchUps` has these followers. While one receives a snapshot
+// (`progress.snapshotIndex`), the log grows through no fault of its own. The log that has gathered
+// by the end of the transfer is its backlog (`backlogBytes`), and only growth beyond that counts
+// against it.
 
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
@@ -37,7 +43,8 @@ interface Need {
 export function markCheckpoint({ retention, raft }: Partition, index: LogIndex): void {
   const { checkpointMarks: marks } = retention;
   while ((marks[1]?.index ?? Infinity) <= raft.log.compactedIndex) marks.shift();
-  // Dropping the second mark may make the estimate too high, but never too low.
+  // At the limit, drop the second mark. `bytesAfter` then falls back on the first, which may make
+  // the estimate too high, but never too low.
   if (marks.length >= checkpointMarksMax) marks.splice(1, 1);
   marks.push({ index, bytes: retention.appliedBytes });
 }
@@ -91,7 +98,12 @@ export function lowestCatchUp({ raft, retention }: Partition): Need | undefined 
   return lowest;
 }
 
-/** The last tick of contact with a follower that is catching up; undefined for any other. */
+/**
+ * The last tick of contact with a follower that is catching up. Undefined if it has been silent for
+ * too long, or is not behind and was not catching up at the last review either.
+ *
+ * @param formerTick the result of the last review, if the log was kept for this follower then
+ */
 function heardTickOf(
   replicas: Replicas,
   { raft, retention }: Partition,
@@ -110,6 +122,7 @@ function heardTickOf(
   return isRecent ? tick : undefined;
 }
 
+/** The follower needs the entries after this index. */
 function neededIndex({ state, matchIndex, nextIndex }: Progress): LogIndex {
   return state === 'replicate' ? matchIndex : nextIndex - 1;
 }

@@ -1,8 +1,13 @@
-// Keeps the log below a checkpoint while it is smaller than the state, so that a replica which was
-// unavailable gets the entries that it lacks, and not a snapshot. Every replica does so, because
-// any of them may lead when that one returns. This extra log (`cheaperBytes`) comes on top of what
-// the options `trailingEntries` and `trailingBytes` keep. It is bounded for the whole node, and is
-// given up when the disk gets full.
+// A replica that was unavailable catches up more cheaply from the log than from a snapshot, as long
+// as the entries that it lacks are smaller than the state. So below a checkpoint, the log is kept
+// up to the size of the state. Every replica does so, because any of them may lead when that one
+// returns. This extra log is bounded for the whole node, and is given up when the disk gets full.
+//
+// The options `trailingEntries` and `trailingBytes` alone would allow compaction up to
+// `trailingIndex`. This file sets the actual limit, `allowedIndex`, which may be lower. The entries
+// between the two are the extra log, of about `cheaperBytes`. Sizes are estimated from `marks`,
+// samples of how many bytes had been applied at an index since the start: `bytesAt` turns an index
+// into that count, and `indexAt` does the reverse.
 
 import { assert } from '../../../base/assert.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -26,8 +31,7 @@ export const cheaperLogLimits: Readonly<Record<'diskShare' | 'freeShare' | 'blin
   };
 
 /**
- * Called after a checkpoint at `index`. `trailingIndex` is how far the options allow compaction.
- * This sets `allowedIndex`, the actual limit, which is lower if more log is worth keeping.
+ * Called after a checkpoint at `index`. Keeps as many bytes of log below it as the state has.
  */
 export function keepCheaperLog(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { retention, snapshots } = partition;
@@ -54,6 +58,7 @@ export function adoptCheaperLog(replicas: Replicas, partition: Partition): void 
   const stateBytes = snapshotCostOf(replicas, partition);
   if (stateBytes === 0) return;
   const { trailingEntries, trailingBytes } = replicas.settings;
+  // Bytes are counted from the start, so the entries before it have negative counts.
   const first = { index: compactedIndex, bytes: -stateBytes };
   retention.marks.splice(0, retention.marks.length, first, { index: baseIndex, bytes: 0 });
   const trailingIndex = Math.max(baseIndex - trailingEntries, indexAt(partition, -trailingBytes));

@@ -1,8 +1,17 @@
-// Receives a snapshot. Its pieces (chunks) are written to a file as they arrive. Once the file is
-// complete and synced, the core gets the complete message and installs it in order with appends. An
-// unfinished file (the `draft`) survives lost connections, leader changes and restarts: a later
-// transfer of the same bytes resumes it. If a new leader has other bytes, see
-// `resumed-transfer.ts`.
+// Receives a snapshot from the leader:
+//
+// 1. The leader's `installSnapshot` message only announces the snapshot: its index, size and
+//    checksum (its `identity`). The replica opens a file, and answers how many bytes it has
+//    already.
+// 2. The pieces (chunks) arrive, and are queued. `receiveAll` writes them, and reports its
+//    progress.
+// 3. Once the file is complete and synced, the core gets the announcement, and installs the
+//    snapshot in order with appends.
+//
+// An unfinished file (the `draft`) survives lost connections, leader changes and restarts: a later
+// transfer of the same bytes resumes it. A new leader may announce a snapshot with other bytes.
+// Starting over at every change of leader might never end, so the replica may instead fetch the
+// remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`).
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
@@ -86,6 +95,7 @@ export function beginSnapshotReceive(
   }
   const announced = readAnnouncement(replicas, partition, message);
   if (announced === undefined || isTooEarly(replicas, partition, announced.descriptor)) return;
+  // The same bytes are announced again, perhaps by a new leader: continue with that sender.
   if (
     currentReceive !== undefined &&
     !currentReceive.isOver &&
@@ -136,8 +146,9 @@ export function beginSnapshotReceive(
 
 /**
  * Whether the replica must wait for a later announcement. Until a quorum has stored the target of a
- * split, the logs of the source are the only copies of that range, and no snapshot may replace
- * them.
+ * split, the logs of the source are the only copies of that range, and no snapshot from after the
+ * split may replace them. So the replica waits while the partition map shows that split as running,
+ * or is too old to tell.
  */
 function isTooEarly(
   { cluster: { map } }: Replicas,
@@ -185,7 +196,10 @@ function refuse(
   markDirty(replicas, partition);
 }
 
-/** Tells the sender how many bytes have been received. */
+/**
+ * Tells the sender how many bytes have been written or, with `needsResend`, from which offset it
+ * must send the pieces again.
+ */
 function answer(
   replicas: Replicas,
   partition: Partition,
@@ -273,6 +287,7 @@ async function receiveAll(
     const writer = await openFile(replicas, partition, receive);
     if (!(await tryWrite(replicas, partition, receive, writer))) return await writer.suspend();
     const facts = await writer.finish();
+    // The core takes a snapshot only from its present leader, so wait until one is known.
     while (!receive.isOver && currentAnnouncement(partition, receive) === undefined)
       await waitForWake(receive);
     install(replicas, partition, receive, facts);
@@ -340,6 +355,7 @@ async function openFile(
     const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
     replicas.observe({ level: 'info', name: 'snapshot-resumed', fields });
   }
+  // The voters must keep the entries after this snapshot, because any of them may lead next.
   remindMembers(replicas, partition, receive);
   answer(replicas, partition, receive, true);
   return writer;

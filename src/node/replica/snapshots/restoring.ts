@@ -1,7 +1,11 @@
-// Restores a state machine from a snapshot: at a start, and when the leader has sent one. The base
-// is the state at which the stored log begins. It is "borrowed" if the partition is the target of a
-// split, and its state is still stored only in the source's log. Some machines have a durable store
-// of their own, which may make the restore at a start unnecessary.
+// Restores a state machine and its session table from a snapshot: when the leader has sent one
+// (`restoreState`), and at a start (`restoreBase`). The base is the state at which the stored log
+// begins. Its `descriptor` names the stored snapshot, if there is one, and the last entry that the
+// state includes (`machineIndex`). Two cases need no snapshot of the machine:
+//
+// - The base is "borrowed": the partition is the target of a split, and its state is still stored
+//   only in the source's log. Applying the split in the source gives the target its state.
+// - The machine has a durable store of its own (and so `appliedIndex`), which has reached the base.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { readmissionAdvice } from '../../../base/wording.ts';
@@ -128,7 +132,10 @@ function noteRestored(
 }
 
 /**
- * At the start, brings the state machine to the state that the log begins with.
+ * At the start, brings the state machine to the state that the log begins with. It keeps the
+ * machine's own store if that is recent enough, and otherwise restores the snapshot. If there is
+ * neither, the state is lost, and the restore fails. The exception is a service's database in a
+ * partition with another voter: it is marked unusable, to be rebuilt from a peer.
  *
  * @throws WAL_CORRUPT, APPLY_FAILED
  */
@@ -140,13 +147,16 @@ export async function restoreBase(
   const { machine } = partition;
   const snapshot = partition.snapshots.latest;
   if (partition.ranging.applied.isEmptied) {
-    // A crash may have come before the machine's own store was emptied.
+    // The replica was removed from this node. A crash may have come before the machine's own store
+    // was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
-  // An operator has skipped the split that should have given this partition its state.
+  // An administrator has skipped the split that should have given this partition its state.
   const isGivenUp = isBorrowed(descriptor) && replicas.skips.givenUpIds.has(partition.id);
   if (isGivenUp) closeForReads(partition);
+  // If the source has replayed the split, the state is here already. Otherwise a borrowed state
+  // cannot be recovered.
   if (replicas.ranges.splitSources.has(partition) || isGivenUp)
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
@@ -168,9 +178,10 @@ export async function restoreBase(
   // log did, and the log is lost. So refuse a non-empty store with an empty log.
   if (isLogEmpty && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
-  // The machine's own store may lack the snapshot although its index is that of the snapshot. A
-  // store keeps its index when it is emptied because its replica moved away, and the index of a
-  // rebuilt store does not tell the old state from the new one.
+  // A store whose index equals that of the snapshot normally has its state. In two cases it may
+  // not, so the snapshot is restored anyway. If the snapshot came from a leader, the store may have
+  // been emptied when its replica moved away, which keeps its index. If it came from a rebuild of a
+  // diverged replica, the old state and the new one have the same index.
   const name = descriptor?.stored?.name ?? '';
   const mayBeEmpty = receivedPosition(name) !== undefined && machine?.restoreRange !== undefined;
   const isStoreUncertain = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;

@@ -1,10 +1,16 @@
-// Decides how much of the log is kept. A checkpoint allows compaction up to an index; holds (pins
-// on the log from some index on) taken in this process, and followers that catch up, can keep more.
-// A partition without a state machine has only its log, so there a checkpoint compacts no entry
-// that a member still lacks: the leader writes the index that all members have stored into the
-// checkpoint entry, and every replica respects that index.
+// Decides how much of the log is kept, and compacts the rest. A checkpoint allows compaction up to
+// `allowedIndex`, which stays below the checkpoint for three reasons:
 //
-// Holds are not stored, because a hold whose owner never returns would fill the disk.
+// - The options `trailingEntries` and `trailingBytes` keep some entries (`trailingIndex`).
+// - More are kept while they are cheaper to send than a snapshot (`cheaper-log.ts`).
+// - A partition without a state machine has only its log, so there a checkpoint compacts no entry
+//   that a member still lacks: the leader writes the index that all members have stored into the
+//   checkpoint entry, and every replica respects that index.
+//
+// Compaction then stops short of `allowedIndex` for a follower that is catching up (`catch-up.ts`),
+// for a peer that is receiving a snapshot (`receivers.ts`), and for holds. A hold pins the log from
+// some index on, and is taken in this process. Holds are not stored, because a hold whose owner
+// never returns would fill the disk.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
