@@ -144,8 +144,7 @@ function majorityLacksForgottenOutcome(
  * - The peer is in doubt about a command, and this replica had the same outcome as the peer. Then
  *   the peer's dissenters count against this replica too.
  * - An SQL statement could not be prepared here (`misfitIndex`), and the peer has no outcome of
- * that
- *   command.
+ *   that command.
  */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;
