@@ -1,13 +1,16 @@
-// Loads and extends the chain of numbered records that makes up a continuous backup. Only the
-// shipper (the node that writes the backup) does so. A record is written only under the next free
-// name, so two shippers, or two clusters, never both continue from the same record
+// A continuous backup is a chain of numbered objects, the records, in a directory or bucket (the
+// store). One node, the shipper, appends them. This file loads the shipper's state from the newest
+// record, and writes the next one. A record is written only under the next free name, so two
+// shippers, or two clusters, never both continue from the same record
 // (docs/internals/backups.md#the-shipper).
 //
-// A cut is a recovery point: a committed index for each partition. To restore it takes each
-// partition's base (a full copy) and tail (the entries after that copy). A layout is the stored
-// partition map with its bases, and a span is an unbroken series of restorable cuts. `keep` is the
-// retention period. `origin` is the cluster that is backed up, and `origin.memory` is what its
-// nodes store about the backup on their own disks.
+// A record has new log entries and cuts. A cut is a recovery point: a committed index for each
+// partition. A restore loads each partition's base (a full copy), and replays its tail (the entries
+// after that copy) up to the cut. Each record also names a layout, an object that lists the
+// partition map and the bases, and it lists the spans: the unbroken series of restorable cuts.
+//
+// `keep` is the retention period. `origin` is the cluster that is backed up, and `origin.memory` is
+// what its nodes store about the backup on their own disks.
 
 import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
@@ -55,6 +58,7 @@ export interface Chain {
   readonly damagedSequence: number;
   readonly keepMs: number;
   readonly intervalMs: number;
+  /** The uploads of bases. `uploads.unused` are those that no layout refers to yet. */
   readonly uploads: Uploads;
   /** Added to the monotonic time, it gives `runMs`: for how long the backup has run. */
   readonly runOffsetMs: number;
@@ -81,7 +85,7 @@ export interface Chain {
   /** The last cut that this shipper has added, and the last one that can also be restored. */
   lastCut: TakenCut | undefined;
   storedCut: TakenCut | undefined;
-  /** No base is renewed before this `runMs`. */
+  /** After a failure, no base is renewed (replaced by a newer copy) before this `runMs`. */
   renewalRunMs: number;
   /** The bases whose names have at most this sequence are older than `keep`. Retention sets it. */
   oldSequence: number;
@@ -122,6 +126,7 @@ export async function loadChain(
   const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
   // A restore cannot replay across a damaged record, or without a layout.
   const isIntact = layout !== undefined && damagedSequence === 0;
+  // A base has a `pieceCount` of 0 while it is being uploaded, so that upload was interrupted.
   const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isIntact;
   const { bases = [], map } = layout ?? {};
   const { spans = [], tails = [], runMs = 0, writtenMs = Infinity } = record ?? {};
@@ -200,6 +205,8 @@ export async function tryAppend(
   const areBasesStored = chain.awaited.size === 0;
   const restorableSpans = areBasesStored ? chain.spans : (head?.spans ?? []);
   const tails = [...chain.tails.values()];
+  // Retention deletes objects by the record number in their names. It must spare the records that
+  // hold the tails, and the uploads that are unfinished or not yet in the layout.
   const neededSequences = [
     ...tails.map((tail) => tail.fromSequence),
     ...[...chain.uploads.unused.values(), ...chain.awaited].map((upload) => upload.sequence),
@@ -243,6 +250,9 @@ export async function tryAppend(
  */
 export function rememberHead({ origin, expected }: Chain, storedCut: KeptCut | undefined): void {
   const mark = must(expected.mark, 'a head has its mark');
+  // `storedStamp` tells the nodes which of their remembered cuts are now in the store. `needs`
+  // lists the versions of services that a restore needs, and is valid only for one destination
+  // (`place`).
   const { marks, storedStamp, needs } = origin.memory.summary();
   origin.memory.note({
     marks: withMark(marks, mark),

@@ -100,7 +100,7 @@ export function foreignError(title: string, reason: string): KommanderError {
 }
 
 /**
- * Whether only an operator can end a failure: the destination, its key or its permissions are
+ * Whether only an administrator can end a failure: the destination, its key or its permissions are
  * wrong.
  */
 export function needsOperator(error: unknown): boolean {
@@ -157,9 +157,10 @@ export interface Expectation {
 }
 
 /**
- * A shipper that has not checked the destination for this long must list the records before it
- * writes. Another shipper may meanwhile have written the next record, merged it and deleted it.
- * That name is then free again, so the write would succeed although this shipper is deposed.
+ * A deposed shipper is normally fenced by its next write, which fails because its successor has
+ * taken that record's name. But old records are merged into larger objects and then deleted, which
+ * frees their names again. So a shipper that has not checked the destination for this long must
+ * list the records before it writes.
  */
 const fencedMsMax = 30_000;
 
@@ -179,6 +180,9 @@ export async function checkDestination(
   const { title, clock } = objects;
   const { mark } = expected;
   const startMs = clock.monotonicMs();
+  // Two things are checked: that no other shipper has written a later record, which takes a
+  // listing, and that the marked record is still there. That record is fetched and compared, unless
+  // it is large and the listing shows it.
   const isCheckOverdue = startMs - expected.agreedMs > fencedMsMax;
   const mustList = isThorough || isCheckOverdue || mark === undefined || mark.isLarge;
   const listed = mustList ? await newestSequences(objects) : [];

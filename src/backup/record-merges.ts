@@ -1,10 +1,13 @@
-// Merges old records into bundles, and small bundles into large ones, so that a restore reads few
-// objects (docs/internals/backups.md#merging). Every step leaves each record in at least one
-// object: a bundle is stored first, and what it replaces is deleted in a later pass, after the
-// bundle has been read back. Nothing but the store's content is needed to resume after a crash.
+// A continuous backup is a chain of small numbered objects, the records, and a restore may need a
+// day's worth of them. So that it reads few objects, the shipper (the node that writes the backup)
+// merges old records into bundles: objects with many consecutive records
+// (docs/internals/backups.md#merging).
 //
-// A record is one of the numbered objects of a continuous backup, and a bundle is one object with
-// many consecutive records. The shipper (the node that writes the backup) runs the passes.
+// Each call of `merge` is one pass. It deletes what earlier bundles have replaced, bundles each
+// complete block of 128 records, and joins those bundles within each complete wide block of 4,096.
+// Every step leaves each record in at least one object: a bundle is stored first, and what it
+// replaces is deleted in a later pass, after the bundle has been read back. Nothing but the store's
+// content is needed to resume after a crash.
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
@@ -74,6 +77,7 @@ export function newMerging(objects: Objects, onDamage: Merging['onDamage']): Mer
 /**
  * Makes one pass. It makes no request if there is nothing to do.
  *
+ * @param head the newest record
  * @returns the highest record that it has found to be missing or damaged
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
@@ -177,6 +181,7 @@ async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number)
     (max, { throughSequence }) => Math.max(max, throughSequence),
     merging.throughSequence,
   );
+  // The record with the oldest recovery point that can still be restored.
   const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
   if (doneSequence + 1 < firstSequence) {
     // Records that the oldest recovery point does not need are not merged, because retention

@@ -1,11 +1,16 @@
-// Builds the next record (numbered object) of a continuous backup from the queued cuts. A cut is a
-// recovery point: a committed index for each partition. Each partition gets a base (a full copy) if
-// it needs one, and its tail (the entries after the base) is extended up to each cut. A cut is
-// dropped if a base or entries that it needs are no longer available. The layout is the partition
-// map with its bases; all cuts of one record share it. `chain` is the writer's state of the backup.
-// In it, `broken` lists the partitions that need a new base, `awaited` the unfinished uploads that
-// written cuts depend on, and `uploads.unused` the uploads that no layout refers to yet. To renew a
-// base is to replace it with a newer copy. `keep` is the retention period.
+// Decides what goes into the next record (numbered object) of a continuous backup. The input is a
+// queue of cuts. A cut is a recovery point: a committed index for each partition. To restore a cut,
+// the backup needs each partition's base (a full copy) and its tail (the entries from the base up
+// to the cut). So for each cut, `draftRecord`
+//
+// 1. starts to upload a base for each partition that lacks a usable one;
+// 2. updates the layout: the partition map with its bases, which all cuts of one record share;
+// 3. adds the entries up to the cut, and then the cut itself.
+//
+// A cut is dropped if a base or entries that it needs are no longer available. `chain` is the
+// writer's state of the backup. An upload runs in the background: it takes the copy (`holding`),
+// sends it (`uploading`) and ends as `stored`. It is in `chain.uploads.unused` until the layout
+// refers to it, and then in `chain.awaited` if it is not stored yet.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
@@ -30,9 +35,15 @@ export const recordLimits = {
   /** A record ends after this many bytes of entries, if need be without a cut. */
   bytes: 16_777_216,
   cutsMax: 256,
-  /** A base is renewed after twice its size in entries, but not before this many bytes. */
+  /**
+   * A base is renewed (replaced by a newer copy) when its tail has twice its size, but not before
+   * the tail has this many bytes.
+   */
   tailBytesMin: 67_108_864,
-  /** A base is also renewed once the first entry after it is this old, or a quarter of `keep`. */
+  /**
+   * A base is also renewed once the first entry after it is this old, or a quarter of the retention
+   * period `keep`.
+   */
   tailMsMax: 86_400_000,
 } as const;
 
@@ -42,7 +53,7 @@ const renewalPauseMs = 60_000;
 /** Takes waiting cuts until the record is full, or needs another layout. */
 export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft> {
   const draft: RecordDraft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
-  reviewUploads(chain);
+  applyFinishedUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
     if (isBehind(chain, cut)) {
       // The previous shipper (the node that wrote the backup) has already stored more than this
@@ -55,9 +66,11 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
     const timeMs = nextCutTimeMs(chain.timeMs, timestampWallMs(cut.timestamp));
     const neededUploads = beginNeededUploads(chain, cut);
     const needsNewLayout = neededUploads.length > 0 || cut.map.version !== chain.map?.version;
+    // A cut with another layout, or from after the clock was set back, begins the next record.
     if (hasContent && (needsNewLayout || timeMs < chain.timeMs)) break;
+    // A copy that is newer than the cut cannot restore it. Drop the cut, and ask for a later one.
     if (!(await areBasesUsable(chain, cut, neededUploads))) {
-      noteChange(chain, cut.sinceMs);
+      noteUnsavedWrite(chain, cut.sinceMs);
       dequeue(cuts, cut);
       forceNextCut(cuts);
       continue;
@@ -77,7 +90,7 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
  *
  * @throws the failure of an upload on which cuts depend
  */
-function reviewUploads(chain: Chain): void {
+function applyFinishedUploads(chain: Chain): void {
   for (const upload of chain.awaited) {
     if (upload.state === 'failed') throw upload.failure;
     if (upload.state !== 'stored') continue;
@@ -92,7 +105,11 @@ export function hasEndedUpload({ awaited }: Chain): boolean {
   return [...awaited].some(({ state }) => state !== 'uploading');
 }
 
-/** Begins the uploads of the partitions that have no base for this cut, and returns them. */
+/**
+ * Begins the uploads of the partitions that have no base for this cut, and returns them. A base is
+ * of no use if a split or merge has changed the partition's `rangeVersion` since, or if the
+ * partition is `broken`: part of its base or tail is lost.
+ */
 export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]
     .filter(
@@ -104,9 +121,9 @@ export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
 
 function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
   const { rangeVersion } = must(cut.map.entries.get(partitionId), 'it is in the cut');
-  // After a split or merge, do not demand a snapshot at the cut's index: the one that the split or
-  // merge has written is good enough. A new snapshot would serve only later cuts, and would have to
-  // wait until the first one is written.
+  // The copy normally has to reach the cut's index. But a split or merge has just written a
+  // snapshot of its own, which lies before the cut and is good enough. Demanding a new snapshot
+  // would mean waiting until that one is written, and the new one would serve only later cuts.
   const hasRangeChanged =
     chain.map !== undefined &&
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
@@ -158,18 +175,19 @@ function adoptLayout(chain: Chain, cut: TakenCut, neededUploads: readonly Upload
     }
   }
   for (const upload of neededUploads) {
-    adoptBase(chain, upload);
+    useAsBase(chain, upload);
     chain.tails.delete(upload.partitionId);
     chain.broken.delete(upload.partitionId);
     if (upload.state !== 'stored') chain.awaited.add(upload);
     // The entries before the new base are not read, so the time of the first write since the last
-    // cut is unknown. Assume the earliest possible time.
-    noteChange(chain, cut.sinceMs);
+    // cut is unknown. Assume the earliest possible: `sinceMs`, when the cluster was last seen at
+    // the previous cut.
+    noteUnsavedWrite(chain, cut.sinceMs);
   }
-  reviewRenewals(chain, cut);
+  renewBases(chain, cut);
 }
 
-function adoptBase(chain: Chain, upload: Upload): void {
+function useAsBase(chain: Chain, upload: Upload): void {
   chain.uploads.unused.delete(uploadKeyOf(upload));
   setBase(chain, must(upload.base, 'the upload is held'));
 }
@@ -184,7 +202,7 @@ function setBase(chain: Chain, base: Base): void {
  * the objects and the time of a restore, and lets old records be deleted. The old base stays in use
  * until the new one is stored and the entries up to it are shipped.
  */
-function reviewRenewals(chain: Chain, cut: TakenCut): void {
+function renewBases(chain: Chain, cut: TakenCut): void {
   const { unused } = chain.uploads;
   const runMs = runMsOf(chain);
   const tailMsMax = Math.min(recordLimits.tailMsMax, chain.keepMs / 4);
@@ -199,12 +217,13 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
       chain.origin.observe({ level: 'warn', name: 'backup-base-failed', fields: { error } });
       chain.renewalRunMs = runMs + Math.min(tailMsMax, renewalPauseMs);
     }
-    // Discard a failed or outdated copy. Adopt any other once the backup has the entries up to it.
+    // Discard a failed or outdated copy. Any other becomes the partition's base once the backup has
+    // the entries up to it. The tail then counts from the new base.
     const index = shippedIndex(chain, partitionId);
     if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
       unused.delete(key);
     else if (index >= base.index) {
-      adoptBase(chain, upload);
+      useAsBase(chain, upload);
       const restartedTail = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
       if (!tail || index === base.index) chain.tails.delete(partitionId);
       else chain.tails.set(partitionId, { ...tail, ...restartedTail });
@@ -294,12 +313,16 @@ function addEntries(
   });
   for (const entry of entries) {
     const timestamp = chain.origin.timestampOf(entry);
-    if (timestamp !== undefined) return noteChange(chain, timestampWallMs(timestamp));
+    if (timestamp !== undefined) return noteUnsavedWrite(chain, timestampWallMs(timestamp));
   }
 }
 
-/** Notes the time of a write that the last cut lacks; `timeMs` is undefined if it is unknown. */
-function noteChange(chain: Chain, timeMs: number | undefined): void {
+/**
+ * Keeps in `chain.changedMs` the time of the first write that the last cut lacks. If the next cut
+ * comes too long after that write, the time in between is listed as not restorable (`spans.ts`).
+ * `timeMs` is undefined if the time is unknown.
+ */
+function noteUnsavedWrite(chain: Chain, timeMs: number | undefined): void {
   chain.changedMs = Math.min(chain.changedMs ?? Infinity, timeMs ?? chain.timeMs);
 }
 
@@ -308,6 +331,7 @@ function addCut(chain: Chain, draft: RecordDraft, added: RecordDraft['cuts'][num
   assert(chain.broken.size === 0, 'every partition of a cut has a base');
   assert(!isBehind(chain, cut), 'a cut has all that the records before it have');
   draft.cuts.push(added);
+  // The spans are the unbroken series of cuts that the backup lists as restorable.
   chain.spans = spansWithCut(chain.spans, { sequence: draft.sequence, timeMs }, chain);
   chain.isJoined = true;
   chain.timeMs = timeMs;

@@ -1,12 +1,17 @@
-// Tells which times of a backup can be restored: those that its newest record lists, minus those
-// that need a missing object (for example, one that a lifecycle rule of the bucket has deleted). It
-// reads listings, layouts, and little else (docs/internals/backups.md#listed-times).
+// Tells which times of a continuous backup can really be restored. The backup is a chain of
+// numbered records with log entries and cuts (recovery points). The newest record, the head, lists
+// the restorable cuts as spans (unbroken series). But objects may have vanished since, for example
+// through a lifecycle rule of the bucket. This file subtracts the cuts that need such an object,
+// and reads little besides listings and layouts (docs/internals/backups.md#listed-times).
 //
-// The backup is a chain of numbered records with cuts (recovery points); the newest is the head. A
-// cut needs its record's layout (the partition map with its bases), the pieces (chunks) of each
-// base (full copy of a partition), and the records since. A stretch is a range of records with one
-// layout, and a hole is a range of missing records. A span is an unbroken series of cuts that the
-// head lists as restorable.
+// A cut needs its record's layout (an object that lists the partition map and the bases), the
+// pieces (chunks) of each base (a full copy of a partition), and all records since those bases. So:
+//
+// 1. The records are listed. A range of missing ones is a hole.
+// 2. The records are divided into stretches: ranges that share one layout.
+// 3. A missing layout or piece, or a hole, gives a loss: a range of records whose cuts are
+// unusable.
+// 4. What remains of the spans is converted from record numbers to times.
 
 import { assert } from '../base/assert.ts';
 import type { KommanderError } from '../base/errors.ts';
@@ -112,7 +117,8 @@ export async function restorableTimes(
     .filter((loss) => spans.some((span) => overlap(span, loss) !== undefined))
     .sort((a, b) => a.fromSequence - b.fromSequence);
   const periods: Period[] = [];
-  // Each range has periods of its own, because `periodsOf` would join them across a short loss.
+  // `periodsOf` joins periods that are only seconds apart. Call it for each intact range
+  // separately, or it would hide a short loss.
   for (const range of subtractRanges(listedRange, losses)) {
     const parts: Period[] = [];
     for (const span of spans) parts.push(...(await partWithin(survey, span, range)));
@@ -127,7 +133,8 @@ async function listRecords(
 ): Promise<Pick<Survey, 'reader' | 'holes'>> {
   const all = { fromSequence: 1, throughSequence };
   const stored: { fromSequence: number; throughSequence: number }[] = [];
-  // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
+  // Old records are merged into bundles (objects with many records), and then deleted. List the
+  // single records first: one that is merged meanwhile is then found in the listing of bundles.
   for await (const sequence of singleRecordsIn(objects, all)) {
     const last = stored.at(-1);
     if (last?.fromSequence === sequence + 1) last.fromSequence = sequence;
@@ -138,7 +145,10 @@ async function listRecords(
   return { reader: new RecordReader(objects, bundles), holes: subtractRanges(all, ranges) };
 }
 
-/** Divides the records by their layouts, from the newest down. */
+/**
+ * Divides the records into stretches, from the newest down. A layout's name has the number of its
+ * first record, which is where its stretch begins.
+ */
 async function stretchesOf(survey: Survey, listed: SequenceRange): Promise<RecordRange[]> {
   const { findings, holes } = survey;
   const layouts = [...findings.names].filter((name) => name.includes('-layout-'));
@@ -180,6 +190,7 @@ async function recordAt(survey: Survey, sequence: number): Promise<BackupRecord 
   }
 }
 
+/** Adds a loss for each stretch whose layout, or a piece of one of its bases, is lost. */
 async function findLostBases(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { losses } = survey;
   const check = async (at: number): Promise<Loss[]> => {
@@ -192,9 +203,11 @@ async function findLostBases(survey: Survey, stretches: readonly RecordRange[]):
 }
 
 /**
- * Finds the cuts that need entries from a missing record. The oldest record that a cut needs never
- * decreases from one cut to the next. So the stretches are visited oldest first, and a stretch is
- * read only if a hole may lie between that oldest needed record and the stretch's end.
+ * Adds a loss for the cuts that need entries from a missing record. A cut needs all records from
+ * some oldest one (`neededSequence`) up to its own, and learning that number costs a read. But the
+ * number never decreases from one cut to the next. So the stretches are visited oldest first, with
+ * the last number read as a lower bound. A stretch with no hole between that bound and its own end
+ * is intact, and needs no read.
  */
 async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { objects, holes, losses } = survey;

@@ -1,11 +1,17 @@
-// The shipper: writes a cluster's continuous backup, on the one node that is chosen for it. One
-// loop takes cuts (recovery points), even while the store is down. Another loads the chain of
-// numbered records from the store, proves it to be this cluster's, and appends records, while
-// further loops verify and clean up the store. After any failure other than an outage, only the
-// loop that takes cuts continues. The others restart from what the store has and from
-// `origin.memory`, which the nodes keep on their disks. `origin` is the cluster that is backed up.
-// A base is a full copy of a partition, with which a restore begins. `cuts.known` is the newest cut
-// taken, and `chain.storedCut` the newest that can be restored.
+// The shipper writes a cluster's continuous backup, on the one node that is chosen for it. The
+// backup is a chain of numbered objects (records) in a directory or bucket (the store). Records
+// have log entries and cuts. A cut is a recovery point: a committed index for each partition. A
+// restore begins with each partition's base (a full copy), and replays the entries up to a cut.
+//
+// Two loops run. `keepCutting` takes a cut at every interval and queues it, even while the store is
+// down. `keepWriting` loads the state of the backup (`Chain`) from the store, proves it to be this
+// cluster's, and appends the queued cuts. It also starts the loops that verify and clean up the
+// store. An outage of the store is waited out. After any other failure, `keepWriting` and its loops
+// start over from what the store has, and from `origin.memory`.
+//
+// `origin` is the cluster that is backed up, and `origin.memory` is what its nodes keep about the
+// backup on their own disks. `cuts.known` is the newest cut taken, and `chain.storedCut` the newest
+// that can be restored.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
@@ -33,7 +39,7 @@ export interface Shipped {
   readonly currentMs: number | undefined;
   /** What keeps the backup from advancing. */
   readonly failure: string | undefined;
-  /** The failure is permanent until an operator acts. */
+  /** The failure is permanent until an administrator acts. */
   readonly isRefused: boolean;
   /** The newest recovery point lacks an object. New bases are on their way. */
   readonly isDamaged: boolean;
@@ -76,7 +82,10 @@ interface Shipping {
   unreadMs: number | undefined;
 }
 
-/** While the store is down, this many copies beyond one for each partition may wait on disks. */
+/**
+ * While the store is down, the copies for new bases wait on the nodes' disks. There may be one for
+ * each partition, plus this many.
+ */
 const spareUploadsMax = 16;
 /** The pause after a failure that another attempt will probably meet too. */
 const failurePauseMs = 1_000;
@@ -124,6 +133,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
 
 function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped {
   const error = tasks.map((work) => failures.get(work)).find((each) => each !== undefined);
+  // When the cluster was last found to have committed nothing beyond the stored cut.
   const seenMs = chain?.storedCut?.seenMs;
   return {
     head: chain?.head,
@@ -137,7 +147,8 @@ function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped 
 async function flush(shipping: Shipping): Promise<void> {
   const { cuts, failures, signal } = shipping;
   const { attemptCount } = cuts;
-  // Whether an attempt that began after this call has taken the cut, or found it still current.
+  // Attempts to take a cut are numbered, and `seenNumber` is the last one that took this cut or
+  // found it still current. Only an attempt that began after this call covers all earlier writes.
   const isNew = (cut?: { readonly seenNumber: number }): boolean =>
     (cut?.seenNumber ?? 0) > attemptCount;
   // While the store is down, the cut is still worth taking: the next shipper will write it.
@@ -215,7 +226,8 @@ async function keepWriting(shipping: Shipping): Promise<void> {
 }
 
 /**
- * Returns when another shipper has written a record, or the signal of `objects` is aborted.
+ * Loads the backup, starts the background loops, and appends records. Returns when another shipper
+ * has written a record, or the signal of `objects` is aborted.
  *
  * @param fail aborts that signal
  */
@@ -232,6 +244,8 @@ async function ship(
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
+  // A background loop could not read an object. Check again whether the newest recovery point
+  // really lacks one, and if so begin the repair.
   const onSuspect = (name: string, damage?: KommanderError): void => {
     confirmedLoss(chain, name).then(
       (missing) => noteDamage(shipping, chain, missing, missing === name ? damage : undefined),
@@ -240,6 +254,7 @@ async function ship(
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
   };
+  // Deletes what is older than the retention period, and merges old records.
   void runMaintenance(chain, onSuspect);
   const reporting = (work: 'verify' | 'probe'): Reporting => ({
     onSuspect,
@@ -283,8 +298,9 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
   if (head === undefined) checkMayBegin(chain, gathered);
   else {
     const { attemptCount } = cuts;
-    // The previous shipper may have written a record after the known cut was taken. That cut would
-    // make the backup look foreign, so a new one is needed.
+    // The proof compares the backup with a cut, because a backup that is ahead of the cluster's
+    // logs must be another cluster's. But the previous shipper may have written a record after the
+    // known cut was taken. The backup would then look foreign, so wait for a new cut.
     const isUsable = ({ known }: Cuts): boolean =>
       known !== undefined && (known.seenNumber > attemptCount || !isBehind(chain, known));
     if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
@@ -316,7 +332,8 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
       (draft.cuts.length + draft.logs.length === 0 && !hasMetadataChange)
     )
       continue;
-    // The cut goes to disk first, so that after a crash it proves that the record is ours.
+    // Sync the cuts to this node's disk before the record is written. After a crash right after the
+    // write, the cluster then recognises the record as its own by its last cut.
     await origin.memory.sync(signal);
     if (!(await tryAppend(chain, draft, chain.map))) return;
     failures.delete('write');
@@ -345,6 +362,8 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
     if (signal.aborted) return;
     try {
       const nowMs = origin.clock.monotonicMs();
+      // Try the cheap check first: one listing of the whole destination. It gives undefined if one
+      // listing cannot tell. Unless it shows that all is there, the full checks follow.
       const isComplete = nowMs >= nextWholeListingMs && (await seemsComplete(chain, objects));
       if (isComplete === undefined) nextWholeListingMs = nowMs + wholeListingPauseMs;
       await checkDestination(objects, chain.expected, !isComplete);
@@ -357,12 +376,17 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
   }
 }
 
+/** Old bases are replaced only while a cut is written, so this forces cuts on an idle cluster. */
 async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
     if (cuts.waiting.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
 }
 
+/**
+ * Replaces the bases that have an outdated version of their service, and notes which versions of
+ * the services a restore needs (`versions.ts`).
+ */
 async function keepReviewingVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   const known: KnownBases = new Map();

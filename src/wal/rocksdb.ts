@@ -118,8 +118,12 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     if (freeBytes < neededBytes) throw diskFullError(path, { freeBytes, neededBytes });
   }
 
-  /** Opens the store again. @throws DISK_FULL there is not enough space for that yet */
-  // An `Interruption` lasts from RocksDB's refusal of a write on a full disk until this succeeds.
+  /**
+   * Closes and reopens RocksDB after it has refused a write on a full disk. `interruption` stands
+   * for the time from that refusal until this succeeds.
+   *
+   * @throws DISK_FULL there is not enough space for that yet
+   */
   async function resume(store: OpenStore, interruption: Interruption): Promise<void> {
     // On opening, RocksDB removes its write-ahead logs only after it has written them to tables,
     // which in the worst case are a little larger.
@@ -155,6 +159,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     checkLock: () => lock?.check(),
     stored: ({ partitions }, partitionId) => partitions.get(partitionId)?.stored,
     async prepareWrite(store, batch) {
+      // A batch is essential if it has no data of the application, such as a vote.
       if (!isEssential(batch)) checkFreeSpace(reserveBytes + contentBytes(batch));
       if (store.interruption !== undefined) await resume(store, store.interruption);
     },
@@ -163,6 +168,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       try {
         const byteLength = await store.putting;
         store.loggedBytes += byteLength ?? 0;
+        // Reopening needs space to turn RocksDB's write-ahead logs into tables. As those logs grow,
+        // more space is set aside for that in the background (`rocksdb/reserve.ts`).
         if (isReserveTooSmall(store, reserveBytes) && !isEssential(batch))
           startGrowingReserve(store, location);
         return byteLength;
@@ -211,6 +218,7 @@ async function readNow(
   range: ReadRange,
 ): Promise<Entry[]> {
   const { runs } = partitionToRead(partitions, range);
+  // A short log was cached when the store was opened, and serves one read (`rocksdb/tails.ts`).
   const tail = takeTail(tails, range);
   return tail === undefined ? readEntries(handle, runs, range) : entriesIn(tail, range);
 }

@@ -25,7 +25,7 @@ export interface StartOptions {
 export interface ListOptions {
   readonly workflow?: string | undefined;
   readonly status?: RunStatus | undefined;
-  /** Only the runs with `isUnsettled`, which need an operator's attention. */
+  /** Only the runs with `isUnsettled`, which need an administrator's attention. */
   readonly unsettled?: boolean | undefined;
   /** 1 … 1,000. Default: 100. */
   readonly limit?: number | undefined;

@@ -1,8 +1,13 @@
-// Reads a closed RocksDB store and continues past any damage (`store-reader.ts`). Entries are
-// stored as runs: one row holds contiguous entries of one term. This reader exists because the
-// engine refuses to open a store with one damaged record. A temporary copy of the directory
-// (`mirror.ts`) is read row by row. If RocksDB refuses a block of a table, the reader searches for
-// the next key that can be read. After damage in the middle of a log, the rest of that log is lost.
+// Reads a closed RocksDB store for inspection and repair (`store-reader.ts`). The engine refuses to
+// open a store with one damaged record, whereas this reader reports the damage and continues.
+// RocksDB writes to whatever it opens, so the reader opens a temporary copy, the mirror
+// (`mirror.ts`).
+//
+// Entries are stored as runs: one row holds contiguous entries of one term. The other rows, such as
+// hard states, are called records, and are read first. `stepsIn` yields the rows in key order. If
+// RocksDB refuses a block of a table, it yields a gap, and searches for the next key that can be
+// read. After damage in the middle of one of RocksDB's write-ahead logs, the rest of that log is
+// lost.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -50,6 +55,7 @@ export async function readRocksDbStore(
   try {
     if (mirror.lacksCurrentFile)
       return readerOfDamage(mirror.remove, damageItem('the file is missing', { file: 'CURRENT' }));
+    // RocksDB removes its write-ahead logs when it opens, but `provingLog` must search them later.
     await keepLogsAside(mirror.path);
     const handle = await opener.open(mirror.path);
     return {
@@ -124,6 +130,8 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
     if (partitionId !== undefined) partitionIds.add(partitionId);
     if (only === undefined || partitionId === undefined || partitionId === only) yield item;
   }
+  // Every write (batch) names the last batch that was synced before it. If the write-ahead logs
+  // name a later one than RocksDB has recovered, acknowledged batches are lost.
   const syncEvidence = await provingLog(scope.path, handle.identity);
   if (syncEvidence.batchNumber > lastBatch) {
     const what = `acknowledged batches ${lastBatch + 1} … ${syncEvidence.batchNumber} are lost: the log is damaged in the middle`;

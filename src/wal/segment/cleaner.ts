@@ -1,7 +1,12 @@
-// Frees disk space that is held by segments with little live data. When more than half of the data
-// is dead, the live data of the oldest segment is copied to the newest segment, a chunk with each
-// batch, and then the segment is removed. So a partition that is rarely written cannot keep old
-// segments on the disk forever.
+// Frees the disk space of the segment store. The logs of all partitions share one series of
+// append-only files (segments), which can be removed only from oldest to newest. A record is dead
+// once it is compacted or replaced, and live until then. Without this file, a few live records of a
+// rarely written partition would keep old segments on the disk forever.
+//
+// When more than half of the data is dead, the oldest segment becomes the victim. Its live records,
+// the survivors, are read in the background (`clean`). Their copies, the moves, are appended to the
+// newest segment, a chunk with each batch (`planMoves`). When the last copy is synced, the victim
+// is retired: its file is removed, or kept as the spare, which a later segment reuses.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -17,12 +22,13 @@ import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './re
 import { freeBytesMin, retireOldest } from './room.ts';
 import { readFrom, type Segment, type SegmentStore } from './store.ts';
 
-/** Number of segments of dead data that are always allowed. */
+/** Copying begins when dead data exceeds live data by more than this many segments, plus one. */
 const deadSegmentsMax = 2;
 /**
- * Number of segments of dead data that are allowed while the oldest segment is wholly dead and
- * waits to be reused. Reuse takes half the disk traffic of a new file, and a checkpoint of the
- * default size frees this many segments at once. On a disk that is nearly full, no segment waits.
+ * The same limit for an oldest segment that is wholly dead while there already is a spare file.
+ * Such a segment is left to wait until it can become the spare, because reusing a file takes half
+ * the disk traffic of a new one. A checkpoint of the default size frees this many segments at once.
+ * On a disk that is nearly full, no segment waits.
  */
 const idleSegmentsMax = 5;
 /** Bytes moved with one batch: as many as the batch has, but within these limits. */
@@ -82,7 +88,10 @@ export function newCleaner(): Cleaner {
   };
 }
 
-/** Takes the next step. Called after each batch. */
+/**
+ * Called after each batch. Retires a victim whose copies are all synced, chooses the next victim,
+ * and starts to read more survivors, as far as each of these is due.
+ */
 export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents): void {
   const { emptyAtBatch } = cleaner;
   if (emptyAtBatch !== undefined && emptyAtBatch <= store.syncedBatch) {
@@ -126,6 +135,7 @@ function isWorthCleaning(store: SegmentStore, { isRetiring }: Cleaner): boolean 
   if (oldest === undefined || segments.length < 2) return false;
   const deadBytes = totalBytes - liveBytes;
   if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
+  // The oldest segment has no live entries. Take it now if its file is needed as the spare.
   if (!hasSpare && !isRetiring) return true;
   const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
   const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
@@ -245,6 +255,7 @@ export function noteMoved(store: SegmentStore, cleaner: Cleaner, planned: Planne
   if (planned.isLast) cleaner.emptyAtBatch = store.lastBatch;
 }
 
+/** Whether the index still points to this record, which may have been compacted or replaced. */
 function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number): boolean {
   const { kind, partitionId, index, offset } = survivor;
   const partition = must(store.partitions.get(partitionId), 'partitions stay');

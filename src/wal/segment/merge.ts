@@ -1,7 +1,11 @@
-// Merges the summaries of the segments, oldest first, into the state of each partition. Nothing is
-// read or written here. Both `open.ts` and the reader of damaged stores use these rules. A run is a
-// record with contiguous entries of one term. The base is the point from which a log is replayed,
-// and the compaction mark is its last removed index.
+// Rebuilds the state of each partition when a segment store is opened. The store is a series of
+// append-only files (segments), and a segment's summary is the net effect of its records. The
+// summaries are applied oldest first. Nothing is read or written here. Both `open.ts` and the
+// reader of damaged stores use these rules.
+//
+// A run is a record with contiguous entries of one term. The base is the point from which a log is
+// replayed, and the compaction mark is its last removed index. To free an old segment, the cleaner
+// copies the runs that are still needed to the newest one, so low indexes may follow high ones.
 
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex } from '../../raft/types.ts';
@@ -80,12 +84,15 @@ function mergeChanges(
     partition.hardStateAt = segmentNumber;
   }
   if (base !== undefined) partition.base = { ...base, segmentNumber };
+  // `dropped`: a new base in this segment has discarded the whole log before it.
   if (dropped !== undefined) partition.runs = [];
   const mark = compaction ?? dropped;
   if (mark !== undefined) {
     partition.compaction = mark;
     partition.compactionAt = segmentNumber;
   }
+  // This segment's own `runs` replace all older entries from `cutIndex` on. `moved` are the
+  // cleaner's copies of older runs.
   if (cutIndex > 0) partition.runs.length = firstRunPositionFrom(partition.runs, cutIndex);
   if (moved.length > 0) partition.runs = withMoved(partition.runs, moved, segmentNumber);
   for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
@@ -130,6 +137,7 @@ export function finishMerge(
   base: LogBase | undefined,
 ): SegmentPartition {
   const { partitionId, hardState, hardStateAt, compaction, compactionAt } = partition;
+  // A scan collects the records of one partition, and `finishScan` checks that they fit together.
   const scan = newPartitionScan(partitionId, emptyPlacedRuns());
   addScannedRecord(scan, { kind: 'hardState', partitionId, hardState });
   addScannedRecord(scan, { kind: 'compaction', partitionId, mark: compaction });
@@ -143,10 +151,14 @@ export function finishMerge(
  * The index after the run's last entry that was not replaced; 0 if no entry above the compaction
  * mark is left.
  *
- * Normally the next run shows which entries were replaced: all from its first index on. But that
- * run may have been compacted and removed, while the cleaner's copy of this run still contains the
- * replaced entries. The term reveals this case: a run that starts at or below the compaction mark
- * with a lower term than the mark's cannot validly continue above it.
+ * A new leader may have overwritten the end of a run. Normally the next run shows that: it replaces
+ * all entries from its first index on. But that next run may have been compacted and removed, while
+ * the cleaner's copy of this run still contains the overwritten entries.
+ *
+ * For example, this run has entries 1 to 10 of term 1, a run of term 2 replaced them from 6 on, and
+ * the log was compacted through 8. Entries 9 and 10 must not come back. The term reveals the case:
+ * terms never fall along a log, so a run that starts at or below the compaction mark with a lower
+ * term than the mark's has no valid entry above it.
  */
 export function liveEnd(
   run: MergedRun,

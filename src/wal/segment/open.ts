@@ -1,8 +1,14 @@
-// Reads the segments of a store when it is opened: the summary of each from its footer if that is
-// intact, and otherwise from its records. `merge.ts` puts the summaries together. A torn write at
-// the end is removed; damage before the end is WAL_CORRUPT. Opening also writes. It zeroes a torn
-// write, so that no later `open` can mistake it for new records, and it rewrites the batches that
-// are not known to be synced.
+// Crash recovery of the segment store, which appends the logs of all partitions to a series of
+// numbered files (segments). For each segment, it gets a summary: what the segment's records change
+// in each partition. A full (sealed) segment has that summary in its footer. If there is no intact
+// footer, the records are scanned. `merge.ts` puts the summaries together.
+//
+// Records are written in atomic, numbered batches, and each record names the last batch that was
+// synced before it. So an unreadable batch is damage (WAL_CORRUPT) if a later record says that it
+// was synced. Otherwise it is a torn write, which was never acknowledged, and is dropped.
+//
+// Opening also writes. It zeroes a torn write, so that no later `open` can mistake it for new
+// records, and it rewrites the batches that are not known to be synced.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
@@ -39,9 +45,9 @@ export interface FoundStore {
   readonly segments: readonly FoundSegment[];
   /** A segment without records that can be used next. */
   readonly prepared: { readonly number: number; readonly byteLength: number } | undefined;
-  /** Size of the spare file, if there is one. */
+  /** Size of the spare file (an old segment's file, kept for reuse), if there is one. */
   readonly spareBytes: number | undefined;
-  /** Size of the reserve file, if there is one. */
+  /** Size of the reserve file (space that is kept for votes on a full disk), if there is one. */
   readonly reserveBytes: number | undefined;
   /** Ascending by id. */
   readonly partitions: readonly SegmentPartition[];
@@ -140,12 +146,15 @@ async function readSegments(
         chainEnd = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
         empty = { number: segment.number, byteLength: segment.byteLength };
-        // A segment without records is always the last one. For the oldest segment, no earlier one
-        // could show that records are missing.
+        // Only the last segment may lack records, so treat this as a break of the chain: any record
+        // in a later file then counts as damage or as a torn write. If this is the oldest segment,
+        // nothing else would reveal that its records are missing.
         firstBreak ??= { segment, offset, batch: (chainEnd.batch ?? 0) + 1 };
       } else {
         extraEmptySegments.push(segment);
       }
+      // Search the rest of the file for intact records beyond the chain's end. If one of them says
+      // that the first missing batch was synced, acknowledged data is lost.
       const known = { number: segment.number, lastBatch: chainEnd.batch };
       const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
       const breakPoint = firstBreak ?? { segment, offset, batch: (chainEnd.batch ?? 0) + 1 };
@@ -172,8 +181,9 @@ async function readSegments(
 }
 
 /**
- * Checks that no file is missing at the end. A footer is written only after the next file exists,
- * and older files are removed only when a newer one has records.
+ * Checks that the newest files have not been lost. A footer is written only after the next file
+ * exists, so a file must follow a sealed segment. And older files are removed only when a newer one
+ * has records, so a store that no longer has its first file must have some records.
  */
 function checkEnd(
   listed: readonly ListedSegment[],

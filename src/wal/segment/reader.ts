@@ -1,8 +1,11 @@
-// Reads a closed segment store and continues past any damage (`store-reader.ts`). This
-// reader exists because the engine refuses to open a store with one damaged record. It reads every
-// record and ignores the footers. If only the body of a run (contiguous entries of one term) is
-// damaged, the record's header still says which entries are lost. After any other damage it
-// continues at the next intact record.
+// Reads a closed segment store for inspection and repair (`store-reader.ts`). The engine refuses to
+// open a store with one damaged record, whereas this reader reports the damage and continues.
+//
+// The store is a series of files (segments) with records, which are written in numbered batches.
+// Each record has the checksum of the one before it, and names the last batch that was synced. The
+// reader follows this chain through every record, and does not use the summaries in the footers. If
+// only the body of a run (contiguous entries of one term) is damaged, the record's header still
+// says which entries are lost. After any other damage it continues at the next intact record.
 
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -67,14 +70,14 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
 async function mergedStore(path: string): Promise<MergedStore> {
   const store: MergedStore = { partitions: new Map(), metadata: new Map(), damages: [] };
   const numbers = await segmentNumbers(path);
-  let join: ChainEnd = { crc: undefined, batch: undefined };
+  let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
   const [oldest = firstNumber] = numbers;
   let expected = oldest;
   let isSealed = false;
   for (const [position, number] of numbers.entries()) {
     for (; expected < number; expected++) {
       store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
-      join = { crc: undefined, batch: undefined };
+      chainEnd = { crc: undefined, batch: undefined };
     }
     expected = number + 1;
     const bytes = await segmentBytes(path, number);
@@ -82,10 +85,10 @@ async function mergedStore(path: string): Promise<MergedStore> {
       for (const each of numbers.slice(position + 1))
         yield { number: each, bytes: await segmentBytes(path, each) };
     };
-    const after = await readSegment(store, { number, bytes, join, later });
+    const after = await readSegment(store, { number, bytes, join: chainEnd, later });
     isSealed = after !== undefined && recordsEnd(bytes, number) < bytes.byteLength;
     if (after === undefined) break;
-    join = after;
+    chainEnd = after;
   }
   // Detect missing files as `open` does: a segment with a footer must have a successor, and if the
   // first segments were removed, the remaining ones must hold records.
@@ -116,12 +119,15 @@ async function segmentBytes(path: string, number: number): Promise<Uint8Array> {
 interface SegmentWalk {
   readonly number: number;
   readonly bytes: Uint8Array;
+  /** The checksum and batch number that the segment's first record must continue. */
   readonly join: ChainEnd;
   /** The later segments. */
   readonly later: () => AsyncGenerator<{ readonly number: number; readonly bytes: Uint8Array }>;
 }
 
 /**
+ * Adds the intact batches of one segment to `store`, and its damage to `store.damages`.
+ *
  * @returns the checksum and batch number that the next segment must continue; undefined if the log
  * ends here, with nothing after it that is known to have been synced
  */
@@ -131,12 +137,12 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
   const end = recordsEnd(bytes, number);
   const records = bytes.subarray(0, end);
   const summary = emptySummary();
-  let { join } = walk;
+  let { join: chainEnd } = walk;
   let from = 0;
-  let isEnd = false;
+  let isEndOfLog = false;
   for (;;) {
     let offset = from;
-    const start = { number, from, before: join, areRunsChecked: false };
+    const start = { number, from, before: chainEnd, areRunsChecked: false };
     for (const batch of wholeBatches(records, start)) {
       for (const record of batch.records) {
         const { bodyOffset, bodyBytes } = record;
@@ -148,24 +154,27 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
         }
       }
       offset = batch.endOffset;
-      join = batch.end;
+      chainEnd = batch.end;
     }
-    const broken = { offset, lastBatch: join.batch };
-    const isSealedEnd = broken.offset === end && end < bytes.byteLength;
-    const next = nextRecord(records, broken.offset, number);
-    if (isSealedEnd || (next === undefined && (await isContinuedByNextSegment(walk, join)))) break;
-    if (!(await wasBatchSynced(walk, records, broken))) {
-      isEnd = true;
+    // The chain stops at `offset`. That is the regular end of the segment, or a torn write that
+    // ends the log, or, if a later record says that the next batch was synced, damage to skip.
+    const stop = { offset, lastBatch: chainEnd.batch };
+    const isSealedEnd = stop.offset === end && end < bytes.byteLength;
+    const next = nextRecord(records, stop.offset, number);
+    if (isSealedEnd || (next === undefined && (await isContinuedByNextSegment(walk, chainEnd))))
+      break;
+    if (!(await wasBatchSynced(walk, records, stop))) {
+      isEndOfLog = true;
       break;
     }
-    const what = `a batch that was acknowledged cannot be read at ${broken.offset}`;
+    const what = `a batch that was acknowledged cannot be read at ${stop.offset}`;
     store.damages.push(wholeDamage(what, file));
-    join = { crc: undefined, batch: undefined };
+    chainEnd = { crc: undefined, batch: undefined };
     if (next === undefined) break;
     from = next;
   }
   mergeSegment(store.partitions, store.metadata, { number, summary });
-  return isEnd ? undefined : join;
+  return isEndOfLog ? undefined : chainEnd;
 }
 
 /**
@@ -192,10 +201,10 @@ function nextRecord(bytes: Uint8Array, offset: number, number: number): number |
  * Whether the next segment continues this one, which had no space for another record or a footer. A
  * segment without records is always the last one.
  */
-async function isContinuedByNextSegment(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
+async function isContinuedByNextSegment(walk: SegmentWalk, chainEnd: ChainEnd): Promise<boolean> {
   for await (const { number, bytes } of walk.later()) {
     const first = tryReadRecord(bytes, 0, number);
-    return first !== undefined && join.crc !== undefined && first.previousCrc === join.crc;
+    return first !== undefined && chainEnd.crc !== undefined && first.previousCrc === chainEnd.crc;
   }
   return false;
 }

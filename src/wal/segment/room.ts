@@ -1,9 +1,19 @@
-// Manages the disk space of a segment store: prepares the next file, seals the last one with a
-// footer, and retires the oldest. Files are preallocated, or left sparse if batches are long
-// (`holes.ts`). A node must be able to start and vote on a full disk (`reserve.ts`), so some
-// allocated space is held in reserve: the end of the last segment, and a separate reserve file in
-// case that end is sparse. A new file is built as a draft and then renamed. The spare is the file
-// of a retired segment, kept for reuse.
+// Manages the files of the segment store, which appends all logs to a series of files
+// (segments). Before a batch is written, `makeRoom` checks that it fits into the last segment. If
+// not, it seals that segment with a footer (a summary of its records), and moves on to the next.
+//
+// Creating a file is slow, because it is filled with zeros, unless batches are so long that it is
+// left sparse (`holes.ts`). So the next file is created in advance. Besides the segments, there
+// are:
+//
+// - the prepared file (`store.prepared`): the next segment, still without records;
+// - the draft: a new file under a temporary name, which is renamed when it is complete;
+// - the spare: the file of a retired (no longer needed) segment, kept for reuse;
+// - the reserve file: a short, allocated file that becomes the next segment on a full disk.
+//
+// A node must be able to start and vote on a full disk (`reserve.ts`). So some allocated space, the
+// reserve, is kept for batches without data of the application (`mayUseReserve`). It is the end of
+// the last segment. That end may be sparse, which is why there is a reserve file too.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -88,8 +98,8 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
 }
 
 /**
- * Whether the last segment can take the batch. Until the next file is prepared, the end of the
- * segment is the reserve.
+ * Whether the last segment can take the batch. Until the next file is prepared, an ordinary batch
+ * must leave the end of the segment free, as the reserve.
  */
 export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: SpaceNeed): boolean {
   const reservedBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
@@ -104,6 +114,7 @@ export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Space
 export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<void> {
   if (hasRoom(store, need)) return;
   const { segmentBytes } = store;
+  // The batch fits only by using the reserved end, which is released once the next file exists.
   if (need.roomBytes <= leftBytesOf(store)) return prepare(store, segmentBytes);
   const last = store.segments.at(-1);
   const nextSummary = emptySummary();
@@ -159,7 +170,7 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
   });
 }
 
-/** @throws DISK_FULL */
+/** Makes sure that `store.prepared` is a file of at least `byteLength`. @throws DISK_FULL */
 async function prepare(
   store: SegmentStore,
   byteLength: number,
@@ -284,6 +295,8 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
     if (!isHoleRefused(store, error)) throw error;
     hasFooter = false;
   }
+  // The sync proof is an extra record near the end of the file, which only the last segment may
+  // have (`sync-proof.ts`).
   if (store.syncProof.isWritten)
     await removeSyncProof(file, hasFooter ? offset + body.byteLength : offset);
   if (!hasFooter) return;

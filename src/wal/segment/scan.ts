@@ -1,6 +1,11 @@
-// Reads a segment without a footer, record by record, while the records are intact and follow each
-// other. After the last one there is either nothing, a torn write, or damage. Later records tell
-// which of these it is, because every record says which batch was synced before it.
+// Reads one file (segment) of the log store record by record, which opening must do if the file has
+// no footer with a summary of its records. Records are written in atomic, numbered batches. They
+// form a chain: each has the checksum of the one before it. The scan follows that chain while the
+// records are intact.
+//
+// After the chain's end there is either nothing, a torn write, or damage to acknowledged data.
+// Every record names the last batch that was synced before it, so intact records further on
+// (`leftoversIn`) tell which of these it is.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/bytes.ts';
@@ -63,6 +68,7 @@ export function scanSegment(
     startOffsets.push(endOffset);
     ({ endOffset, end } = batch);
   }
+  // By the last record, the final `unsyncedCount` batches, including its own, may not be synced.
   const unsyncedOffset = startOffsets.at(-unsyncedCount) ?? 0;
   return { summary, endOffset, unsyncedOffset, lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
 }
@@ -127,16 +133,20 @@ export interface Leftovers {
   /** The highest batch that one of these records says was synced, or 0. */
   readonly syncedBatch: number;
   /**
-   * The offset after the last record that is not the sync proof (`sync-proof.ts`), or the given
-   * offset if there are none.
+   * The offset after the last of these records, or the given offset if there are none. The sync
+   * proof does not count: it is an extra record near the end of the file, outside the chain, which
+   * only names the last synced batch (`sync-proof.ts`).
    */
   readonly endOffset: number;
 }
 
 /**
- * Searches for intact records at every possible offset. The rest of a reused file holds old
- * entries, whose data may look like records. So a record counts only if its batch number can follow
- * the known batches: each store begins at a random number.
+ * Searches for intact records at every possible offset, whether or not they continue the chain.
+ *
+ * A reused file still holds old entries, and an application's data in them may look like a record.
+ * Such a false record could make a torn write look like damage. So a record counts only if its
+ * batch number is near a known one. Data is unlikely to match that, because each store numbers its
+ * batches from a secret random number.
  */
 export function leftoversIn(
   bytes: Uint8Array,

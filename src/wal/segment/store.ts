@@ -1,10 +1,14 @@
-// The state of an open segment store, and access to its files. Segments form a queue: records are
-// added to the last one, and the first one is removed once nothing in it is needed. They are never
-// removed out of order, because what a segment says (entries replaced, a log dropped) applies to
-// all older ones. There is one exception. The cleaner copies a run (a record with contiguous
-// entries of one term) to the last segment whole, even if a later run has overwritten its last
-// entries. That later run may then be removed before the copy. `liveEnd` in `merge.ts` keeps the
-// overwritten entries from coming back.
+// The state of an open segment store, and access to its files. The store appends the logs of all
+// partitions to a queue of files, the segments. Records are added to the last segment, and the
+// first one is removed once nothing in it is needed. The cleaner hastens that by copying the
+// records that are still needed (live) to the last segment.
+//
+// Segments are never removed out of order. A record may replace entries in older segments, or drop
+// a whole log. If it were removed before those entries, they would come back at the next `open`.
+//
+// Copying can have the same effect. The cleaner copies a run (a record with contiguous entries of
+// one term) whole, even if a later run has overwritten its last entries. That later run may then be
+// removed before the copy. `liveEnd` in `merge.ts` keeps the overwritten entries from coming back.
 
 import { must } from '../../base/assert.ts';
 import type { PartitionId } from '../../ports/wal.ts';

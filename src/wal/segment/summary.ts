@@ -1,7 +1,8 @@
-// Summarises what the records of one segment change in the partitions and metadata of the store.
-// The summary grows while the segment is written, and is stored in a footer when it is full. For a
-// segment without a footer it is built from the records. `open` merges the summaries in the order
-// of the segments.
+// The log store appends records to a series of files (segments). So that opening need not read
+// every record, each segment has a summary: the net effect of its records on the partitions and the
+// metadata. The summary grows while the segment is written, and is stored in a footer when the
+// segment is full. For a segment without a footer it is built from the records. `open` merges the
+// summaries in the order of the segments.
 //
 // The footer's body encodes a `SegmentSummary`. Its numbers are varints, and each list is preceded
 // by its length. The trailer, the last 32 bytes of the file, locates the body: offset of the body
@@ -59,9 +60,9 @@ export interface PartitionSummary {
   compaction: CompactionMark | undefined;
   /** First index from which entries of older segments were replaced; 0 if none were. */
   cutIndex: LogIndex;
-  /** Copies of runs of older segments, in ascending order. */
+  /** Runs that the cleaner has copied here in order to free older segments; ascending. */
   moved: SummaryRun[];
-  /** Ascending. */
+  /** The runs that were newly appended in this segment; ascending. */
   runs: SummaryRun[];
 }
 
@@ -169,6 +170,8 @@ export function noteRun(
     partition.moved.splice(position, isReplacing ? 1 : 0, run);
     return;
   }
+  // As in Raft, new entries replace all entries from their first index on. If no run of this
+  // segment is left before them, they also replace those of older segments, and their copies.
   const last = partition.runs.at(-1);
   if (last !== undefined && last.firstIndex >= firstIndex) {
     partition.runs.length = firstRunPositionFrom(partition.runs, firstIndex);

@@ -1,6 +1,10 @@
 // Stores each snapshot in a file, for every engine, on a disk or in memory. A file is written under
 // a temporary name and renamed when it is complete and synced. So a file with its final name is
 // complete, even after a power loss.
+//
+// An unfinished file is a draft. A file has a head, blocks with a checksum each, and a foot with
+// the snapshot's size and checksum (`SnapshotFacts`; the format is in `snapshot-format.ts`). So a
+// draft whose writing was interrupted can be resumed after its last intact block.
 
 import { assert } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';

@@ -1,9 +1,11 @@
-// Reads a closed SQLite store and continues past any damage (`store-reader.ts`). This
-// reader exists because the engine refuses to open a store with one damaged record. The rows of the
-// runs (contiguous entries of one term) are listed first, because the table has them in the order
-// in which they were written, for all partitions. Pages have no checksums: rows that a damaged page
-// has lost are detected through the last index of their partition, and by SQLite's own check of its
-// pages.
+// Reads a closed SQLite store for inspection and repair (`store-reader.ts`). The engine refuses to
+// open a store with one damaged record, whereas this reader reports the damage and continues. Every
+// query goes through `stepsOf`, which yields its rows, and a gap where SQLite can read no further.
+//
+// A run is a row with contiguous entries of one term. The table has the runs of all partitions in
+// the order of writing, so their row ids are first grouped by partition. SQLite's pages have no
+// checksums, so a damaged page may silently lose rows. Two checks detect that: each partition's
+// runs must end at its stored last index, and SQLite's own check of its pages must succeed.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -66,6 +68,7 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
     return;
   }
   yield* batchItems(source);
+  // The table `facts` has the node's metadata.
   yield* itemsInRows(stepsOf(source, 'SELECT name, value FROM facts'), metadataItems);
   const bounds = new Map<PartitionId, LogBounds>();
   const isWanted = (partitionId: PartitionId): boolean =>

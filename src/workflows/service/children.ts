@@ -1,6 +1,10 @@
-// The commands by which a parent run starts, undoes (compensates), cancels and releases a child
-// run. The name in `flow.child` always stands for the same run of the child: a retry of the parent
-// resumes that run, so that the child repeats nothing.
+// A run (one execution of a workflow) can start another as its child, with `flow.child`. Parent and
+// child may lie in different partitions, so the parent sends the commands of this file as messages:
+// to start the child, to undo (compensate) it, to cancel it, and to release it.
+//
+// When a failed parent is retried, it asks for its children again. The name in `flow.child` always
+// stands for the same run of the child, so that run is resumed, and repeats nothing. If that would
+// be unsafe, the parent gets a failure, whose reason is called an obstacle.
 //
 // A pinned child is exempt from retention limits, because its parent may still undo it. `turn` is
 // the scope of the running command: its shard (a hash bucket of runs), context and service version.
@@ -60,6 +64,10 @@ function obstacleToNewRun(
   return `its input has changed, and its earlier run has left effects; ${advice}`;
 }
 
+/**
+ * Handles a repeated start with the same input. A completed child answers again, a failed or
+ * cancelled one is retried, and one that is still under way will answer the new request.
+ */
 function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
   const { parent, hasUndo = false, force = false, followsUndone } = request;
   const retryOptions = { version: turn.version, isForced: force, followsUndone };
@@ -74,7 +82,7 @@ function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
   if (!run.isStopping) return;
-  // The child is still undoing its steps. It resumes when that has finished (`endOrResume`).
+  // The child is still undoing its steps. `isToGoOn` makes `endOrResume` retry it afterwards.
   run.isToGoOn = true;
   run.isRetryForced = force;
   if (turn.version > 2) run.followsUndone = followsUndone;
@@ -105,6 +113,7 @@ export function undoChild(turn: Turn, request: ChildCall): void {
   const run = runAt(turn.shard, keyOf(request));
   if (run === undefined) return refuse(turn, request, 'is no longer kept');
   run.parent = request.parent;
+  // Cancelling a run makes it undo its steps. If it has ended with failed undos, repeat those.
   if (run.status === 'completed') reopen(turn, run);
   if (!isEnd(run.status)) cancel(turn, run, {});
   else if (hasFailedUndos(run)) resume(turn, run, {});
@@ -132,6 +141,9 @@ export function release(turn: Turn, { workflow, ids }: Release): void {
   }
 }
 
+/**
+ * An ended run is taken out of the retention lists, and `keep` puts it back unless it is pinned.
+ */
 function setPinned(turn: Turn, run: Run, isPinned: boolean): void {
   if (isEnd(run.status)) unretainRun(turn.shard, run);
   run.isPinned = isPinned;

@@ -1,7 +1,8 @@
-// Helps to decide whether a failed run can be retried safely, by finding what has followed an
-// undone (compensated) step in its history. A retry runs that step again, so whatever followed it
-// may rely on a result that no longer holds, as a signal "paid" relies on the payment that was
-// refunded. Nothing here guesses whether it does: only the order counts.
+// Helps to decide whether a failed workflow run can be retried safely. Suppose that a run has
+// requested a payment, received the signal "paid", failed, and undone (refunded) the payment. A
+// retry runs the undone step again, but would keep the signal, which is no longer true. So this
+// file finds the followers: whatever came after an undone step in the run's history. Nothing here
+// guesses whether a follower really relies on that step: only the order counts.
 //
 // - A step, call or child has followed if the function asked for it after it had got the result.
 // - A wait has followed if it ended after the undone step had begun, because a signal can overtake
@@ -20,8 +21,8 @@ export interface Follower {
 }
 
 /**
- * The history entries of one step or wait (its span). Time is counted in rounds: a round is the
- * number of outcomes that the workflow's function had received by then.
+ * The history entries of one step or wait, called its span. The workflow's function receives
+ * outcomes one at a time, and time is counted in these: round 3 begins with its third outcome.
  */
 interface NameHistory {
   readonly name: string;
@@ -29,15 +30,16 @@ interface NameHistory {
   /** The earliest round in which any attempt may have begun. */
   beginRound: number;
   /**
-   * The round in which the function has asked for it, by its first entry. A note (a nameless entry
-   * about it) may be older, and counts only while there is no entry.
+   * The round in which the function has asked for it, according to its first named entry. A note (a
+   * nameless entry about it, such as `lost`) may be older, but counts only if there is no named
+   * entry.
    */
   askedRound: number;
   /** The round before its outcome; Infinity without one. */
   endRound: number;
 }
 
-/** The round from which on things have followed `after`. */
+/** Whatever happened in `round` or later counts as having followed the undone step `after`. */
 interface Threshold {
   readonly round: number;
   readonly after: string | undefined;
@@ -54,6 +56,7 @@ export function followersIn(
   dropped: ReadonlySet<string>,
   { followsUndone }: { readonly followsUndone?: boolean | undefined },
 ): Follower[] {
+  // An account says whether the side effect of a step, call or child took place, and was undone.
   const accounts = accountsOf(run.history);
   const spans = spansIn(run.history);
   const repeatedSpans = spans.filter(({ name }) => dropped.has(name));
@@ -64,6 +67,8 @@ export function followersIn(
     entries.some(({ hasUndone }) => hasUndone),
   );
   const wholeRun = followsUndone ? { round: 0, after: undefined } : undefined;
+  // The header's two rules: effects follow the first undone result, and waits follow the beginning
+  // of the first undone step.
   const effectThreshold = wholeRun ?? earliest(undoneResults, ({ endRound }) => endRound + 1);
   const waitThreshold = wholeRun ?? firstBegun([...undoneSpans, ...stoppedChildren]);
   // A stop (the entry of a failure or cancellation) without `version` was written before version 3
@@ -72,8 +77,7 @@ export function followersIn(
   const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
   const followers = spans.flatMap((span): Follower[] => {
     const { name, askedRound, endRound } = span;
-    // Steps, calls and children have an account of their side effect. Sleeps and signal waits have
-    // none.
+    // Sleeps and signal waits have no account.
     const account = accounts.get(name);
     const { round, after } = account === undefined ? waitThreshold : effectThreshold;
     if (round === Infinity || (account === undefined ? endRound : askedRound) < round) return [];
@@ -102,14 +106,16 @@ export function followersIn(
 
 function spansIn(history: readonly Entry[]): NameHistory[] {
   const spans = new Map<string, NameHistory>();
-  const rounds: number[] = [];
+  const roundAt: number[] = [];
   let round = 0;
   for (const entry of history) {
-    rounds.push(round);
+    roundAt.push(round);
     const subject = isEffectNote(entry) ? entry.target : entry.name;
     if (subject) {
       const name = stepOf(subject);
-      const sinceRound = entry.since === undefined ? round : (rounds[entry.since] ?? round);
+      // A step has no entry for its beginning. `since` is the position in the history at which the
+      // function asked for it, and `roundAt` converts that position to a round.
+      const sinceRound = entry.since === undefined ? round : (roundAt[entry.since] ?? round);
       const span = spans.get(name) ?? newSpan(name);
       spans.set(name, span);
       if (span.entries.every(isEffectNote))

@@ -1,8 +1,12 @@
-// What a run sends to other keys: the commands of services, and what concerns its children, its
-// parent and its limit of concurrency. All of it travels as messages, and so happens once.
+// A command of the workflow service changes only one shard, so a run (one execution of a workflow)
+// reaches everything else by messages, each of which runs a command exactly once. This file sends
+// them: calls of other services' commands, requests to child runs, answers to the parent run, and
+// requests under a limit of concurrency. A request carries the `Address` of the wait that is to get
+// the answer.
 //
-// A place is a slot under a limit of concurrency. An undo is a compensation. `turn` is the scope of
-// the running command: its shard (a hash bucket of runs), context and service version.
+// A place is a slot under a limit of concurrency. An undo is a compensation. A completed child is
+// pinned (kept from eviction) while its parent may still undo it. `turn` is the scope of the
+// running command: its shard (a hash bucket of runs), context and service version.
 
 import { kommanderProblem, type Problem, problemOf } from '../problems.ts';
 import { remainingEffectsOf, worstReasonOf } from './remaining-effects.ts';
@@ -117,8 +121,10 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const child = childOf(wait);
   if (isUndo(wait.name))
     return sendToWorkflowService(turn, 'undoChild', keyOf(child), { ...child, parent });
-  // A retry changes the `stamp`, and leaves notes about the child in the history: `lost` if it may
-  // have left effects, and one `reached` for each retry.
+  // The child must learn whether this run has asked for it before. Only a retried run can have done
+  // so, and its `stamp` (the id of its history) then differs from the initial one. A retry leaves
+  // notes (bookkeeping entries) about the child: `lost` if it may have left effects, and one
+  // `reached` for each retry.
   const wasRetried = run.stamp !== (run.continuation ?? run).uid;
   const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
   const hasRun = notes.some(({ kind }) => kind === 'lost');
@@ -212,12 +218,17 @@ export function keepingParentInformed(turn: Turn, run: Run, change: () => unknow
     answerParent(turn, run);
 }
 
+/**
+ * The answer of a child that has failed or was cancelled. `left` is the most serious kind of side
+ * effect that it has left behind, and `obstacle` says why it could not be retried safely.
+ */
 function outcomeOfStopped({ version }: Turn, run: Run, isAnswerToUndo: boolean): WaitOutcome {
   const left = worstReasonOf(remainingEffectsOf(run));
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
   // From version 3 of the service on, the parent also gets what it needs to judge its own retry.
   const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run), hasUndone };
+  // A child is undone by cancelling it, so for an undo this status means success.
   if (isAnswerToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
   const { workflow, id } = nameOf(run.key);
   const what = run.status === 'failed' ? `has failed: ${run.error}` : 'was cancelled';

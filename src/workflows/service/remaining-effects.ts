@@ -1,6 +1,13 @@
-// Reads from a run's history which side effects it has had, and which of them remain because no
-// undo (compensation) has reverted them. It needs no code of the workflow, so it also serves runs
-// that were cancelled with force.
+// Tells which side effects a workflow run has left behind: those that took place, or may have, and
+// that no undo (compensation) has reverted. Steps, calls of commands and child runs have side
+// effects. For each, `accountsOf` folds its history entries into an account, and `reasonOf` judges
+// that account. It needs no code of the workflow, so it also serves runs that were cancelled with
+// force.
+//
+// Besides outcomes, the history has notes about an effect: `lost` (an attempt's outcome is
+// unknown), `late` (an attempt succeeded after it was given up) and `unused` (the function ended
+// without the outcome). A run that has called `continueAsNew` has dropped its earlier history, and
+// keeps that history's effects in `continuation`.
 
 import { isInDoubt } from '../problems.ts';
 import {
@@ -88,8 +95,8 @@ export function worstReasonOf(remaining: readonly RemainingEffect[]): NonNullabl
 }
 
 /**
- * Whether a run that has ended needs an operator. Only effects with an undo count, because an undo
- * is how the code says that an effect matters. What a child has left is reported by the child
+ * Whether a run that has ended needs an administrator. Only effects with an undo count, because an
+ * undo is how the code says that an effect matters. What a child has left is reported by the child
  * itself.
  */
 export function isUnsettled(run: Run): boolean {

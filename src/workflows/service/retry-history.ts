@@ -1,8 +1,14 @@
-// What a retry does to the history of a run, and when that cannot be safe. An undo is the
-// compensation of a step, and a note is a nameless history entry about a step. If an undo has
-// failed, the retry only repeats it. Otherwise the run goes forward again: what has failed or was
-// undone leaves the history, and so do the sleeps and the caught errors that followed something
-// undone. If anything else has followed it, the retry is refused. All other outcomes stay.
+// Prepares a failed workflow run for a retry. A worker replays a run from its history, and executes
+// whatever has no outcome there. So a retry works by removing (dropping) entries: `rewind` does
+// that, and `obstacleToRetry` says when it would be unsafe.
+//
+// A run that fails undoes (compensates) its steps. If an undo has failed, the retry only repeats
+// that undo. Otherwise the run goes forward again, and the steps that failed or were undone are
+// dropped. What came after an undone step (its followers, see `followers.ts`) may rely on that
+// step. Sleeps and caught errors can simply happen again, so they are dropped too. Any other
+// follower makes the retry unsafe. All other outcomes stay.
+//
+// A note is a nameless history entry about a step, which the workflow's function never sees.
 
 import { assert } from '../../base/assert.ts';
 import { type Follower, followersIn } from './followers.ts';
@@ -47,6 +53,7 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
   if (hasFailedUndos(run)) return undefined;
+  // A retry removes the error, but not what the function did about it, such as a refund.
   const reactions = reactionsToFailureIn(history).slice(0, listedNamesMax);
   if (reactions.length > 0)
     return `on its way to the failure it has done ${reactions.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
@@ -56,6 +63,7 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
     return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
   // Only from version 3 on does the service check what has followed an undone step.
   if (circumstances.version <= 2) return undefined;
+  // A follower has `kept` if it cannot run again, so that the retry would keep its outcome.
   const kept = followersIn(run, dropped, circumstances).find(({ kept }) => kept !== undefined);
   return kept && refusalFor(kept);
 }
@@ -85,6 +93,7 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
     dropped.add(name).add(undoPrefix + name);
   }
+  // For each step, call or child: whether its side effect took place, and whether it was undone.
   const accounts = accountsOf(run.history);
   const children = new Set(
     run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
@@ -105,15 +114,17 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
   for (const name of dropped) {
     const account = accounts.get(name);
     if (account === undefined) continue;
-    // A step that was not undone keeps its idempotency key, because it may have taken effect. A
-    // child always keeps its id, so that the same run is resumed.
+    // An undone step must take effect anew, so it gets a new idempotency key, which `repeats` goes
+    // into. A step that was not undone keeps its key, because it may have taken effect. A child
+    // always keeps its id, so that the same run is resumed.
     if (account.isUndone && !children.has(name)) {
       run.repeats ??= new Map();
       run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
     }
     if (reasonOf(account, false) === undefined) continue;
-    // The entries that recorded this effect are gone, so a note keeps it on record.
-    // Its start is no longer known either, so `since: 0` makes every signal count as following it.
+    // The effect remains, or may remain, but its entries are gone. So a note `lost` (outcome
+    // unknown) keeps it on record. When it began is no longer known either. `since: 0` dates it to
+    // the start of the history, so that a later retry counts every signal as its follower.
     const mayHaveCausedSignals =
       circumstances.version > 2 && account.hasUndo && !children.has(name);
     addNote({
@@ -173,10 +184,13 @@ function droppedIn(history: readonly Entry[]): Set<string> {
     const isUnseen = (stopAt !== -1 && at > stopAt) || unused.has(name);
     if (isUnseen && state === 'failed' && name !== '') dropped.add(name);
   }
+  // Also repeat what never ended, the wait for a concurrency permit (`place`), and a step whose
+  // result could not be stored.
   const last = lastEntriesIn(history);
   for (const entry of last)
     if (!isFinal(entry) || entry.kind === 'place' || lacksResult(entry)) dropped.add(entry.name);
-  // A failure that the function has caught stays, even if a late result of its step was undone.
+  // Finally, drop each undone step with its undo. The exception is a step whose failure the
+  // function has caught: it stays, even if an attempt succeeded too late and was then undone.
   const caught = new Set(
     last
       .filter(({ name, state }) => state === 'failed' && !dropped.has(name))

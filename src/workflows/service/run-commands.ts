@@ -1,5 +1,5 @@
-// The commands of applications and operators: they start, cancel, retry and remove workflow runs.
-// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
+// The commands of applications and administrators: they start, cancel, retry and remove workflow
+// runs. `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
 // service version. An undo is the compensation of a step.
 
 import type { Refusal } from '../../index.ts';
@@ -139,7 +139,8 @@ export function retry(
     setStatus(turn, run, 'ready');
     return true;
   }
-  // After a recovery, this is how an operator says that a run is right to wait.
+  // After a recovery, waiting runs are flagged (`doubted`), because their answers may be lost. By a
+  // retry, an administrator says that the run is right to wait, which only clears the flag.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const { version } = turn;
   // From version 3 of the service on, a child whose ancestors have all completed is retried alone.
@@ -152,7 +153,7 @@ export function retry(
   return true;
 }
 
-/** Why an operator's retry of a failed run is refused; undefined if it is not. */
+/** Why an administrator's retry of a failed run is refused; undefined if it is not. */
 export function refusalOfRetry(
   run: Run,
   how: Pick<RetryCircumstances, 'version'>,

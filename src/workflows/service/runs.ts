@@ -1,7 +1,12 @@
-// Changes the status of a run, and adds the outcomes of its waits to its history. Runs are spread
-// over shards (hash buckets), and a shard has one `Line` of indexes for each workflow (`state.ts`).
-// Every command changes runs through these functions, which keep those indexes up to date. `turn`
-// is the scope of the running command: its shard, context and service version.
+// The life cycle of a run (one execution of a workflow) in the replicated workflow service. A run
+// is `ready` until a worker leases it, and then `running`. It is `waiting` while it needs no
+// worker, until one of its waits (a sleep, a signal, a call of a command, or a child run) has an
+// outcome. After its end, it is retained for a while, and then evicted.
+//
+// Runs are spread over shards (hash buckets), and a shard has one `Line` of indexes for each
+// workflow (`state.ts`). Every command changes runs through these functions, which keep those
+// indexes up to date. `turn` is the scope of the running command: its shard, context and service
+// version.
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
@@ -135,7 +140,11 @@ export function entryOf({ context, version }: Turn, run: Run, change: Change): E
   return isNote(change) ? { ...entry, isOptional: true } : entry;
 }
 
-/** Records what has happened outside of the run's function. It does not reopen an ended run. */
+/**
+ * Records what has happened outside of the run's function, such as the outcome of a wait. If a
+ * worker holds the run, the entry waits in `run.arrived` until that worker's next write, so that
+ * the history has the order in which the function saw things. It does not reopen an ended run.
+ */
 export function recordArrival(turn: Turn, run: Run, change: Change): void {
   if (isEnd(run.status)) return amend(turn, run, change);
   const entry = entryOf(turn, run, change);
@@ -158,7 +167,8 @@ function amend(turn: Turn, run: Run, change: Change): void {
 }
 
 /**
- * Adds the note `unused` for each step, call or child that has succeeded.
+ * Adds a note (bookkeeping entry) `unused` for each step, call or child that has succeeded, so that
+ * its side effect is reported as left over.
  * @param entries have arrived too late for the function to see them
  */
 export function noteUnused(turn: Turn, run: Run, entries: readonly Entry[]): void {
@@ -194,7 +204,10 @@ export function endWait(
   recordArrival(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
 }
 
-/** Forgets an early call: one that has come back because its service lacked the needed version. */
+/**
+ * Forgets an early call: a call of a command that was refused because its service did not have the
+ * needed version yet. Such a call is sent again by a timer (`waits.ts`).
+ */
 export function forgetEarlyCall({ shard, context }: Turn, run: Run, name: string): void {
   if (!run.earlyCalls?.delete(name)) return;
   context.cancelTimer(run.uid + name);
@@ -266,6 +279,8 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
   run.result = result;
   run.error = error;
   run.size += resultSize;
+  // A child is pinned (exempt from eviction) so that its parent can undo it, which applies only if
+  // it has completed. Once a run cannot be undone any more, its own children are unpinned too.
   if (run.isPinned && status !== 'completed') run.isPinned = false;
   if (!run.isPinned) releaseChildren(turn, run);
   // Another run may now take this one's place under the limit of concurrency.
@@ -293,6 +308,7 @@ export function reopen(turn: Turn, run: Run): void {
  */
 export function keep(turn: Turn, run: Run): void {
   const { shard } = turn;
+  // Unsettled: a side effect that should have been undone remains, or may remain.
   if (isUnsettled(run)) {
     const line = lineOf(shard, run);
     line.unsettled ??= new Set();

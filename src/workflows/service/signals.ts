@@ -1,8 +1,15 @@
-// Delivers signals to the waits of a workflow run, in order. A run has one queue for all names. A
-// signal leaves it only when the function has seen everything before it, and only for a wait that
-// the worker says is listening. So no signal overtakes another, and none goes to a wait that has
-// lost a race. `turn` is the scope of the running command: its shard (a hash bucket of runs),
-// context and service version.
+// Delivers signals (named messages from outside) to the waits of a workflow run, in order. A run
+// has one queue of unread signals for all names.
+//
+// Not every open wait may take a signal: one may have lost a `Promise.race`, which only the worker
+// that runs the function can know. So each write of the worker lists the waits that are listening.
+// That list is current only while the function has seen its whole history, so a signal leaves the
+// queue only then: at once if the run is idle, or else at the worker's next write. What has to wait
+// for that write, signals as well as timers that are due after them, is the run's backlog. So no
+// signal overtakes another, and none goes to a wait that has lost a race.
+//
+// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
+// service version.
 
 import type { Refusal } from '../../index.ts';
 import { kommanderProblem } from '../problems.ts';
@@ -126,7 +133,10 @@ function takerOf(run: Run, signal: UnreadSignal): Entry | undefined {
   return listeningWaitFor(run, signal, { isOldest: !run.signals?.length });
 }
 
-/** Whether the function has seen its whole history, so that the list `listening` is up to date. */
+/**
+ * Whether the function has seen its whole history, so that the list `listening` is up to date. A
+ * `lossCount` above 0 means that the run only pauses, after its worker's lease has expired.
+ */
 function isAtRest({ status, lossCount }: Run): boolean {
   return status === 'waiting' && lossCount === 0;
 }
@@ -140,7 +150,7 @@ function listeningWaitFor(
   // A `waitForAny` takes no signal that came after its deadline. That can happen even to a new
   // wait, whose deadline may be in the past.
   if (wait?.signals !== undefined && atMs > (wait.dueMs ?? Infinity)) return undefined;
-  // A `yielding` wait must not overtake an older unread signal of another name.
+  // The worker marks a wait as `yielding` if it may take only the oldest signal in the queue.
   return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
@@ -157,8 +167,9 @@ export function notifyWorker({ shard, context }: Turn, run: Run): void {
 }
 
 /**
- * Ends a sleep or a timeout. If an earlier signal may have to be read first, the timer is only
- * marked as overdue (`hasOverdue`), and `serveBacklog` ends it after the worker's next write.
+ * Ends a sleep or a timeout. But a signal that came in time may still be queued, because the worker
+ * has not written since. The timer must not overtake it, so it is then only marked as overdue
+ * (`hasOverdue`), and `serveBacklog` ends it after the worker's next write.
  */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
   const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
@@ -182,6 +193,7 @@ export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
  */
 export function serveBacklog(turn: Turn, run: Run): void {
   if (run.listening === undefined) return serveNewWaits(turn, run);
+  // The function has yet to see these entries, so `listening` may be outdated.
   if (run.arrived !== undefined) return;
   const match = nextMatch(run);
   const signalMs = match === undefined ? Infinity : (match.signal.atMs ?? 0);

@@ -2,6 +2,11 @@
 // is the compensation of one of its steps. Runs are spread by hash over a fixed number of shards,
 // which are the service's keys. A shard has the indexes of its own runs, so that one command takes
 // or renews many of them.
+//
+// The service runs no workflow code. It stores each run's history: a list of entries, mostly the
+// outcomes of steps and waits. A worker leases a run, replays the workflow's function against that
+// history, and appends what happens next. A wait is whatever the service itself ends, such as a
+// sleep, a signal, a call of a command or a child run.
 
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
@@ -79,7 +84,7 @@ export const runStatuses = [
   'cancelled',
 ] as const;
 
-/** A `ready` run waits for a worker, and a `stuck` one for other code or for an operator. */
+/** A `ready` run waits for a worker, and a `stuck` one for other code or for an administrator. */
 export type RunStatus = (typeof runStatuses)[number];
 /** The statuses of a run that has ended. */
 export type EndStatus = 'completed' | 'failed' | 'cancelled';
@@ -177,7 +182,7 @@ export interface Entry extends Change {
   readonly isOptional?: boolean;
 }
 
-/** Something that a run has done, or may have done, and that an operator should know of. */
+/** Something that a run has done, or may have done, and that an administrator should know of. */
 export interface RemainingEffect {
   /**
    * The name of the step, call or child. Absent if a worker may have begun a step without recording
@@ -348,14 +353,17 @@ export interface RunningStep {
 export interface Losses {
   /** The steps that those leases have listed. */
   readonly steps: readonly string[];
-  /** The `codeMark` of each lease whose worker may have begun further steps. */
+  /** The `Lease.codeMark` of each lease whose worker may have begun further steps. */
   readonly codeMarks: readonly number[];
 }
 
 /** A worker's exclusive right to work on a run. Its writes must carry `token`. */
 export interface Lease {
   readonly token: number;
-  /** A hash of the option `removed` in the worker's code; 0 or absent without that option. */
+  /**
+   * Tells deployments apart: a hash of the option `removed` (the steps that the worker's code has
+   * dropped); 0 or absent without that option.
+   */
   readonly codeMark?: number;
   /**
    * The answer to the worker's last write had no new entries, so the worker can have begun only the

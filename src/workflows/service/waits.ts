@@ -1,7 +1,11 @@
-// The waits of a run, from their beginning to the timer or answer that ends them. Signals have a
-// file of their own. `turn` is the scope of the running command: its shard (a hash bucket of runs),
-// context and service version. An undo is the compensation of a step, and an entry's `left` says
-// which effects a child has left behind.
+// A wait is something that the service does for a workflow run, while the run needs no worker: a
+// sleep, the pause before a step's next attempt, a call of another service's command, or a child
+// run. This file begins a wait by setting a timer or sending a message, and ends it when the timer
+// fires or the answer comes. Waits for signals are served in `signals.ts`.
+//
+// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
+// service version. An undo is the compensation of a step. A child that has failed reports in `left`
+// which side effects it has left behind.
 
 import { kommanderProblem } from '../problems.ts';
 import { storableCopy } from '../values.ts';
@@ -40,8 +44,8 @@ import {
 } from './state.ts';
 
 /**
- * A call whose service lacks the needed version (an early call) is sent again after a quarter of
- * the time that it has waited.
+ * During a deployment, a run may call a command that its service does not have yet. Such an early
+ * call is refused, and is sent again after a quarter of the time that it has waited so far.
  */
 const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
 /** A call that has waited for this long causes a finding. A usual deployment should take less. */
@@ -144,9 +148,10 @@ export function answer(turn: Turn, outcome: AddressedOutcome): void {
 }
 
 /**
- * A child answers again when a step that succeeded after it was given up, or a repeated undo, has
- * changed which effects it has left. The function never sees that part of an outcome, so the entry
- * is replaced and no worker is needed.
+ * Handles an answer whose wait has already ended. A child answers a second time if the side effects
+ * that it has left have changed: a step that was given up has succeeded after all, or a repeated
+ * undo has worked. The function never sees that part of an outcome, so the entry is corrected in
+ * place and no worker is needed.
  */
 function correctChildEffects(turn: Turn, given: AddressedOutcome): void {
   const run = runAt(turn.shard, given.run);

@@ -45,17 +45,20 @@ export class Execution implements Hold {
   /** The send time of the last request that has granted or renewed the lease. */
   confirmedMs = 0;
   /**
-   * Until this time, the steps may continue without a confirmed lease, because the process was
-   * blocked.
+   * If this process was blocked past the end of the lease, the lease may still be valid. The steps
+   * may then continue until this time, while a renewal finds out (`worker.ts`).
    */
   reprievedUntilMs = 0;
   readonly #workflow: Workflow;
+  /** The history entries that the function has seen, and that the next write will store. */
   readonly #unsaved: Unsaved;
+  /** Decides which steps and waits begin, and when the run is released. */
   readonly #planner: Planner;
   /** The service has new input for the run, such as a signal. The next write fetches it. */
   #hasNewInput = false;
   /** This worker has lost the run's lease. */
   #isLeaseLost = false;
+  /** An event has said that the run was cancelled, which no write has confirmed yet. */
   #mayHaveEnded = false;
   #wake: (() => void) | undefined;
 
@@ -143,6 +146,7 @@ export class Execution implements Hold {
       this.lose('the service does not answer');
       throw error;
     } finally {
+      // Results of steps are accepted without a lease, so the next worker need not repeat them.
       if (this.#isLeaseLost) this.steps.handInResults(this.#unsaved.changes);
     }
   }
@@ -159,10 +163,12 @@ export class Execution implements Hold {
       // "Fresh" steps are those that the function has asked for and that have not started yet.
       if (this.#mayBeginSteps()) {
         this.steps.beginFresh();
+        // If the run has failed or was cancelled, these steps get a time limit.
         this.#planner.limitSteps();
       }
-      // The `await` is conditional: without an outcome there may be no write, and a step that ended
-      // during the `await` could then go unnoticed.
+      // Await only if there is an outcome. A step may end during any `await`, and its wake-up is
+      // lost unless the loop is asleep. After an outcome, a write and another iteration follow,
+      // which notice that step. Without one, the loop might go to sleep instead.
       if (this.steps.hasOutcomes) await this.#giveOutcomes();
       if (this.#isLeaseLost) break;
       // Once no step is left to run here, `parting()` gives the status to save, such as `waiting`
@@ -220,7 +226,7 @@ export class Execution implements Hold {
       );
       if (entries === undefined) return this.lose('it was removed or retried');
       for (const entry of entries) replay.note(entry);
-      // What the function now waits for may be among the unread signals.
+      // The service has a queued signal or an overdue timer, which only a write can fetch.
       if (tail.hasBacklog) this.#hasNewInput = true;
     }
     await this.#advance();

@@ -1,9 +1,15 @@
-// Decides which of a function's open waits may take a signal. `waitForAny` simply takes it. All
-// else here serves functions that put `waitFor` into a race: a wait that has lost takes no signal
-// until it is awaited again, or only borrows it (`loans.ts`). The service only follows this
-// decision, so the rules may change between releases. A round is the stretch in which the function
-// reacts to one outcome (`tracer.ts`), and a trace is the record of who waits for one promise
-// (`traces.ts`).
+// Decides which open waits of a workflow's function listen, that is, may take a signal now. For
+// `waitForAny` the answer is always yes. The rest of this file exists because `Promise.race` does
+// not cancel its losers. In `Promise.race([flow.waitFor('paid'), flow.sleep(…)])`, the wait stays
+// open after the sleep has won. It has lost, and must not swallow a signal that a later wait needs.
+//
+// So a wait that has lost takes no signal until it is awaited again. The exception is one with a
+// callback, which may set a flag that the function reads. It may get the signal provisionally
+// (borrow it, `loans.ts`). The service only follows this decision, so the rules may change between
+// releases.
+//
+// The function gets the outcomes of its steps and waits one at a time, and its reaction to each is
+// a numbered round (`tracer.ts`). A trace is the record of who waits for one promise (`traces.ts`).
 
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
@@ -41,7 +47,10 @@ export interface Activity {
   readonly mayBorrow?: (name: string) => boolean;
 }
 
-/** A signal that has gone to a wait which had lost, and that has had no visible effect. */
+/**
+ * A signal that has gone to a wait which had lost, and that has had no visible effect. Version 2 of
+ * the service cannot requeue it, so the worker keeps it for the next wait for that signal.
+ */
 interface UnheededSignal {
   readonly outcome: Change;
   readonly round: number;
@@ -179,7 +188,8 @@ export class Listeners {
     if (busyRound === undefined || heldRounds >= holdBackLimits.roundsMax) return 'listens';
     // After its present steps, the function may race this wait against a wait for an older signal.
     if (attention !== 'awaited') return 'yields';
-    // Another branch works on a signal, and may then wait for the next one.
+    // Since this wait was last used, another branch has reacted to a signal, and has a step or call
+    // under way. That branch may then wait for an older signal, which must not be overtaken.
     const isOtherBusy = usedRound < this.#reactionRound && this.#reactionRound <= busyRound;
     return isOtherBusy ? 'yields' : 'listens';
   }
@@ -194,10 +204,14 @@ export class Listeners {
     { isIdle, mayBorrow }: Activity,
   ): Stance {
     const { isReplaced, isFirst, sleepCount } = listener;
+    // A later wait gets the signal, or no code would run if this one got it.
     if (isReplaced || !hasCodeBehind(requested.answer.trace)) return 'deaf';
+    // The function may be waiting for just that flag: nothing else is open, or it polls in a loop.
     if (isIdle || this.#sleepCount - sleepCount >= holdBackLimits.sleepsMax) return 'listens';
     const { name } = requested.task;
-    // A function that has waited for a signal twice, as in a loop, leaves it to its next wait.
+    // Names are unique, so a wait that is named after its signal is not part of a loop. The first
+    // wait for a signal may not be either. Any other probably is, so the signal is left for the
+    // wait of the next iteration.
     return name === signalOf(requested) || (isFirst && mayBorrow?.(name)) ? 'yields' : 'deaf';
   }
 }

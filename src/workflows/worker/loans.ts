@@ -1,9 +1,15 @@
-// Tracks loans: the signals that have gone to waits which the workflow's function did not await, as
-// after a lost race. Such a wait gets its signal because a callback on it may set a flag. But
-// nobody can see whether the function ever reads that flag, so the signal is only lent.
-// `borrowed-signals.ts` decides what becomes of a loan once this file reports it as due.
+// Tracks the signals that a workflow's function may never have seen. Take
+// `flow.waitFor('stop').then(() => { isStopped = true; })`, which the function does not await, or
+// which has lost a `Promise.race`. The wait must get its signal, because the function may read the
+// flag. But nobody can observe whether it does, and if not, a later wait needs that signal. So the
+// signal is only lent to the wait: a loan.
 //
-// A round is the function's reaction to one outcome, and a trace records who waits for one promise.
+// A loan ends when the function evidently reacts to the signal. It becomes due when the function
+// waits for the same signal again, or ends. `borrowed-signals.ts` then replays the function without
+// the signal, and returns the signal to the run's queue if that makes no difference.
+//
+// The function gets the outcomes of its steps and waits one at a time, and its reaction to each is
+// a numbered round. A trace records who waits for one promise.
 
 import { isLost } from './listeners.ts';
 import type { Records } from './records.ts';
@@ -22,7 +28,7 @@ export interface Loan {
   readonly isLost: boolean;
   /** The promises through which the function could still come to see the signal. */
   readonly traces: readonly Trace[];
-  /** The round in which the function has come back for the signal. */
+  /** The round in which the loan became due, mostly by a new wait for the same signal. */
   dueRound?: number;
   /**
    * Set if the branch that lost the race has reacted to the signal by asking for a step or wait.
@@ -68,8 +74,9 @@ export class Loans {
     // it comes from a branch that has lost a race, the function has seen the signal and the loan
     // ends.
     if (newest?.round === round) {
-      // A wait that is named after its signal is the only one for it, so its request is not
-      // declined.
+      // A wait with a name other than its signal's may be left over from an earlier iteration of a
+      // loop, so its request is declined. A wait that is named after its signal is the only one for
+      // it, so its request stands.
       const isOneOfSeveral = newest.name !== newest.signal;
       const mayDecline = isNewTask && isOneOfSeveral && !this.#records.declined.has(newest.name);
       if (!newest.isLost || !isFromLosingBranch) this.#all.pop();
@@ -77,7 +84,8 @@ export class Loans {
       else newest.answer = 'begun';
     }
     if (isFromLosingBranch) return;
-    // A new wait for a lent signal makes the loan due. A wait that the history already has ends it.
+    // A new wait for a lent signal makes the loan due. If the history already has that wait, this
+    // is a replay of a point at which the signal was not returned, so the loan ends.
     const requestedLoans = this.#all.filter(({ signal }) => signalsOf(task).includes(signal));
     if (isNewTask) for (const loan of requestedLoans) loan.dueRound ??= round;
     else this.forget(requestedLoans);
@@ -91,8 +99,11 @@ export class Loans {
    */
   due(hasEnded: boolean): Loan[] {
     const { round } = this.#tracer;
+    // The function has since awaited these waits after all, which normally ends their loans.
     const awaited = this.#all.filter((loan) => lastUseOf(loan.traces) > loan.round);
-    // Of two waits that are awaited again, the race might let the later signal win.
+    // But if two losers have both got their signals and are raced again, the order of the race's
+    // arguments would pick the winner, perhaps the later signal. So their loans become due, and the
+    // queue can deliver the signals in order.
     if (awaited.filter(({ isLost }) => isLost).length > 1)
       for (const loan of awaited) loan.dueRound ??= lastUseOf(loan.traces);
     const isLeftOver = (loan: Loan): boolean =>

@@ -1,8 +1,14 @@
-// Tracks which `async` function is running within one microtask of a workflow, by keeping a shadow
-// call stack. A function leaves that stack when it awaits, settles, or returns a promise. V8's
-// promise hooks report the first two. The third must be inferred: the `then` of the returned
-// promise is read, but not called. A `Trace` is the node of one promise in the graph of who waits
-// for whom (`traces.ts`).
+// To tell whether a workflow still waits for a promise, `tracer.ts` must know which `async`
+// function awaits it or has created it. V8's promise hooks say only which microtask runs, and
+// within one microtask, `async` functions may call each other. So this class keeps a shadow call
+// stack of them.
+//
+// A function enters that stack when its promise is created. It leaves when it awaits, settles, or
+// returns a promise. The hooks report the first two. The third must be inferred: when a function
+// returns a promise, the engine reads that promise's `then`, but does not call it yet.
+//
+// A `Trace` is the node of one promise in the graph of who waits for whom (`traces.ts`). A function
+// is represented by the trace of its own promise.
 
 import { type Caller, isSameFunction } from './promise-hooks.ts';
 import { newTrace, type Trace } from './traces.ts';
@@ -37,7 +43,7 @@ export class Microtask {
     this.base = base;
   }
 
-  /** The function that is running. */
+  /** The function that is running. First pops the one that has turned out to have returned. */
   running(): Trace {
     if (this.#mayHaveReturned) this.#callStack.pop();
     this.#mayHaveReturned = false;

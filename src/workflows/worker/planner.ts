@@ -1,7 +1,15 @@
-// Decides what a run does next: which waits and steps begin, what becomes of the steps that still
-// run when it returns or stops, when its undos (compensations) begin, and how it ends. Nothing here
-// waits. `replay.fresh` has the steps and waits that are yet to begin, `hold` is the worker's lease
-// on the run, and a note is a history entry that the function never sees.
+// Decides what a workflow run does next on its worker. `execution.ts` calls `plan` whenever the
+// workflow's function has advanced, and `parting` to learn whether it can release the run. A run is
+// in one of three phases:
+//
+// - It goes forward: new waits are recorded in the history, and new steps may begin.
+// - Its function has returned: the steps that still run are given up, and the run completes.
+// - It has stopped (failed or was cancelled): once nothing is under way, its undos (compensations)
+//   run.
+//
+// Nothing here waits or writes: new history entries go into the buffer `unsaved`. `replay.fresh`
+// has the steps and waits that are yet to begin, `hold` is the worker's lease on the run, and a
+// note is a history entry that the function never sees.
 
 import { KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
@@ -93,9 +101,11 @@ export class Planner {
   }
 
   /**
-   * A replay treats a name without an entry as one that the run has skipped, if anything follows in
-   * the history. So each `false` of `flow.hasPassed` is noted before anything else is written. The
-   * note needs version 3 of the service.
+   * `flow.hasPassed(name)` guards a newly deployed step. It answers true (skip the step) if the
+   * history has no entry for that name, but has later ones. A step that has begun has no entry yet,
+   * so after a parallel branch has written, a replay would wrongly skip it. So each answer `false`
+   * is recorded as a note `reached` before anything else is written. The note needs version 3 of
+   * the service.
    */
   #recordGuards(): void {
     const { hold, replay, unsaved } = this.#parts;
@@ -110,8 +120,9 @@ export class Planner {
     const failure = replay.mistake ?? replay.thrown;
     if (failure === undefined) return;
     const { error, target } = failure;
-    // The effects without an undo that the function began because of outcomes which a retry would
-    // replace. The service refuses an unforced retry if there are any.
+    // The function may have reacted to the error, say with a refund in a `catch`. A retry would
+    // replace the error, but not revert the refund. So the entry lists such effects (those without
+    // an undo), and the service refuses an unforced retry if there are any.
     const value = sequelsOf(replay);
     const size = sizeOf(value.join(), 0, error);
     unsaved.record({ name: '', kind: 'failure', state: 'failed', error, target, value, size });
@@ -121,7 +132,8 @@ export class Planner {
     const { replay, unsaved, steps } = this.#parts;
     for (const task of replay.fresh) {
       const { name, kind, wait, undo } = task;
-      // The wait may inherit a signal that an earlier wait took after it had lost a race.
+      // Under version 2 of the service, a signal that went to the loser of a race is passed on to
+      // the next wait for it, which then ends at once.
       const inherited = replay.inherited.get(task);
       if (inherited !== undefined) steps.endAtOnce(task, inherited);
       else if (wait !== undefined && unsaved.hasRoom)

@@ -1,10 +1,13 @@
-// Runs a workflow's function against its history. The function gets one outcome at a time, in the
-// order of the history, and runs until it waits again; so races end as they first did. Nothing here
-// runs a step or writes.
+// Runs a workflow's function against its history, the stored outcomes of its steps and waits. Each
+// call such as `flow.step` or `flow.sleep` opens a task, and returns a pending promise. `advance`
+// settles these promises one at a time, in the order of the history, and lets the function run
+// until it waits again; so races end as they first did. Each such reaction is a round. The tasks
+// that have yet to begin collect in `fresh`: nothing here runs a step or writes.
 //
-// A round is the function's reaction to one outcome. A task is a step or wait. A guard is a call of
-// `flow.hasPassed`. A note is a history entry that the function never sees, and an undo is the
-// compensation of a step.
+// If the history has a name that the function never asks for, the code no longer fits the run
+// (`mismatch`). A guard is a call of `flow.hasPassed`, by which newer code skips an added step in
+// runs that are already past it. A note is a history entry that the function never sees, and an
+// undo is the compensation of a step.
 
 import { types } from 'node:util';
 import * as v from 'valibot';
@@ -52,8 +55,9 @@ export const taskLimits = {
 } as const;
 
 /**
- * How many guards that have answered false are tried with true, and how many the other way round.
- * Each costs a replay.
+ * A worker with other code may have taken another way at a guard, so the function is also replayed
+ * with the opposite answers. Each try costs a replay, so at most this many guards are flipped from
+ * false to true, and as many from true to false.
  */
 export const triedGuardsMax = 16;
 
@@ -106,12 +110,14 @@ export class Replay {
   readonly #assumedGuards: ReadonlyMap<string, boolean> | undefined;
   /** `outdated`: the function has got an outcome that has since left the history. */
   #stage: 'new' | 'begun' | 'outdated' = 'new';
+  /** Observes the function's promises, to tell which are awaited and which have lost a race. */
   #tracer = this.#newTracer();
   #waits = new SignalWaits(this, this.#tracer);
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
   readonly #unaskedNames = new LazySet<string>();
+  /** The outcomes in the history that the function has yet to get, in order. */
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
   readonly #errors = new LazyMap<unknown, string>();
@@ -152,6 +158,7 @@ export class Replay {
   /** Takes the next entry of the history. */
   note(entry: HistoryEntry): void {
     const { kind, target = '' } = entry;
+    // `unread` takes a signal back from its wait. If the function has got it, it must start over.
     if (kind === 'unread') this.#undelivered.delete(target);
     if (kind === 'unread' && this.outcomeRounds.has(target)) this.#stage = 'outdated';
     this.records.add(entry);
@@ -189,7 +196,8 @@ export class Replay {
   }
 
   async #giveOutcomes(): Promise<void> {
-    const begun = this.#stage === 'outdated' ? this.#resetFunction() : undefined;
+    // Start the function, or start it over. Then deliver outcomes until none fits an open task.
+    const runningNames = this.#stage === 'outdated' ? this.#resetFunction() : undefined;
     const tracer = this.#tracer;
     if (this.#stage !== 'begun') {
       this.#stage = 'begun';
@@ -206,8 +214,8 @@ export class Replay {
         this.fail(`the result of the step "${entry.name}" could not be stored`, entry.name);
       else await this.#deliver(entry);
     }
-    if (begun !== undefined)
-      for (const task of this.fresh) if (begun.has(task.name)) this.fresh.delete(task);
+    if (runningNames !== undefined)
+      for (const task of this.fresh) if (runningNames.has(task.name)) this.fresh.delete(task);
     this.#checkHandled();
     if (this.open.size === 0 && !this.isOver)
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
@@ -398,6 +406,7 @@ export class Replay {
   #hasPassed(name: string): boolean {
     const { records } = this;
     if (records.has(name)) return false;
+    // A note `reached` records that this guard has answered false before.
     const isReached = records.reached.has(name);
     // The history has entries that the function has not asked for yet, so the run got further than
     // this point without the guarded step.

@@ -1,8 +1,13 @@
-// What one call of a workflow's function does with signals: which of its waits listen
-// (`listeners.ts`), which signals went to waits that it did not await (`loans.ts`), and where
-// nobody can tell which wait a signal is meant for. In that last case the run gets stuck, but none
-// of its steps is compensated. A wait "has lost" if a `Promise.race` was decided without it. A
-// round is the function's reaction to one outcome.
+// Keeps signals from being swallowed by waits that a workflow's function no longer awaits. A wait
+// "has lost" if a `Promise.race` was decided without it; it stays open nevertheless. The replay
+// tells this class of every step or wait that the function asks for, and of every outcome. The
+// class passes that on to two parts: `listeners.ts` decides which waits may take a signal, and
+// `loans.ts` tracks the signals that went to a wait which was not awaited, so that they can be
+// requeued.
+//
+// Sometimes nobody can tell which wait a signal is meant for (`unclear`). The run then gets the
+// status `stuck`, but none of its steps is compensated. A round is the function's reaction to one
+// outcome.
 
 import { type Change, type Listening, sizeOf } from '../service/state.ts';
 import { invalid, isSameValue, storableCopy } from '../values.ts';
@@ -54,6 +59,7 @@ export class SignalWaits {
     const open = [...this.#replay.open.values()];
     const isBusy = (requested: RequestedTask): boolean =>
       (requested.task.kind === 'step' || requested.task.kind === 'call') && !hasLost(requested);
+    // The open `waitForAny` calls whose list of signals a deployment has changed.
     const changed = open.flatMap(({ task: { name, wait } }) => {
       const [inCode, inHistory] = [wait?.signals, records.get(name)?.first.signals];
       return inCode && inHistory && !isSameValue(inCode, inHistory)
@@ -88,6 +94,8 @@ export class SignalWaits {
     const stillAwaited = earlier.find((each) => !hasLost(each));
     if (stillAwaited === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
     const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${stillAwaited.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
+    // Two awaited waits for one signal are a mistake, which fails the run. But the earlier wait may
+    // have lost a race that the tracer could not see. If so, the run only gets stuck.
     if (this.#tracer.isSurelyAwaited(stillAwaited.answer.trace)) throw invalid(problem);
     this.noteUnclear(problem);
     return true;

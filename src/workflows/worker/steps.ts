@@ -1,7 +1,9 @@
-// The steps of one run on one worker: it begins their attempts, reports ("shows") the running ones
-// to the service, and queues their outcomes for the function. Which steps may begin is decided in
-// `planner.ts`. A fresh step is one that is yet to begin, and `hold` is the worker's lease on the
-// run.
+// Runs the steps of one workflow run on one worker: it begins their attempts, and queues their
+// outcomes for the workflow's function. Which steps may begin is decided in `planner.ts`.
+//
+// The history records only the end of an attempt. So that the service knows what is under way, each
+// write and each renewal of the lease lists ("shows") the running steps. A fresh step is one that
+// is yet to begin, and `hold` is the worker's lease on the run.
 
 import { assert } from '../../base/assert.ts';
 import { LazyMap } from '../../base/lazy-collections.ts';
@@ -61,9 +63,11 @@ export class Steps {
   /** Begins all fresh steps. All that the function has seen must be durable. */
   beginFresh(): void {
     const { fresh, records } = this.#replay;
+    // A step under `flow.hasPassed` must first be listed by a write (see `#freshGuarded`).
     if (this.#freshGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
     for (const task of fresh) {
       assert(task.work !== undefined, 'every wait is recorded before a step begins');
+      // An earlier attempt may have succeeded after it was given up. Use its result.
       const late = records.late.get(task.name);
       if (late === undefined) this.#begin(task);
       else this.endAtOnce(task, late.entry);
@@ -139,8 +143,9 @@ export class Steps {
   }
 
   /**
-   * The fresh steps under `flow.hasPassed`. A worker with older code, which lacks these steps, may
-   * take the run over. So a write must list them in the lease before they begin.
+   * The fresh steps under `flow.hasPassed`, which a deployment has added. A worker that takes a run
+   * over derives from its own code which steps may have begun, and older code lacks these. So a
+   * write must list them in the lease before they begin.
    */
   #freshGuarded(): Task[] {
     const { fresh, guards } = this.#replay;

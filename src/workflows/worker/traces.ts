@@ -134,6 +134,8 @@ function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention
   if (isUnused(trace)) return attentionOfUnused(trace, visit);
   let strongest: Attention = trace.hasLost ? 'lost' : 'unused';
   for (const { kind, by } of trace.uses) {
+    // A function or race that nothing uses yet still waits for this promise. A mere callback that
+    // nothing uses does not count as waiting.
     const waiterAttention = visit(by);
     const attention =
       waiterAttention === 'unused' && kind !== 'then' ? 'detached' : waiterAttention;
