@@ -1,7 +1,16 @@
-// Plans the moves of the balancer; pure functions. Moves that a rule requires come first. Every
-// other move lowers one of four sums of squares over the nodes, and raises no earlier one of them:
-// load of replicas, number of replicas, load of leaders, number of leaders. So planning terminates
-// and never cycles (docs/internals/cluster.md#the-balancer).
+// Plans how the balancer moves replicas and leaderships between nodes; pure functions. Moves are
+// planned one at a time on a draft of the cluster, and are of two sorts:
+//
+// 1. Required moves come first. They take a leadership from a node that is slow or has a lower
+//    priority, or repair a partition whose members break its placement rules (replication factor,
+//    labels, hosts and zones).
+// 2. The other moves even out the nodes by four measures, in this order of priority: load of
+//    replicas, number of replicas, load of leaders, number of leaders. A partition's load is its
+//    `heat`, a whole number that is 0 for a quiet partition.
+//
+// For each measure, take the sum over all nodes of its square, which is lowest when the nodes are
+// even. A move of the second sort lowers one such sum, and raises none of a higher priority. So
+// planning terminates and never cycles (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import {
@@ -39,6 +48,7 @@ interface LayoutDraft extends Nodes {
   readonly unchecked: Record<MoveKind, Set<LedPartition>>;
   /** Combinations of members and placement that need no repair. Many partitions share one. */
   readonly sound: Set<string>;
+  /** The four measures, each as an amount per node. */
   readonly tallies: Record<MoveKind, Record<Measure, Tally>>;
 }
 
@@ -90,6 +100,7 @@ function draftOf({ nodes, partitions }: Layout): LayoutDraft {
   return draft;
 }
 
+/** Adds a partition to the draft (`sign` 1), or takes it out (-1). */
 function tallyPartition(
   { tallies, movable, unchecked }: LayoutDraft,
   partition: LedPartition,
@@ -177,7 +188,8 @@ function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move 
     draft.sound.add(shape);
     return undefined;
   }
-  // Before giving up an unfinished move, check whether finishing it would improve the balance.
+  // A learner that is to be removed may be the target of an interrupted move. Before giving that
+  // move up, check whether finishing it would improve the balance.
   const unfinishedTargets = draft.nodes.filter(({ nodeId }) => nodeId === learnerChange.from);
   return (
     evenOut(draft, 'replica', [partition], unfinishedTargets) ??
@@ -224,15 +236,18 @@ function bestMoveFor(
 ): Move | undefined {
   const { kind, measure, from, to } = imbalance;
   const { load, number } = draft.tallies[kind];
-  const gap = amountOf(load, from) - amountOf(load, to);
+  const loadGap = amountOf(load, from) - amountOf(load, to);
   const tolerated = loadTolerance * amountOf(load, from);
+  // Moving a load of `heat` changes the sum of squares by 2 × heat × (heat - loadGap). To even out
+  // load, that must be clearly negative, and the most negative is best. To even out numbers, it
+  // must not be positive, and the quietest partition is best.
   const helps = ({ heat }: LedPartition): boolean =>
-    measure === 'load' ? heat > 0 && heat < gap - tolerated : heat === 0 || heat <= gap;
+    measure === 'load' ? heat > 0 && heat < loadGap - tolerated : heat === 0 || heat <= loadGap;
   const position = draft.nodes.indexOf(to);
   const partition = lowestRanked(
     held.filter((each) => helps(each) && isAllowed(draft, imbalance, each)),
     ({ heat, leader, partitionId }) => [
-      measure === 'load' ? heat * (heat - gap) : heat,
+      measure === 'load' ? heat * (heat - loadGap) : heat,
       Number(leader === from.nodeId),
       tieBreaker(partitionId, position),
     ],
@@ -241,7 +256,7 @@ function bestMoveFor(
   const verb = kind === 'leader' ? 'leads' : 'holds';
   const reason =
     measure === 'load'
-      ? `${to.nodeId} ${verb} ${Math.round((100 * gap) / amountOf(load, from))}% less load than ${from.nodeId}`
+      ? `${to.nodeId} ${verb} ${Math.round((100 * loadGap) / amountOf(load, from))}% less load than ${from.nodeId}`
       : `${from.nodeId} ${verb} ${amountOf(number, from)} partitions, ${to.nodeId} ${verb} ${amountOf(number, to)}`;
   const change = { from: from.nodeId, to: to.nodeId, roles: new Map<NodeId, MemberRole>(), reason };
   if (kind === 'leader') return { ...change, kind, partition, leader: to.nodeId, cause: measure };
@@ -255,6 +270,7 @@ function isAllowed(
   { kind, from, to }: Imbalance,
   partition: LedPartition,
 ): boolean {
+  // A partition does not return to a node that it has lately left because of load.
   if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader')
@@ -262,6 +278,8 @@ function isAllowed(
   if (isVoter || !mayVote(to, partition)) return false;
   const others = votersOf(nodes, partition).filter((node) => node !== from);
   if (!others.every(isAvailable) || !canElect([to, ...others])) return false;
+  // Siblings are nodes on the same host. Spreading the voters over hosts matters more than
+  // spreading them over zones.
   if (siblingsOf(to, others).length > 0) return false;
   if (siblingsOf(from, others).length > 0) return true;
   return sameZoneCount(to, others) <= sameZoneCount(from, others);

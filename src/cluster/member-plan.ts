@@ -3,6 +3,10 @@
 // loses its vote in the same step, so the number of voters never falls below both the old and the
 // wanted number. A plan has no memory: after an interruption, the next plan starts from the present
 // members.
+//
+// A voter that has lost its disk is readmitted as a learner, and gets its vote back when it has
+// caught up. Until then it is `returning`. No step gives a host a second voter of a partition,
+// because both would fail together; "siblings" are nodes on the same host.
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -143,7 +147,8 @@ export function nextMemberStep(
   const leave = (nodeId: NodeId): MembershipChange =>
     change(wanted.learners.includes(nodeId) ? 'addLearner' : 'remove', nodeId);
   if (joining.length === 0) {
-    // A voter that is being readmitted leaves, like any voter, only when its substitute votes.
+    // All wanted voters have their votes, so the unwanted ones can go. A returning voter for which
+    // the caller wants another role is also changed only now, when its substitute has a vote.
     const dismissed = returning.filter((nodeId) => wishes.wanted.has(nodeId));
     return stepOf(present, [...learnerChanges, ...[...leaving, ...dismissed].map(leave)], noNodes);
   }
@@ -202,11 +207,13 @@ function wantedMembers(
     return [...kept, ...[...wanted.keys()].filter((nodeId) => wanted.get(nodeId) === role)].sort();
   };
   const members = { voters: having('voter', voters), learners: having('learner', learners) };
-  const lasting = [...voters, ...returning];
-  const staying = [...members.voters, ...returning.filter((nodeId) => !wanted.has(nodeId))];
-  for (const nodeId of members.voters.filter((each) => !lasting.includes(each))) {
-    const siblings = siblingIds(sites, nodeId, staying);
-    if (siblings.length < Math.max(1, siblingIds(sites, nodeId, lasting).length)) continue;
+  const votersBefore = [...voters, ...returning];
+  const votersAfter = [...members.voters, ...returning.filter((nodeId) => !wanted.has(nodeId))];
+  for (const nodeId of members.voters.filter((each) => !votersBefore.includes(each))) {
+    // A new voter must be the only one on its host. If the host has several voters already, it may
+    // replace one of them.
+    const siblings = siblingIds(sites, nodeId, votersAfter);
+    if (siblings.length < Math.max(1, siblingIds(sites, nodeId, votersBefore).length)) continue;
     throw membersRefused(
       partitionId,
       `${nodeId} shares its host with the voter ${siblings.join(', ')}; choose a node on another host, or take that vote away in the same call`,

@@ -1,6 +1,10 @@
 // Chooses the nodes that should hold one partition: as many as its replication factor says, with
 // its labels, on different hosts and zones. New partitions, changes of the members and the balancer
 // all use these pure functions, so their choices agree (docs/internals/cluster.md#the-balancer).
+//
+// A node has a role in each partition, and also a role in the cluster (`PlacedNode.role`), which
+// says what it may be in the partitions. "Siblings" are nodes on the same host. They would fail
+// together, so they should not be voters of the same partition.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -107,16 +111,20 @@ export function bestVoters(
   const { factor, voters, learners, partitionId } = partition;
   const eligible = nodes.filter((node) => mayVote(node, partition));
   const isVoter = ({ nodeId }: PlacedNode): boolean => voters.includes(nodeId);
+  // With the factor 0, each host gets one voter. But present voters that share a host are kept down
+  // to `keptVotersMin`, in case all nodes were given one host name by mistake.
   const keptCount = Math.min(keptVotersMin, eligible.filter(isVoter).length);
   const count = factor || Math.max(onePerHost(eligible).length, keptCount) || voters.length;
   const chosen = nodes.filter(({ nodeId }) => kept.includes(nodeId));
   const candidates = new Set(nodes.filter((node) => mayVote(node, partition) || isVoter(node)));
+  // Choosing a node rules out its siblings, unless both are voters already.
   const take = (node: PlacedNode): void => {
     candidates.delete(node);
     for (const sibling of siblingsOf(node, nodes))
       if (!isVoter(node) || !isVoter(sibling)) candidates.delete(sibling);
   };
   for (const node of chosen) take(node);
+  // The criteria, the most important first; lower is better.
   const rank = (node: PlacedNode): number[] => [
     unfitness(nodes, node, partition),
     Number(node.electionPriority === 0 && !canElect(chosen)),
@@ -139,7 +147,11 @@ export function bestVoters(
   return chosen;
 }
 
-/** A penalty for choosing the node as a voter; 0 is best. */
+/**
+ * A penalty for choosing the node as a voter. 0: it is fit. 1: it is a voter, but its role or
+ * labels no longer allow that. 2: it is a lost voter that another node can replace. 3: it is no
+ * voter, and cannot take a replica now.
+ */
 function unfitness(
   nodes: readonly PlacedNode[],
   node: PlacedNode,
@@ -174,8 +186,9 @@ export function lowestRanked<Item>(
 }
 
 /**
- * Translates changed roles in the whole cluster into roles in one placed partition. A voter that
- * leaves is replaced. A new voter of the cluster gets a vote here only if the partition lacks one.
+ * When an administrator changes the roles of nodes in the cluster (`wanted`), this gives the roles
+ * that follow for one partition whose replicas are chosen by placement. A voter that leaves is
+ * replaced. A new voter of the cluster gets a vote here only if the partition lacks one.
  *
  * @param present the nodes with their roles before the change
  */

@@ -2,6 +2,11 @@
 // and which of them are joining or leaving. Partition 0 commits each version as a whole, and only
 // on top of the version before it. So a change that arrives late, or twice, has no effect. Pure
 // functions; which partitions a node holds is decided in their own logs.
+//
+// Raft knows a node by its replica id. A node that has lost its disk must not be trusted with its
+// old votes, so it is "readmitted" under a new id: the old one plus `memberCountMax` (1,024).
+// Replica 3 returns as 1,027. All ids of a node thus have the same remainder, called its slot. A
+// nonce is the random id that every new data directory draws.
 
 import { assert } from '../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
@@ -130,7 +135,8 @@ export function withEndpoint(
 ): Roster | undefined {
   const former = memberNamed(roster, nodeId);
   if (former === undefined || former.endpoint === endpoint) return undefined;
-  // The clock of a readmitted node may be behind that of its lost directory.
+  // `movedAt` must grow with every move, even if the node's clock has gone back, as it may when the
+  // node returns with an empty disk.
   const moved = { ...former, endpoint, movedAt: Math.max(movedAt, former.movedAt + 1) };
   const members = roster.members.map((member) => (member === former ? moved : member));
   return nextVersion(roster, members);
@@ -158,7 +164,8 @@ function nextVersion(
 /** The roster after the entry with `proposed` was applied. */
 export function committedRoster(present: Roster, proposed: Roster): Roster {
   if (proposed.version !== present.version + 1) return present;
-  // Readmissions do not raise version 0, so the proposer may have missed one.
+  // While the roster has version 0, a readmission changes a member without raising the version. So
+  // a proposal with the right version may still lack a readmission. The higher replica id is kept.
   const members = proposed.members.map((member) => {
     const known = memberNamed(present, member.nodeId);
     if (known === undefined || known.replicaId <= member.replicaId) return member;

@@ -1,7 +1,12 @@
-// The HTTP server of one node: its connections, its start and its end. Requests that are being
-// worked on when it closes are answered, and new ones refused. What the API answers is in its
-// groups of routes, who may ask is decided in guard.ts, and the contract is
-// docs/reference/http-api.md.
+// Assembles the HTTP server of one node, and starts and ends it. A request can arrive in four ways:
+// at the server's own port, from the application's own HTTP server (`take`), as a standard
+// `Request` (`fetch`), or inside a WebSocket. All four lead to one `RouteServer`. It has the guard
+// authenticate the request (guard.ts), and then passes it to `Mounts`, which holds the groups of
+// routes: those for administrators, for services, and so on.
+//
+// The server opens before its node does, so that it can answer health checks during the start, and
+// `attach` then gives it the node. When it closes, requests that are being worked on are answered,
+// and new ones refused. The contract is docs/reference/http-api.md.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
@@ -142,7 +147,7 @@ async function openApi<Given>(
   const limits = { ...defaultHttpLimits, ...options.limits };
   const mounts = new Mounts(options);
   const { router } = mounts;
-  // The CORS settings.
+  // The CORS settings. `pathHeads` are the paths, such as `/v1/kv`, that other origins may use.
   const sharing = {
     origins,
     optionName: options.optionNames.origins,
@@ -172,6 +177,8 @@ async function openApi<Given>(
       error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
   });
   const connections = new HttpConnections(limits.connectionsMax);
+  // Tracks the open responses on the application's server, so that they do not keep it from
+  // closing.
   const mountedAnswers = new MountedAnswers();
   const sockets = new Sockets({
     limits,
@@ -195,7 +202,9 @@ async function openApi<Given>(
       return sockets
         .accept(request, response, isBehindMiddleware)
         .catch((error: unknown) => routes.refuse(request, response, error));
+    // The response may tell the client that it can switch to a WebSocket.
     if (!mounts.isClosing) sockets.offer(request, response, isBehindMiddleware);
+    // Sets the CORS headers. True if that has answered the request, as for a preflight.
     if (shareWithOrigins(sharing, request, response)) return Promise.resolve();
     return routes.take(request, response, invite);
   };
@@ -222,6 +231,7 @@ async function openApi<Given>(
     url: listen && `${tls ? 'https' : 'http'}://${endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:')}`,
     attach: (attached) => mounts.attach(attached),
     take(request, response, isDirect) {
+      // Keeps that server from giving our clients' WebSocket upgrades to its other listeners.
       claimUpgrades(request.socket);
       if (!asksForSocket(request)) mountedAnswers.note(request, response);
       return take(request, response, { isBehindMiddleware: isDirect !== true });

@@ -1,6 +1,14 @@
-// One attempt of a call at one server: in a batch or in a request of its own, and without its
-// idempotency key where the cluster cannot take one. When to make which attempt is decided in
-// call-attempts.ts.
+// Sends one attempt of a client's call to one server, and turns the response into a result or an
+// error. Retries and failover are decided in call-attempts.ts.
+//
+// An attempt shares an HTTP request with others if it can (a batch, see batching.ts). Otherwise it
+// gets a request of its own. That also happens if the server refuses the batch, does not know the
+// operation, or has a result that is too large for the batch's response.
+//
+// A write normally carries an idempotency key, for which its partition keeps a session, so that a
+// retry takes no second effect. A server of an earlier release may not support the key, and a
+// partition may have no room for another session. The write is then sent without the key, to
+// `plainPath`, provided that no other attempt of the call is running or may have written.
 
 import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
@@ -24,16 +32,19 @@ import type { SlowQueryState } from './slow-query-failover.ts';
 /** What the calls of a client share. */
 export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
+  /** Counts the client's calls that are under way, and holds those that must wait to begin. */
   readonly admission: Admission;
   /** Absent in a client that makes no batches. */
   readonly joinBatch: typeof joinBatch | undefined;
   /**
-   * Present if the option `token` is a function, even in a copy whose `token` is that function's
-   * result.
+   * Asks the application for another token after a refusal. Present if the option `token` is a
+   * function. A call may work with a copy of the `Caller` in which `token` is that function's
+   * result, so `token` itself does not tell.
    */
   readonly renewToken: RenewToken | undefined;
 }
 
+/** What a call sends, and how its response is parsed. All attempts of the call share it. */
 export interface Request<Result> {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /**
@@ -64,8 +75,10 @@ export interface Request<Result> {
   /** Instead of `key`, for a call of a service: the node that is asked first. */
   readonly leader?: () => string | undefined;
   /**
-   * Only for a query of a service: tracks the servers that a slow query may block. `brief` returns
-   * the same request with a short time limit on the server (slow-query-failover.ts).
+   * Only for a query of a service. A slow query can block ("hold") a server's event loop, and
+   * failing over would then block the next server too. `holding` tracks the server that may be
+   * blocked. Further attempts use `brief`, which returns the same request with a short time limit
+   * on the server (slow-query-failover.ts).
    */
   readonly holding?: SlowQueryState | undefined;
   brief?(): Request<Result>;
@@ -73,7 +86,10 @@ export interface Request<Result> {
   readonly take?:
     | ((reply: Reply, server: Server) => Promise<Result | KommanderError | undefined>)
     | undefined;
-  /** The same as `path` and `take`, for a request that can be a part of a batch. */
+  /**
+   * For a request that can be a part of a batch: `operation` builds that part, in place of `path`,
+   * and `takeOutcome` parses its outcome, in place of `take`.
+   */
   readonly operation?: ((ageMs: number) => Part) | undefined;
   readonly takeOutcome?: (outcome: Fields) => Result | undefined;
 }
@@ -154,8 +170,10 @@ export function makeAttempt<Result>(
 
 /**
  * Whether to send an attempt at once, instead of waiting until the end of the event loop's turn for
- * others to batch it with. A wrong guess costs one extra message on the socket, and the next batch
- * corrects it by setting `wasBatched`.
+ * others to batch it with. Waiting is probably useless if this is the client's only call, the
+ * WebSocket is idle, and the last batch had only a single call. If more calls follow after all,
+ * that costs one extra message on the socket. Their batch then sets `wasBatched`, so that later
+ * attempts wait again.
  */
 function shouldSkipBatch<Result>({ caller, request }: Attempts<Result>, server: Server): boolean {
   if (server.wasBatched || caller.admission.callCount > 1) return false;
@@ -181,23 +199,26 @@ async function attemptUnbatched<Result>(
       : outcome;
   if (isUnknownOperation(outcome)) outcome = undefined;
   const path = request.path(retryAgeMs(call, attempt));
-  outcome ??= await exchange(call, attempt, path, request.headers?.());
+  outcome ??= await sendOwnRequest(call, attempt, path, request.headers?.());
   // An earlier release rejects the short time limit (`isBrief`), so resend the query without it.
   if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
     attempt.isBrief = false;
-    outcome = await exchange(call, attempt, path, request.headers?.());
+    outcome = await sendOwnRequest(call, attempt, path, request.headers?.());
   }
   const isOnlyAttempt = call.open.length === 1;
   if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt))
     return outcome;
   attempt.isUnsafe = call.isWrite;
-  return await exchange(call, attempt, request.plainPath());
+  return await sendOwnRequest(call, attempt, request.plainPath());
 }
 
 /**
- * Milliseconds since the first other attempt that may have written; 0 if there is none. If the
- * application has supplied the idempotency key, an earlier call may have written, so the whole time
- * of this call counts.
+ * The age that a retry reports to the server. A partition remembers an idempotency key only for a
+ * limited time, so the server must know how long ago the write may have taken effect.
+ *
+ * That is the milliseconds since the first other attempt that may have written; 0 if there is none.
+ * If the application has supplied the idempotency key, an earlier call may have written, so the
+ * whole time of this call counts.
  */
 function retryAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: ServerAttempt): number {
   const callAgeMs = keyAgeMs?.() ?? 0;
@@ -219,7 +240,8 @@ function needsPlainPath(outcome: unknown): boolean {
   return outcome.code === 'UPGRADE_NEEDED' || outcome.code === 'TOO_MANY_SESSIONS';
 }
 
-async function exchange<Result>(
+/** Sends one request of its own for the attempt, and parses the response. */
+async function sendOwnRequest<Result>(
   call: Attempts<Result>,
   attempt: ServerAttempt,
   path: string,
@@ -263,6 +285,7 @@ async function exchange<Result>(
       (key ?? request.leader) !== undefined &&
       (reply.ok || reply.headers.get('kommander-node') !== null)
     ) {
+      // Learn which node this is and who leads, so that later calls ask the leader first.
       server.nodeId = reply.headers.get('kommander-node') ?? '';
       caller.servers.keyLeaders?.noteHeaders(reply.headers);
     }
@@ -275,6 +298,7 @@ async function exchange<Result>(
   } catch (thrown) {
     if (holding && attempt.isWorking && hasCallTimedOut) return queryTimeoutError(holding);
     if (isGivenUp) return noAnswer(url, thrown);
+    // The error may hide its cause, such as a proxy's limit on bodies. Probe requests look for it.
     probing = new AbortController();
     return await explainedFailure(caller, server, { message, thrown, signal: probing.signal });
   } finally {

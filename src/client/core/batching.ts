@@ -1,6 +1,11 @@
-// Batches the client's requests. Attempts that begin in one turn of the event loop, for the same
-// server and with the same token, share a request. Each keeps its own outcome, time limit and
-// signal. Retries are decided in call-attempts.ts.
+// Batches the client's requests. Attempts of calls that begin in one turn of the event loop, for
+// the same server and with the same token, share one HTTP request. Its body is a JSON array of
+// their operations, and the response gives their outcomes as JSON lines. Each attempt, a `Member`
+// of the batch, keeps its own outcome, time limit and signal. Retries are decided in
+// call-attempts.ts.
+//
+// One operation may itself hold several writes for one partition (write-groups.ts): `group` has
+// writes of keys, and `commands` has commands of a service.
 
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -22,9 +27,10 @@ import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import type { Server, Servers } from './servers.ts';
 
 /**
- * The gate: the next batch is held back, and gathers attempts, until the previous batch has its
- * first answer, but for at most this many milliseconds. Otherwise callers that go from one leader
- * to another would break up into ever smaller batches.
+ * Each server has a gate, which holds the next batch back until the previous batch has its first
+ * answer, but for at most this many milliseconds. Meanwhile the next batch gathers attempts.
+ * Without the gate, concurrent callers whose successive calls go to different leaders would drift
+ * apart in time, and their batches would become ever smaller.
  */
 export const gateMs = 10;
 /** The response is JSON lines. This limit on a line is more than a node ever sends. */
@@ -99,13 +105,17 @@ export function joinBatch(
   return leave;
 }
 
-/** Calls `join` once, at the last moment at which an attempt gets into the server's next batch. */
+/**
+ * Calls `join` once, just before the server's next batch is sent, so that an attempt made by `join`
+ * still gets into that batch. A group of writes uses this to collect writes for as long as
+ * possible.
+ */
 export function beforeBatch(server: Server, join: () => void): void {
   server.joining.add(join);
-  if (server.joining.size === 1) whenGateOpens(server, () => joinAll(server));
+  if (server.joining.size === 1) whenGateOpens(server, () => runBeforeBatchCallbacks(server));
 }
 
-function joinAll({ joining }: Server): void {
+function runBeforeBatchCallbacks({ joining }: Server): void {
   const joins = [...joining];
   joining.clear();
   for (const join of joins) join();
@@ -167,17 +177,21 @@ function maxCallBytesOf([name, input]: CommandGroup['calls'][number]): number {
 
 /** Never rejects. */
 async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
-  joinAll(batch.server);
+  runBeforeBatchCallbacks(batch.server);
   if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
   batch.members = batch.members.filter(isWaiting);
   const op = batch.members[0]?.operation.op;
+  // A single call is sent in a request of its own instead, which the result `undefined` asks for.
   const isWorthwhile = batch.members.length > 1 || op === 'group' || op === 'commands';
   batch.server.wasBatched = isWorthwhile;
   const failure = isWorthwhile ? await exchange(batcher, batch) : undefined;
   for (const member of batch.members) settle(member, failure);
 }
 
-/** @returns the result of the members for which no outcome has come */
+/**
+ * Sends the batch, and settles each member as its outcome arrives. @returns the result of the
+ * members for which no outcome has come: an error, or undefined if they are to be sent one by one
+ */
 async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError | undefined> {
   const { server, credentials, members } = batch;
   const { attemptMs } = batcher;

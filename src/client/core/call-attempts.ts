@@ -1,10 +1,17 @@
-// The retry and failover loop of one client call: its attempts at one server after the other, the
-// backoff between rounds (passes over all servers), and the error with which it ends. A slow
-// attempt is hedged: it keeps running beside the next one, so a silent server costs little time and
-// a slow one can still answer. An error says `mayHaveCommitted` if any attempt may have, not only
-// the last one. `call.open` lists the attempts that are running or may have written. For a query of
-// a service, `request.holding` tracks the servers whose event loop it may be blocking; other
-// servers then get a "brief" attempt, with a short time limit (slow-query-failover.ts).
+// The retry and failover loop of one client call. The call makes an attempt at one server after the
+// other, the presumed leader first. One pass over all servers is a round, and between rounds the
+// call backs off. It ends with a result, a permanent error, its signal or its time-out. The loop is
+// a state machine: `ClientCall` is its state, and `advance` drives it.
+//
+// A slow attempt is hedged: it keeps running beside the next one, so a silent server costs little
+// time and a slow one can still answer. `call.open` lists the attempts that are running, and those
+// that have failed but may have written. The error of a write says `mayHaveCommitted` if any
+// attempt may have, not only the last one.
+//
+// A query of a service needs more care. Its server may be silent because the query blocks the event
+// loop, and hedging would then block one server after another. `request.holding` remembers the
+// silent server, and further attempts are "brief": the server stops the query after a short time
+// (slow-query-failover.ts).
 
 import { must } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
@@ -129,7 +136,7 @@ export function callServers<Result>(
       );
     const call = new ClientCall(caller, request, options, token);
     call.resolve = resolve;
-    step(call, false);
+    advance(call, false);
   });
 }
 
@@ -142,7 +149,7 @@ export function pauseMsOf(round: number): number {
  * Advances a call until it must wait: at its start, when an attempt has ended, and when its alarm
  * or signal fires. Asynchronous functions in its place would double the CPU time of a batched read.
  */
-function step<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void {
+function advance<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void {
   call.cancelAlarm?.();
   call.cancelAlarm = undefined;
   if (call.final !== undefined) return end(call);
@@ -150,7 +157,7 @@ function step<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void 
   while (waitMs === 0 && !call.isExhausted) waitMs = tryNextServer(call);
   if (waitMs === 0 && !call.open.some(isRunning)) end(call);
   else if (waitMs > 0 && waitMs < Infinity)
-    call.cancelAlarm = alarm(waitMs, call.signal, () => step(call, false));
+    call.cancelAlarm = alarm(waitMs, call.signal, () => advance(call, false));
 }
 
 function end<Result>(call: ClientCall<Result>): void {
@@ -181,7 +188,8 @@ function errorOf<Result>({
 
 /**
  * Starts an attempt at the next server, or ends the round.
- * @returns the milliseconds to wait, unless an attempt ends sooner
+ * @returns the milliseconds to wait, unless an attempt ends sooner. 0: do not wait. Infinity: wait
+ * until an attempt ends
  */
 function tryNextServer<Result>(call: ClientCall<Result>): number {
   const { open, caller, request } = call;
@@ -215,7 +223,8 @@ function endRound<Result>(call: ClientCall<Result>): number {
   call.round += 1;
   call.servers = none;
   const isWorthRetrying = call.hasTransientError || call.open.some(isRunning);
-  // An attempt that the time-out cuts off would make the outcome of a write unknown.
+  // Another round begins only if enough time is left after the pause: an attempt that the time-out
+  // cuts off would make the outcome of a write unknown.
   return isWorthRetrying && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
 }
 
@@ -229,8 +238,10 @@ function isOver<Result>({ final, isRefused, signal }: ClientCall<Result>): boole
 }
 
 /**
- * A write without an idempotency key must be the only running attempt. So a write that finds no
- * free session waits until its other attempts have ended.
+ * Whether the next attempt must wait until a running one ends. A write without an idempotency key
+ * (`isUnsafe`) must be the only running attempt, or it could take effect twice. After
+ * TOO_MANY_SESSIONS, the partition has no room for the key, and the next attempt may have to go
+ * without it. So that attempt also waits for the others.
  */
 function mustWait<Result>({ open, reason }: ClientCall<Result>): boolean {
   const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
@@ -253,22 +264,22 @@ function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt 
   const attempt = new ServerAttempt(server, isLarge);
   attempt.isBrief = request.holding?.needsBrief(server) ?? false;
   call.open = call.open.concat(attempt);
-  run(call, attempt);
+  runAttempt(call, attempt);
   return attempt;
 }
 
 /** Makes the attempt, and again with each new token that a refusal brings. */
-function run<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
+function runAttempt<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
   const { token, caller } = call;
   makeAttempt(call, attempt, (outcome) => {
     const { renewToken } = caller;
     if (!renewToken || !attempt.isRunning || !isKommanderError(outcome, 'NOT_AUTHENTICATED'))
       return endAttempt(call, attempt, outcome);
-    if (call.token !== token) return run(call, attempt);
+    if (call.token !== token) return runAttempt(call, attempt);
     call.renewal ??= tryRenewToken(call, renewToken);
     void call.renewal.then((isRenewed) => {
       call.renewal = undefined;
-      if (isRenewed && attempt.isRunning) run(call, attempt);
+      if (isRenewed && attempt.isRunning) runAttempt(call, attempt);
       else endAttempt(call, attempt, outcome);
     });
   });
@@ -283,8 +294,8 @@ function endAttempt<Result>(
   attempt.isRunning = false;
   // The call has already ended. If this attempt has opened a stream, close it.
   if (isLate) return attempt.hangUp?.();
-  takeOutcome(call, attempt, outcome);
-  step(call, true);
+  recordOutcome(call, attempt, outcome);
+  advance(call, true);
 }
 
 /**
@@ -317,8 +328,15 @@ async function tryRenewToken<Result>(
 }
 
 /**
- * The milliseconds to wait before the next server is tried too. 0 when `attempt` has ended, its
- * server is silent, or it has had its share of the call's time.
+ * The milliseconds to wait before the next server is tried too; 0 to try it now.
+ *
+ * The first check gives `attempt` an equal share of the call's remaining time (`shareMs`), and the
+ * attempt is checked again at least every `patienceMs`. It may use its share as long as its server
+ * has answered anything since the last check, or the client's own load explains the silence. If the
+ * server says that it is working on the query, the attempt may go beyond its share.
+ *
+ * @param hasOtherEnded this check comes early, because another attempt has ended, so silence means
+ * nothing yet
  */
 function hedgeDelayMs<Result>(
   call: ClientCall<Result>,
@@ -341,7 +359,11 @@ function hedgeDelayMs<Result>(
   return 0;
 }
 
-function takeOutcome<Result>(
+/**
+ * Records the outcome of an attempt in the call, and so decides whether the call goes on. A result
+ * is final, and so is a verdict, which is an error from the state machine such as CONDITION_FAILED.
+ */
+function recordOutcome<Result>(
   call: ClientCall<Result>,
   attempt: ServerAttempt,
   outcome: Result | KommanderError,
@@ -413,6 +435,7 @@ function tryHandleSlowQuery<Result>(
   if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
   call.open = call.open.filter((each) => each !== attempt);
   call.reason = error;
+  // With `stoppedBy`, a limit of the node has stopped the query, such as that of a brief attempt.
   if (error.details.stoppedBy === undefined) call.final = error;
   else {
     holding.isSlow = true;

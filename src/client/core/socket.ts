@@ -1,8 +1,13 @@
-// One WebSocket to a node, and the requests that are under way on it. It is never opened again:
-// when to have one is decided in socket-offers.ts. The node first sends `hello`. It then replies to
-// each request either with one `answer`, or with a `head`, body chunks (`piece`) and an `end`.
-// `abort` breaks off a reply, and `unbegun` says that the node has not started the request, which
-// is then resent over HTTP.
+// The client's side of one WebSocket to a node. The socket carries the same requests as HTTP does,
+// many at a time, each with an id. A socket that has closed is never opened again; socket-offers.ts
+// decides when to open a new one.
+//
+// Every message begins with a line of JSON, `[kind, …]`, which a body may follow. The node first
+// sends `hello`. It then replies to each request in one of these ways:
+// - `answer`: the whole response.
+// - `head`, then the body in `piece`s, then `end`, or `abort` if the response breaks off. For flow
+//   control, the node sends only a window of bytes ahead, and the client renews it with `credit`.
+// - `unbegun`: the node has not started the request, which is then resent over HTTP.
 
 import {
   type ClientLine,
@@ -103,11 +108,11 @@ export class ClientSocket {
     this.#lastId = id;
     const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
     const abort = (reason: unknown): void => this.#cancel(id, reason);
-    const exchange = { message, sendByHttp, reply, resolve, reject, abort, owedBytes: 0 };
-    this.#requests.set(id, exchange);
+    const request = { message, sendByHttp, reply, resolve, reject, abort, owedBytes: 0 };
+    this.#requests.set(id, request);
     this.#handle.ref?.();
     this.#socket.send(data);
-    return exchange;
+    return request;
   }
 
   retire(): void {
@@ -131,13 +136,13 @@ export class ClientSocket {
     } else if (this.#heardMs === 0) throw new Error('a node greets first');
     this.#heardMs = wallMs();
     const id = line[1] as number;
-    const exchange = this.#requests.get(id);
-    if (exchange === undefined) return;
+    const request = this.#requests.get(id);
+    if (request === undefined) return;
     this.#hasAnswered = true;
     // The pieces of an open stream do not count: they do not show that the node answers calls.
-    if (exchange.stream === undefined) this.#owner.onHeard();
+    if (request.stream === undefined) this.#owner.onHeard();
     try {
-      this.#handleMessage(id, exchange, line, body);
+      this.#handleMessage(id, request, line, body);
     } catch (error) {
       this.#cancel(id, error);
     }
@@ -146,65 +151,65 @@ export class ClientSocket {
   /** @throws why the exchange has failed */
   #handleMessage(
     id: number,
-    exchange: SocketRequest,
+    request: SocketRequest,
     line: NodeLine,
     body: string | Uint8Array,
   ): void {
     const [kind] = line;
     if (kind === 'unbegun') {
-      this.#resend(id, exchange);
+      this.#resend(id, request);
       this.retire();
       return;
     }
     if (kind === 'abort') throw new Error('the node has broken off its answer');
     if (kind === 'answer' || kind === 'head') {
-      exchange.answer = new WholeReply(line[2], (name) => line[3][name]?.toString() ?? null);
-      exchange.answer.isOnSocket = true;
+      request.answer = new WholeReply(line[2], (name) => line[3][name]?.toString() ?? null);
+      request.answer.isOnSocket = true;
     }
-    const { stream, message } = exchange;
-    const answer = exchange.answer as WholeReply;
+    const { stream, message } = request;
+    const answer = request.answer as WholeReply;
     if (kind === 'head' && message.isStream && answer.ok) {
       answer.body = new ReadableStream({
         start(controller) {
-          exchange.stream = controller;
+          request.stream = controller;
         },
-        pull: () => this.#giveCredit(id, exchange),
+        pull: () => this.#giveCredit(id, request),
         cancel: (reason) => this.#cancel(id, reason),
       });
-      exchange.resolve(answer);
+      request.resolve(answer);
     }
     if (kind === 'piece' || kind === 'answer') {
-      exchange.owedBytes += body.length;
+      request.owedBytes += body.length;
       if (stream) return stream.enqueue(body as Uint8Array);
       answer.take(message, body);
-      this.#giveCredit(id, exchange);
+      this.#giveCredit(id, request);
     }
     if (kind === 'end' || kind === 'answer') {
       stream?.close();
-      exchange.resolve(answer);
+      request.resolve(answer);
       this.#remove(id);
     }
   }
 
-  #giveCredit(id: number, exchange: SocketRequest): void {
-    if (exchange.owedBytes < socketLimits.windowBytes / 2) return;
-    this.#sendControl(['credit', id, exchange.owedBytes]);
-    exchange.owedBytes = 0;
+  #giveCredit(id: number, request: SocketRequest): void {
+    if (request.owedBytes < socketLimits.windowBytes / 2) return;
+    this.#sendControl(['credit', id, request.owedBytes]);
+    request.owedBytes = 0;
   }
 
   #cancel(id: number, reason: unknown): void {
-    const exchange = this.#requests.get(id);
-    if (exchange === undefined) return;
+    const request = this.#requests.get(id);
+    if (request === undefined) return;
     this.#sendControl(['cancel', id]);
-    exchange.reject(reason);
-    exchange.stream?.error(reason);
+    request.reject(reason);
+    request.stream?.error(reason);
     this.#remove(id);
   }
 
-  #resend(id: number, exchange: SocketRequest): void {
-    const other = exchange.sendByHttp();
-    exchange.abort = (reason) => other.abort(reason);
-    exchange.resolve(other.reply);
+  #resend(id: number, request: SocketRequest): void {
+    const other = request.sendByHttp();
+    request.abort = (reason) => other.abort(reason);
+    request.resolve(other.reply);
     this.#remove(id);
   }
 
@@ -223,11 +228,13 @@ export class ClientSocket {
    * @param isUnbegun the node has started none of the unanswered requests, so they can be resent
    */
   #fail(isUnbegun = false): void {
+    // The socket counts as refused if it has never answered a request, and now breaks before the
+    // node's greeting or under a request. A proxy may not let WebSockets through, for example.
     const wasNeeded = this.#heardMs === 0 || this.#requests.size > 0;
     if (wasNeeded && !this.#hasAnswered && !isUnbegun) this.#owner.onRefused();
     this.retire();
-    for (const [id, exchange] of this.#requests)
-      if (isUnbegun && !exchange.answer) this.#resend(id, exchange);
+    for (const [id, request] of this.#requests)
+      if (isUnbegun && !request.answer) this.#resend(id, request);
       else this.#cancel(id, new Error('its WebSocket was closed'));
   }
 }

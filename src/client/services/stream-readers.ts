@@ -1,7 +1,12 @@
-// The live queries and subscriptions of a client. A slow reader does not hold up the others: a live
-// query keeps only its latest answer, and a subscription leaves the stream until it has caught up.
-// All readers share one event stream (stream.ts). A notice is a message from the node for one
-// reader, and a gap is a period in which that reader is disconnected.
+// Gives the application its live queries and subscriptions as async iterators. Each of them is a
+// "reader" of the client's one stream of server-sent events (stream.ts). The stream calls a
+// reader's `onNotice` for each message that the node has sent for it, and `onGap` when the reader
+// is disconnected.
+//
+// Because the stream is shared, an iterator that the application reads slowly must not hold up the
+// others. So each reader has a buffer. A live query keeps only its latest answer there. A
+// subscription must lose nothing, so it leaves the stream when its buffer is full, and rejoins at
+// its cursor (its position among the events) once the buffer is empty.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -113,24 +118,24 @@ export class StreamReaders {
   ): AsyncGenerator<unknown, void> {
     const request = requestOf();
     const { signal, timeoutMs = defaultTimeoutMs } = options;
-    const follower = new BufferedReader(this.#stream, request, timeoutMs);
-    const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
-    const release = this.#register(follower);
+    const reader = new BufferedReader(this.#stream, request, timeoutMs);
+    const abort = (): void => reader.onEnd(aborted(signal ?? leaving, false));
+    const release = this.#register(reader);
     // A signal that is aborted already is handled below, once `onRelease` is set.
     const forget = signal?.aborted ? undefined : onAbort(signal, abort);
     leaving.addEventListener('abort', abort);
-    follower.onRelease = () => {
+    reader.onRelease = () => {
       release();
       forget?.();
     };
     try {
       if (signal?.aborted) abort();
-      else this.#stream.add(follower);
+      else this.#stream.add(reader);
       for (;;) {
-        await follower.untilNews();
+        await reader.untilNews();
         if (leaving.aborted) return;
         if (signal?.aborted) throw aborted(signal, false);
-        yield follower.take();
+        yield reader.take();
       }
     } finally {
       abort();
@@ -163,7 +168,10 @@ export class StreamReaders {
 
 /** One live query or subscription, with a buffer of the items that the application has not read. */
 class BufferedReader implements Reader {
-  /** Whether it waits out a refused token or a full node. True from its first notice on. */
+  /**
+   * Whether it keeps waiting when its token is refused or a node is at capacity. Before its first
+   * notice it fails instead, because the refusal then points to a misconfiguration.
+   */
   isPatient = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;

@@ -1,8 +1,14 @@
-// Multiplexes all live queries and subscriptions of a client (its readers) over one stream of
-// server-sent events, and reconnects after failures. When readers are added or removed, the node
-// that has the stream is told. If that request or the node fails, another connection begins with
-// all readers. During a deployment, the readers whose services or queries that node lacks share a
-// second, fallback stream.
+// Multiplexes all live queries and subscriptions of a client (its "readers") over one stream of
+// server-sent events. A "notice" is an event for one reader. When a reader is added or removed, a
+// separate request (a "change") tells the node that serves the stream. If that request or the node
+// fails, the client opens a new connection, on which every reader resumes from its cursor.
+//
+// There are two special cases:
+// - During a deployment, the node may lack the service or query of some readers. These move to a
+//   second, fallback stream, which looks for a node that has it.
+// - Over HTTP/1.1, all tabs of a browser share six connections to a server, so only a few streams
+//   may stay open (`LongRequest` decides which). Any other stream polls: it ends once every reader
+//   has had a notice, and reconnects after a pause.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
@@ -62,8 +68,9 @@ const offlineMs = 40_000;
 /** Milliseconds for the answer to a change, the request that adds or removes readers. */
 const changeMsMax = 2_000;
 /**
- * Behind a load balancer, a change may need several tries to reach the stream's node. A new
- * connection costs more with every reader, so each `readersForEach` readers allow one more try.
+ * Behind a load balancer, a change may need several tries to reach the stream's node. The
+ * alternative is a new connection, which costs more the more readers there are. So a change gets
+ * one more try for every `readersForEach` readers, up to `max` more.
  */
 const changeTries = { max: 8, readersForEach: 8 } as const;
 const headers = { 'content-type': 'application/json' };
@@ -82,7 +89,10 @@ interface Connection {
   readonly added: Set<Reader>;
   removed: number[];
   isChanging: boolean;
-  /** The kind, service and query of its first reader, which a node must have to open it. */
+  /**
+   * The kind, service and query of its first reader. A node that lacks them refuses the whole
+   * stream with ROUTE_NOT_FOUND.
+   */
   firstNames?: string;
   server?: Server;
   /** The stream's id on the node. */
@@ -131,7 +141,10 @@ export class ClientStream {
     this.#pausing.abort();
   }
 
-  /** Never rejects. It ends with the last reader, and so does not keep a process alive. */
+  /**
+   * Opens one connection after another. Never rejects. It ends with the last reader, and so does
+   * not keep a process alive.
+   */
   async #run(): Promise<void> {
     this.#isRunning = true;
     // A browser may keep a dead connection open after it has lost its network, so it is ended here.
@@ -144,7 +157,7 @@ export class ClientStream {
       this.#connection = connection;
       this.#pausing = new AbortController();
       const error = await this.#follow(connection).catch((thrown: unknown) => thrown);
-      const isReplaced = connection.ending.signal.aborted;
+      const wasEndedByClient = connection.ending.signal.aborted;
       connection.ending.abort();
       connection.cancelMove?.();
       this.#connection = undefined;
@@ -152,7 +165,7 @@ export class ClientStream {
         failedCount = 0;
         await this.#pauseForOtherTabs();
       }
-      if (isReplaced || connection.hasMadeRoom) {
+      if (wasEndedByClient || connection.hasMadeRoom) {
         for (const reader of this.#readers) reader.onGap(undefined);
         continue;
       }
@@ -195,7 +208,9 @@ export class ClientStream {
     return blamed === undefined || !isFinal;
   }
 
-  /** @throws why the connection has ended */
+  /**
+   * Opens the stream, and passes its notices to the readers. @throws why the connection has ended
+   */
   async #follow(connection: Connection): Promise<never> {
     const caller = this.#caller;
     const { ending, unserved } = connection;
@@ -326,6 +341,10 @@ function sourcesOf(connection: Connection, readers: Iterable<Reader>): StreamSou
   });
 }
 
+/**
+ * Passes an event to its reader. If it is an error that another node may not have, the reader
+ * waits, and the connection is ended after a delay, so that all readers move to another node.
+ */
 function takeNotice(
   connection: Connection,
   { data = '' }: SentEvent,

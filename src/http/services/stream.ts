@@ -1,8 +1,11 @@
-// Multiplexes live queries and subscriptions onto one response of server-sent events. Each of them
-// is a source, which `Feeder` represents here. The reader is the client that receives the response.
-// For backpressure, a source is asked for its next notice (event) only when the reader is ready for
-// one, so neither many readers nor a slow one make copies pile up. Just before a notice is sent,
-// the caller's authorization is checked again.
+// The node's side of one response of server-sent events, which carries many live queries and
+// subscriptions to one client, the "reader". Each live query or subscription is a "source", and has
+// a `Feeder` as its handle in the stream. A "notice" is one event from a source.
+//
+// A source calls `send` with a function that makes its next notice, and that function runs only
+// when the reader is ready for more. This backpressure keeps copies of answers from piling up, even
+// with many readers or a slow one. `#chunks` takes what is queued, checks the caller's
+// authorization again, since it may have been withdrawn, and yields the body of the response.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -22,8 +25,9 @@ const keepAliveMs = 5_000;
 const queuedBytesMax = 65_536;
 
 export interface StreamPort extends Served {
+  /** Limits the streams, sources and bytes of the whole port, and the share of each caller. */
   readonly budget: StreamBudget;
-  /** Resolves when a source may be opened or ended. */
+  /** Resolves when a source may be opened or ended: only a few per turn of the event loop. */
   readonly pace: () => Promise<void>;
 }
 
@@ -71,7 +75,10 @@ export class Stream {
   #chargedBytes = 0;
   /** The reader waits for the next piece. */
   #isReaderReady = false;
-  /** The functions that each queue one waiting notice, oldest first. A feeder has at most one. */
+  /**
+   * The feeders that wait for the reader, oldest first, each with the function that makes and
+   * queues its notice.
+   */
   readonly #waiting = new Map<Feeder, () => void>();
   #wake = (): void => {};
   #timer: Timer;
@@ -95,6 +102,8 @@ export class Stream {
   }
 
   /**
+   * Returns the HTTP response, whose body begins with `firstText`.
+   *
    * @param bodyBytes the size of the request's body, which the port keeps until the answer ends
    * @throws QUEUE_FULL, after which the stream has ended
    */

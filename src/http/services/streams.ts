@@ -1,7 +1,12 @@
-// The routes of live queries and subscriptions: the stream of `kommander/client`, and one live
-// query with plain JSON. Each live query or subscription (a source) is validated and authorized
-// like a call. A `Stream` is one response of server-sent events, and a `Feeder` is a source's
-// handle in it.
+// The two HTTP routes for live queries and subscriptions, which both answer with server-sent
+// events:
+// - `openOrChange` serves `kommander/client`. One stream carries all its live queries and
+//   subscriptions, and later requests add or remove some.
+// - `livePlainly` serves one live query as plain JSON, for example to an `EventSource`.
+//
+// Each live query or subscription (a "source") is validated and authorized like a call, and then
+// runs until it is removed. A `Stream` is one response, and a `Feeder` is a source's handle in it.
+// A source sends its events ("notices") as a `Sender`, whose `check` authorizes each of them again.
 
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
@@ -260,7 +265,8 @@ async function authorizeSubscription(
   const call = { kind: 'subscription', name: '', input: undefined, key } as const;
   const eventSender: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
   await eventSender.check(caller);
-  // With a `name`, the subscription begins with that query's answer, and events follow it.
+  // With a `name`, the subscription begins with that query's answer (an item with `state`), and
+  // events follow it. The caller must then be allowed the query too.
   const given = decodeInput(source.input ?? '');
   const initialQuery =
     name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
@@ -275,7 +281,8 @@ async function authorizeSubscription(
     name === undefined
       ? (source.from ?? 'first')
       : { query: name, input: given, caller: caller.id };
-  // Once the subscription has begun, each keep-alive sends its cursor if that has advanced.
+  // The cursor, from which a client resumes, also advances over records that the client is not
+  // sent. So once the subscription has begun, each keep-alive sends the cursor if it has changed.
   let sentCursor: string | undefined;
   const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {
@@ -309,8 +316,9 @@ interface Item {
 }
 
 /**
- * Passes one partition's part of an answer through `combine`, which may hide something from
- * callers.
+ * Passes one partition's part of an answer through the query's `combine`, the application's
+ * function that merges the answers of all partitions. It may also remove what callers must not see,
+ * so it is applied even to a single part.
  * @throws REQUEST_REFUSED
  */
 function combined(query: AuthorizedCall | undefined, part: unknown): unknown {

@@ -1,5 +1,9 @@
-// Runs an administrator's SQL across the partitions of a service. `POST /v1/sql` reads its tables.
-// `POST /v1/sql/plan` finds the rows that a statement would change, and `changes.ts` writes them.
+// Runs an administrator's SQL on a service whose state is in SQLite. Each partition of the service
+// has a database of its own, with the rows for its range of key hashes. The node that gets the
+// request queries the partitions and combines their answers; `TableTools` does the SQL work.
+//
+// `POST /v1/sql` reads. A change takes two requests: `POST /v1/sql/plan` finds the rows that a
+// statement would change and groups them by partition, and `changes.ts` then writes each group.
 
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -93,7 +97,11 @@ export interface Statement extends SqlReading {
   readonly ranges: readonly MachineRange[];
 }
 
-/** The answer has a line with the names of the columns, and then one for each row. */
+/**
+ * Answers `POST /v1/sql`, with a line that has the names of the columns, and then one for each row.
+ * A request without `sql` gets the definitions of the tables, or with `describe` their
+ * descriptions.
+ */
 export async function selectRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const flags = { eachPartition: someFlag, describe: someFlag };
   const request = await optionsOf(context, { ...fields, ...flags }, bodyBytesMax);
@@ -147,7 +155,11 @@ export async function planRows(served: Served, context: HttpContext): Promise<Ht
   });
 }
 
-/** Calls `run`, and again if the ranges in this node's map have changed while it ran. */
+/**
+ * Finds the service's partitions and calls `run` with them, within the limits on time and on
+ * concurrent statements. A split or merge in the meantime could make `run` miss rows or see them
+ * twice. So it is called again if the ranges in this node's map have changed while it ran.
+ */
 export async function withStatement(
   served: Served,
   request: StatementScope,
@@ -205,6 +217,7 @@ function rangesAmong(
   throw invalidArgument('partition', `the service has no partition ${requestedId}, but ${ids}`);
 }
 
+/** The version of the service that the partitions are in, and a function to query each of them. */
 async function partitionsOf(
   access: ServiceAccess,
   { ranges, signal }: { readonly ranges: readonly MachineRange[]; readonly signal: AbortSignal },

@@ -1,9 +1,11 @@
-// Checks that the destination of a continuous backup (its directory or bucket), as this node sees
-// it, has the record that the cluster has written last. Only then does the node trust the progress
-// that the shipper (the node that writes the backup) reports: each node may have a directory of its
-// own under the same path, and a volume may go away while nothing is written. A record is a
-// numbered object in which the backup lists its recovery points. `watch` has the results of this
-// node's checks.
+// Checks that this node can really see the continuous backup. One node, the shipper, writes the
+// backup to the destination (a directory or bucket) and reports its progress to all nodes. That
+// report alone proves too little: each node may have a directory of its own under the same path,
+// and a volume may go away while nothing is written.
+//
+// The backup is a chain of numbered objects, its records, and every node keeps a fingerprint of the
+// last one, the "mark". Each node regularly looks for that record in its own destination, and
+// believes the shipper only while it finds it. `watch` has the results of these checks.
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
@@ -17,7 +19,7 @@ import { noteSummary } from './memory.ts';
 
 /**
  * The pauses after a check, by its outcome: the record was found (`agreed`), the check `failed`, or
- * it failed in a way that only an operator can fix (`refused`). A difference must be reported
+ * it failed in a way that only an administrator can fix (`refused`). A difference must be reported
  * within 30 s.
  */
 const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
@@ -79,7 +81,8 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
 }
 
 /**
- * Remembers a record that a shipper of an earlier release wrote, so that this node can continue.
+ * A shipper of an earlier release makes no marks. So this node reads the newest record and stores a
+ * mark for it, with which it can continue the backup if it becomes the shipper.
  */
 async function adoptLegacyRecord(
   api: Api,

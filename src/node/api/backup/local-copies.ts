@@ -2,6 +2,11 @@
 // state, or its log if the state machine takes no snapshots. A "held" copy is pinned against
 // deletion and compaction until it is freed. A state is written to this node's disk first, so a
 // slow receiver blocks neither the state machine nor the application of entries.
+//
+// The backup later adds the log entries from the copy up to its "cut", the committed index that it
+// has chosen for each partition. A copy is wanted for one version of the partition's key range
+// (`rangeVersion`). A split or merge changes that version, and the request then fails with
+// PARTITION_MOVED.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -46,8 +51,8 @@ export interface BackupWork {
   /** The entries up to a later cut will be added, so a copy need not be the latest. */
   readonly isForCut?: boolean;
   /**
-   * The copies are held only after the cut is taken, so the cut may be taken while a split or merge
-   * pauses its ranges.
+   * The backup is a continuous one. It holds its copies only after the cut is taken, so the cut may
+   * be taken while a split or merge pauses its ranges.
    */
   readonly isContinuous?: boolean;
 }
@@ -88,6 +93,7 @@ export async function catchUpLocally(
   const consistency = isAsleep ? 'local' : 'linearizable';
   const read = { ...backupCallLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(api.replicas, partition, read, rangeVersion);
+  // `outcomes` exists once a typed machine has applied a command; replicas compare these.
   if (partition.outcomes !== undefined)
     await checkNotDiverged(api.replicas, partition, [api.settings.nodeId]);
   return position;
@@ -172,8 +178,9 @@ async function holdState(
 }
 
 /**
- * The lowest index that the snapshot may have. From that index on, the state has the present range
- * and service version, and the log has all entries after it.
+ * The lowest index that the snapshot may have, which decides whether an existing one will do. It
+ * must be from after the last split or merge and the last switch of the service's version, and the
+ * log must still have all entries after it.
  */
 function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
   const { applying, ranging, versioning, raft } = partition;

@@ -1,10 +1,13 @@
-// Keeps this node's copy of the continuous backup's metadata, called its "memory" (`remembered` in
-// RAM, `written` on disk). It has a summary, which identifies the last record uploaded, and the
-// cuts (recovery points) that are not in the backup's store yet. Only the shipper (the node that
-// writes the backup) adds to this memory, and orders its changes by a stamp (term and counter). So
-// two copies are merged by keeping the later summary and the cuts of both. The memory is not kept
-// in a Raft log: a write there would wake a partition, and earlier releases could not read the
-// entry.
+// Keeps this node's copy of the continuous backup's metadata, called its "memory". One node, the
+// shipper, takes cuts (recovery points) and uploads them in numbered records. Any node may have to
+// take over from it, even while the backup's store is down. So every node remembers:
+// - a summary, which identifies the last record uploaded, and the last cut in it (`storedStamp`);
+// - the cuts that are not uploaded yet.
+//
+// `remembered` is the copy in RAM, and `written` the one on disk. Only the shipper adds to the
+// memory, and it gives each change a rising stamp (its term and a counter). So two nodes' copies
+// are merged by keeping the later summary and the cuts of both. The memory is not kept in a Raft
+// log: a write there would wake a partition, and earlier releases could not read the entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
@@ -103,9 +106,10 @@ function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembere
 }
 
 /**
- * The cuts to keep on disk. After an outage, the cuts that the backup's store has by now stay on
- * disk until few others are left. Removing them would shift, and so rewrite, all pages with every
- * record.
+ * The cuts to keep on disk, where they are stored in pages of `cutsPerPage`. After an outage there
+ * are many, and the shipper uploads the oldest first. Removing those from the front would shift all
+ * others, and so rewrite every page for each uploaded record. So uploaded cuts stay on disk until
+ * the remaining ones fit into one page, or they themselves exceed the limits.
  */
 function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readonly KeptCut[] {
   if (cuts.length <= cutsPerPage) return cuts;

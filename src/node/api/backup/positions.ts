@@ -1,7 +1,10 @@
-// Collects the log positions of all partition leaders for a consistent cut (`cut.ts`), with one
-// call to each node. No Raft core gets a message, so no partition wakes. A leader's answer counts
-// once a quorum of its voters has named the same term, as with a read index (Raft dissertation,
-// section 6.4).
+// Collects the log positions of all partition leaders, from which a backup takes its consistent
+// recovery point (`cut.ts`). It makes one call to each node, which can also pause that node's
+// appends. No Raft core gets a message, so no idle partition wakes.
+//
+// A node that believes itself the leader may have been deposed. So every replica reports its term,
+// and a leader's answer counts only once a quorum of its voters has named the same term, as with a
+// read index (Raft dissertation, section 6.4).
 
 import { list, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -145,7 +148,8 @@ function committedVersion({ cluster, replicas }: Api, partition: Partition): num
   const { id, raft, applying, ranging } = partition;
   if (id === 0)
     return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
-  // A fenced leader does not know its range yet, for example until it has applied more of its log.
+  // A leader is "fenced" while its range is not certain, for example because its log may hold a
+  // split or merge that it has not applied yet.
   const { version } = ranging.applied;
   return isAtVersion(partition, version) && !isFenced(replicas, partition) ? version : undefined;
 }

@@ -1,7 +1,12 @@
-// Diagnosis rules for nodes that cannot reach each other: why, and which side is at fault. The
-// reason of the last attempt to connect tells the causes apart. If the asked node (the one that
-// runs the diagnosis, `facts.own`) fails with all its peers in the same way, the fault is assumed
-// to be its own.
+// The rules of `kommander explain` for nodes that cannot reach each other. They turn the reports of
+// the nodes (`facts`) into findings, each with a cause, evidence and a next step.
+//
+// Each peer that a node has no contact with gives a `Complaint`, whose cause is read from the error
+// of the last attempt to connect. The rules then decide who is at fault:
+// - the asked node (the one that runs the diagnosis, `facts.own`), if it fails with all its peers
+//   in the same way;
+// - the network between two nodes, if a peer does not answer one node but another reaches it;
+// - otherwise the peer.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
@@ -201,6 +206,7 @@ const mutualCauses = {
   },
 } as const;
 
+/** Whether the cause looks the same from both ends, and so does not tell which is at fault. */
 function isMutual(cause: ContactCause): cause is keyof typeof mutualCauses {
   return cause in mutualCauses;
 }

@@ -1,10 +1,17 @@
-// An assignment runs the handler of `consume` for the journal records (stored events) of one
-// partition. Each round reads a page, claims the partition and starts handlers; the progress is
-// written back to the partition. A claim is a lease on delivering the partition's records to the
-// consumer, and a runner is the subscription or assignment that asks for one. `Spans` map ranges of
-// key hashes to numbers. The consumer's position in the journal is tracked per key hash, so a key
-// whose handler is slow or has failed stays behind while the others continue. To "ring" a range
-// (`alarms.ts`) schedules another read of it (docs/internals/sessions-and-feeds.md#attempts).
+// Runs the application's handler of `consume` for the events of one partition; that work is an
+// "assignment". A partition stores its events as records in a journal, each with a rising position
+// and the hash of its key. The records of one hash are handled one at a time, in order, and those
+// of different hashes concurrently.
+//
+// Several processes may run the same consumer. So an assignment first takes a "claim", a lease in
+// the partition's log, under its id (`runner`). Each round reads a page of records, takes or renews
+// the claim, and starts handlers as slots in the handler pool become free. The same log entry that
+// renews the claim stores the progress and the failures.
+//
+// Progress is a position for each hash (`Spans` map ranges of hashes to numbers), so a key whose
+// handler is slow or has failed stays behind while the others continue. An assignment that cannot
+// go on ends, and "rings" its range (`alarms.ts`) to have it read again now, after a delay, or
+// after the partition's next entry (docs/internals/sessions-and-feeds.md#attempts).
 
 import { must } from '../../../base/assert.ts';
 import { errorText } from '../../../base/error-text.ts';
@@ -106,8 +113,9 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
   // Since the page was read, another runner may have handled some of these records, or have lost
   // its claim on them, which counts as an attempt. So the batch is chosen again.
   const batch = batchOf(candidates, state, timeMsOf(assignment, state));
-  // The slot was reserved either for a suspect (a possible poison record, see `attempts.ts`) or for
-  // an ordinary record. If it no longer fits, begin a new round.
+  // A suspect is a record under which claims have repeatedly run out, so its handler may be what
+  // kills the process (`attempts.ts`). The slot was reserved either for a suspect or for an
+  // ordinary record. If the batch now begins with the other sort, or is empty, begin a new round.
   if (batch[0]?.isSuspect !== first.isSuspect) return true;
   await dispatch(assignment, batch, state);
   advanceDone(assignment, round, state);
@@ -123,7 +131,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const { subscription } = pool;
   const { alarms, access } = subscription;
   assignment.isRung = false;
-  const state = await stateOf(assignment);
+  const state = await readConsumerState(assignment);
   if (state === undefined) {
     alarms.ring(range);
     return undefined;
@@ -139,9 +147,10 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
-  // `open` marks the hashes whose records may be delivered in this round. Keys that have failed
-  // before may always proceed, and all others only while the number of lagging keys is below its
-  // limit.
+  // `open` is 1 for the hashes whose records may be delivered in this round. Any key that is
+  // started may fall behind, and only so many may. At that limit, only the keys that have failed
+  // before are open, because they are behind already. A key is never open while its handler runs,
+  // while its failure is not yet stored, or while it waits for its next attempt.
   const open = restrictedTo(uniformSpans(Number(mayAnotherKeyLag(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
@@ -160,7 +169,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
 }
 
 /** @throws CURSOR_GONE */
-async function stateOf({ pool, range }: Assignment): Promise<ReadPage | undefined> {
+async function readConsumerState({ pool, range }: Assignment): Promise<ReadPage | undefined> {
   const state = await readPage(pool.subscription, range, 'probe');
   if (state !== undefined && state.claims === undefined)
     throw cursorGone('removed', pool.name).toError(false);
@@ -189,9 +198,10 @@ function closeHashes(open: Spans, hashes: readonly number[]): void {
 }
 
 /**
- * Advances `done` (the position up to which each hash is handled) for the open hashes that have
- * neither a running handler nor a failure, up to the first record whose handler has not been
- * started yet.
+ * Advances `done`, the position up to which each hash is handled, over the part of the page that
+ * needs no more work. Without this, hashes that have no records would never advance. It covers the
+ * open hashes that have neither a running handler nor a failure, and stops before the first of
+ * their records whose handler has not been started yet.
  */
 function advanceDone(
   assignment: Assignment,
@@ -267,10 +277,11 @@ async function claimBatch(
   await writeProgress(assignment, {
     taken: batch.length === 1 ? positionRanges : [{ fromHash, endHash, after, through }],
   });
-  const state = await stateOf(assignment);
+  const state = await readConsumerState(assignment);
   if (state === undefined || holdsClaim(state, assignment.runner)) return state;
-  // If this node's clock is ahead, the other claim only seems to have run out. The pause keeps this
-  // node from claiming again at once.
+  // The claim has failed, although no other seemed to be in force. If this node's clock is ahead,
+  // another runner's claim only seems to have run out, and the pause keeps this node from trying
+  // again at once.
   releaseReservedSlot(assignment);
   await assignment.pool.subscription.journals.pause(retryPauseMs);
   return undefined;
@@ -314,19 +325,20 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   const { pool, done, running, failures } = assignment;
   const { record, hash, id, attempt } = task;
   const slot = must(assignment.place, 'the assignment has reserved a place');
-  // A poison record (`isFatal`) that has used up its attempts is failed without running it again.
-  const isRun = !task.isFatal || attempt <= pool.attempts;
+  // `isFatal`: a claim has run out even when this record was the only one taken. Once such a record
+  // has used up its attempts, it fails without being run, since it might kill the process again.
+  const shouldRun = !task.isFatal || attempt <= pool.attempts;
   assignment.place = undefined;
   running.set(hash, positionRangeOf(task));
   advance(done, hashRange(hash), record.position - 1);
   let item: object | undefined;
   try {
     item = { ...contentOf(record, id), attempt };
-    if (!isRun) throw new Error(lostClaimText);
+    if (!shouldRun) throw new Error(lostClaimText);
     await pool.handler(item);
     advance(done, hashRange(hash), record.position);
   } catch (error) {
-    failures.set(hash, failureOf(pool, task, { error: errorText(error), isRun }));
+    failures.set(hash, failureOf(pool, task, { error: errorText(error), isRun: shouldRun }));
     pool.report(error, item);
   }
   running.delete(hash);

@@ -1,9 +1,15 @@
-// Live queries, which yield a new answer whenever it changes. Calls with the same input share one
-// answer, which is computed without the caller's identity. If the query turns out to read
-// `context.caller`, then from that point an answer is shared only among calls with the same caller.
-// A watch (`watches.ts`) reports changes. The query is run again when its answer may have changed
-// and a reader (who iterates over the answers) waits. The reads are linearizable and follow one
-// another, so no answer is older than the one before.
+// Live queries, which yield a new answer whenever it changes. Each iteration over the answers is a
+// `Reader`, and the readers of the same query and input share one `SharedQuery`, so it runs once
+// for all of them.
+//
+// A watch (`watches.ts`) reports when a command may have changed the answer, which raises
+// `changeCount`. The query runs again if its last read began at a lower count and a reader is
+// waiting, so a slow reader skips answers. The reads are linearizable and follow one another, so no
+// answer is older than the one before.
+//
+// To be shared by all, a query first runs without the caller's identity. If it reads
+// `context.caller`, that run fails, and the reader changes to a "personal" variant, which is shared
+// only among readers with the same caller.
 
 import { isDeepStrictEqual } from 'node:util';
 import { aCallerId } from '../../../base/caller-id.ts';
@@ -291,8 +297,9 @@ class LiveQueries {
       // So the read waits for the next turn of the event loop.
       await this.#nextTurn();
       try {
-        // The error of a blocked version switch is marked as retryable, but will not pass soon. It
-        // is returned, not thrown, so that `patiently` does not repeat the read.
+        // `patiently` repeats the read after retryable errors. One such error will not pass soon:
+        // the service's switch to its next version is blocked. So that error is returned, not
+        // thrown.
         const refusal = await journals.patiently((limits) =>
           this.#read(shared, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;
@@ -322,8 +329,8 @@ class LiveQueries {
     const limited = this.#readLimits.get(shared.name) ?? concurrencyLimit(liveLimits.readsMax);
     this.#readLimits.set(shared.name, limited);
     await limited(async () => {
-      // If the watch has fired meanwhile, nothing reports a change during this read. The answer
-      // then counts as outdated, so that another read follows.
+      // A watch fires only once. If it has done so while this read waited, nothing would report a
+      // change during the read. The answer then counts as outdated, so that another read follows.
       const hasWatchFired = shared.watching === undefined;
       const readCount = hasWatchFired ? shared.changeCount - 1 : shared.changeCount;
       const { timeoutMs, reading } = shared;
@@ -342,6 +349,7 @@ function needsRead({ waiting, readCount, changeCount }: SharedQuery): boolean {
   return waiting.size > 0 && readCount < changeCount;
 }
 
+/** Gives the answer to a waiting reader, if it is fresh enough and differs from its last one. */
 function offerAnswer({ answer, readCount, waiting }: SharedQuery, reader: Reader): void {
   if (answer === undefined || readCount < reader.neededCount || isSame(answer, reader.last)) return;
   waiting.delete(reader);

@@ -1,4 +1,8 @@
-// Checks the options of a subscription, and refuses those that exclude each other.
+// Checks the options of `subscribe` and `consume`, and refuses those that exclude each other. A
+// subscription continues `after` a cursor, or begins as `from` says. If `from` names a query, the
+// query's answers come first, as `state` items, and the events follow. With `consumer`, the cluster
+// stores the position under that name. With `hold`, the subscriber stores its cursor itself, and
+// the cluster only retains the events for it.
 
 import { type BackoffOptions, firstPauseMsOf } from '../../../base/backoff.ts';
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
@@ -157,7 +161,8 @@ export async function subscriptionSettings(
     throw invalidOption('key', 'cannot be given with consumer or hold, which stand for all keys');
   const cursor = after === undefined ? emptyCursor() : parseCursor(after);
   const range = key === undefined ? allHashes : hashRange(keys.hashOf(key));
-  // Position 0 marks hashes whose `state` item (the query's answer) the subscriber has not had yet.
+  // A cursor has a position for each range of key hashes. It is 0 where the subscriber has not had
+  // the query's answer yet, so such a cursor can be continued only with the query.
   const isPartial = spansWithin(cursor.positions, range).some(({ value }) => value === 0);
   if (after !== undefined && isPartial && !isFromState)
     throw invalidOption(

@@ -1,11 +1,18 @@
-// One subscription to the event journal of a service. A named one is either a consumer, whose
-// position the cluster stores and which reads a partition under a claim (a lease), or a hold, which
-// retains records for a subscriber that stores its own cursor. A subscription keeps a cursor and
-// one page, and reads the next page when its subscriber has taken the last item, so a slow
-// subscriber only falls behind in the journal. The records of a key are in one journal at a time,
-// in order; so splits and merges need no further handling. Positions are kept per key hash (as
-// `Spans`), and 0 means no position yet. To "ring" a range (`alarms.ts`) schedules another read of
-// it.
+// Reads the events of a service for one subscription. Each partition stores its events as records
+// in a journal, numbered by rising positions. The subscription reads one page of records at a time,
+// and the next when its subscriber has taken the last item. So a slow subscriber only falls behind
+// in the journal.
+//
+// Its cursor has a position for each range of key hashes (`Spans`; 0 means none yet), and names no
+// partition. The records of a key move with it and keep their order, so splits and merges need no
+// further handling. The cursor's `origins` are the random ids of the journals that it has read.
+//
+// A subscription may have a name, in one of two ways:
+// - As a consumer, its position is stored in the partitions. Several subscriptions ("runners") may
+//   share the name, so each takes a claim (a lease) on a partition before it delivers a page.
+// - As a hold, it stores its cursor itself, and the partitions retain the records for it.
+//
+// To "ring" a range (`alarms.ts`) schedules another read of it.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -54,8 +61,9 @@ export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
   /** Invariant: the items so far are exactly the records up to these positions. */
   cursor: Cursor;
   /**
-   * 1 for the hashes that begin at the oldest record and have not been read yet. They have no
-   * position to lose, so dropped records are no error for them.
+   * With `from: 'oldest'`, 1 for the hashes that have not been read yet. A journal drops old
+   * records, which is an error for a cursor that has missed them. These hashes just begin at
+   * whatever is the oldest record by then.
    */
   readonly unbound: Spans;
 }
@@ -77,8 +85,8 @@ export function subscriptionOf(
 }
 
 /**
- * Resolves the start positions of all partitions, so that a cursor is refused before the first
- * item.
+ * Asks every partition where the subscription begins, so that an invalid cursor is refused before
+ * the first item. Also registers its consumer or hold in the partitions.
  */
 export async function beginSubscription(
   subscription: Subscription,
@@ -247,7 +255,10 @@ export async function* stateItems(
   }
 }
 
-/** The items of one page of a partition, for a consumer or hold. */
+/**
+ * Yields the items of one page of a partition, for a consumer or hold, and then acknowledges them.
+ * An item counts as done when the subscriber asks for the next one.
+ */
 export async function* turnItems(
   subscription: Subscription,
   range: MachineRange,
@@ -255,8 +266,8 @@ export async function* turnItems(
   const { access, alarms, consumer, hold, cursor, limits } = subscription;
   const { clock } = access.owner.timing;
   let page = await readPage(subscription, range, 'records');
-  const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
-  if (page !== undefined && isClaimed) page = await claimPage(subscription, consumer, page);
+  const needsClaim = page !== undefined && consumer !== undefined && page.records.length > 0;
+  if (page !== undefined && needsClaim) page = await claimPage(subscription, consumer, page);
   else if (page === undefined) alarms.ring(range);
   if (page === undefined) return;
   moveCursorToPageStart(subscription, page);
@@ -282,7 +293,7 @@ export async function* turnItems(
     else alarms.ring(range);
   } finally {
     const hasAdvanced = JSON.stringify(done) !== JSON.stringify(page.positions);
-    if (isClaimed || hasAdvanced)
+    if (needsClaim || hasAdvanced)
       await acknowledge(subscription, { name, range, positions: done, isEnding });
   }
 }

@@ -1,6 +1,12 @@
-// Wakes live queries, and subscriptions of one key, when a command may have affected them. On each
-// node they share one watch for each partition, so a write costs nothing for the queries and
-// subscriptions of other keys (docs/internals/sessions-and-feeds.md#live-queries).
+// Wakes live queries, and subscriptions of one key, when a command may have affected them. Each of
+// them registers an `Interest` in its key, or in all keys. On each node they share one `Watch` for
+// each partition, so a write costs nothing for the interests in other keys
+// (docs/internals/sessions-and-feeds.md#live-queries).
+//
+// A replica keeps a short list of the keys of its latest commands, which the watch polls. A replica
+// in the same thread also reports each command directly. Some commands concern many interests at
+// once, such as all queries without a key. Waking such a whole set is a "sweep", and sweeps are
+// rate-limited.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -37,8 +43,9 @@ export const watchTimes = {
   /** A sweep of at most this many queries needs no pause. */
   freeCount: 16,
   /**
-   * If a command of a keyed state changes the value of another key, that is a bug which nothing
-   * detects. So the queries of all keys are swept this long after any command, plus five sweep
+   * A command of a keyed state should change only the value of its own key. If it changes another,
+   * nothing detects that bug, and the live queries of the other key would stay out of date. As a
+   * safety net, the queries of all keys are swept this long after any command, plus five sweep
    * pauses for each query.
    */
   distrustMs: 30_000,
@@ -126,7 +133,10 @@ export class Watch implements ChangeListener {
   readonly range: MachineRange;
   /** The changes that were reported are at or below this index. */
   index: LogIndex = 0;
-  /** The commands of all records up to this position were reported. */
+  /**
+   * A position in the partition's journal of events. The commands that have emitted the events up
+   * to there were reported.
+   */
   position = 0;
   /**
    * As `position`, but including what this node's replica has reported directly. Valid only while
@@ -225,9 +235,13 @@ export class Watch implements ChangeListener {
   }
 
   /**
-   * Polls the built-in query `_changes` for the keys of new commands. Two answers are comparable
-   * only if they have the same `id`. A replica in this thread (`instance`) also calls this watch
-   * directly, as its listener. Returns once it may have missed a change.
+   * Polls the built-in query `_changes` for the keys of new commands, and returns as soon as it may
+   * have missed one. Each replica has its own list of keys, so two answers fit together only if the
+   * list has the same `id`. The request proposes an id, in case the replica has no list yet.
+   *
+   * A replica in this thread (`instance`) also calls this watch directly, as its listener. If the
+   * list is that replica's (`isLocal`), the poll asks for no keys, and only checks that the list is
+   * still the same.
    */
   async #follow(onBegun: () => void): Promise<void> {
     const { range } = this;
@@ -255,13 +269,15 @@ export class Watch implements ChangeListener {
         this.hasBegun = true;
         onBegun();
         await journals.pause(isLocal ? watchTimes.localPauseMs : watchTimes.remotePauseMs);
+        // Waits until the partition has another entry, or for `idleMs`.
         alarms.ringAfter(range, index);
         alarms.ringIn(range, watchTimes.idleMs);
         await alarms.next(signal);
         this.endIfUnused();
         last = await ask(isLocal ? undefined : previousChanges?.count, 'local');
         const changes = last?.value;
-        // A leader of an earlier release has no such query, so any entry may have changed any key.
+        // A leader of an earlier release has no such query, and gives no answer. Any entry may then
+        // have changed any key, so the watch goes on only while the index stays the same.
         if (changes === undefined && previousChanges === undefined && last?.index === index)
           continue;
         if (changes?.keys === undefined || changes.id !== previousChanges?.id) return;

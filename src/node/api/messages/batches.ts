@@ -1,11 +1,15 @@
-// Sends a partition's messages (commands that its commands have sent) to one receiving partition,
-// in batches. A batch is an ordinary write without a session, and takes effect only while the
-// receiver has the range for which it was made. It names the positions in the sender's journal that
-// it covers, and has all messages up to them that are for that range and not known to be received.
-// So batches are safe to duplicate, delay or reorder. The relay (`relay.ts`) is the sending
-// leader's state, with one `Recipient` (a send queue) for each receiver. Order is kept per sender's
-// key hash (`fromHash`): while one message is "held" (the receiver cannot accept it yet), the later
-// ones of that hash wait too.
+// Sends a partition's messages to one receiving partition, in batches. A message is a command that
+// another command has sent, and has a rising position in the sender's journal. The sender's leader
+// keeps a `Relay` (`relay.ts`), with one send queue, a `Recipient`, for each receiving partition.
+//
+// A batch is an ordinary write without a session. It says: "these are all outstanding messages for
+// your range of keys, up to these positions". The receiver stores the positions as watermarks, and
+// runs only messages above them. So batches are safe to duplicate, delay or reorder. A batch takes
+// effect only while the receiver has the range for which it was made.
+//
+// Messages keep their order if the keys that sent them have the same hash (`fromHash`). A message
+// is "held" while the receiver cannot run it, for example because it needs a later version of the
+// service. The later messages of that hash then wait too, and the others go on.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -137,8 +141,9 @@ function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: 
 const versionCall = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
 
 /**
- * Asks the receiver for its version before a batch is sent. A version with only `apply` would treat
- * a batch as a damaged command, so it must never get one.
+ * Asks the receiver which version of its service it runs, before a batch is sent. Just trying the
+ * batch is not safe: an old version that has only `apply`, and no commands by name, would treat a
+ * batch as a damaged command.
  */
 async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise<void> {
   const { partitionId } = recipient;
@@ -149,7 +154,8 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   recipient.version = Math.max(recipient.version, version);
   recipient.early = undefined;
   if (recipient.version >= firstVersion) return;
-  // Some machines switch only while a caller waits for the switch.
+  // The receiver must first switch to a later version. Some machines do so only while a caller
+  // waits for it, so the relay waits, and tries again as soon as the switch is made.
   const waiting = { timeoutMs: api.settings.electionMs };
   void awaitSwitch(api.replicas, { partitionId, version, command }, waiting).then(
     () => (recipient.retryTick = api.node.tickCount),
@@ -157,12 +163,16 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   );
 }
 
-/** Takes nothing out of the queue. @returns undefined if all its messages must wait */
+/**
+ * Builds a batch from the front of the queue, leaving out the hashes that wait. Takes nothing out
+ * of the queue. @returns undefined if all its messages must wait
+ */
 export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
   const { held, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
-  // A hash that waits for a schema needs no timed retry: the next batch is sent when the schema has
-  // finished.
+  // Like `held`, `pending` has the first waiting position of a hash, but for messages whose input
+  // an asynchronous schema has yet to validate. They need no timed retry: the next batch is sent
+  // when the schema has finished.
   const pending = new Map<number, number>();
   let [through, remainingBytes] = [0, messageEntryBytesMax(api)];
   for (const message of recipient.queue) {
@@ -173,13 +183,14 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
     assert(position >= firstWaiting, 'a hash waits from its first unsent message on');
     const isPending =
       pending.has(fromHash) || relay.parsing.has(message) || relay.unparsed.has(message);
-    const isHeld = isPending || held.has(fromHash) || message.firstVersion > version;
-    if (!isHeld) remainingBytes -= Buffer.byteLength(JSON.stringify(message));
+    const mustWait = isPending || held.has(fromHash) || message.firstVersion > version;
+    if (!mustWait) remainingBytes -= Buffer.byteLength(JSON.stringify(message));
     const isFull =
       messages.length >= messageLimits.countMax || (remainingBytes < 0 && messages.length > 0);
+    // Several messages may have the same position, and a batch must have all of them or none.
     if (position > through && (isFull || held.size + pending.size >= heldCountMax)) break;
     through = position;
-    if (!isHeld) messages.push(message);
+    if (!mustWait) messages.push(message);
     else if (held.has(fromHash) || pending.has(fromHash)) continue;
     else if (isPending) pending.set(fromHash, position);
     else {
@@ -199,6 +210,10 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
   return { kind: 'batch', ...sender, range, lastVersion, messages };
 }
 
+/**
+ * Where the last terms of the sender's log begin. A recovery from a lost quorum uses this to
+ * recognize entries that were never committed (docs/internals/messages.md#backups-and-recovery).
+ */
 function recentTermsOf({ partition: { id, raft, applying } }: Relay): LogHistory {
   const terms = raft.log.termRuns
     .filter(({ firstIndex }) => firstIndex <= applying.lastApplied)
@@ -232,8 +247,9 @@ async function write(
 }
 
 /**
- * Applies the receiver's report on a batch: `held` messages stay queued, `answered` ones wait for
- * their answers to run, and all others are delivered.
+ * Applies the receiver's report on a batch. `held` messages stay queued. For `answered` ones, the
+ * receiver sends a message back, and they are settled only when that answer has run. All others are
+ * delivered.
  *
  * @throws the failure of a batch that the receiver has not understood
  */

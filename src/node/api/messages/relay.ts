@@ -110,6 +110,7 @@ export function tickRelays(api: Api): void {
     if (relay === undefined) continue;
     const { partition, waits, recipients, answered, unsettled, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
+    // Once per election timeout, look whether the answers to `answered` messages have run.
     const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
     if (relay.reading === 'failed' || isSweep) void readOutbox(api, relay, isSweep);
     for (const recipient of recipients.values())
@@ -139,7 +140,8 @@ export function isRelaying({ relays }: Api): boolean {
 
 /**
  * Reads the new messages of the journal, and sends them. Never rejects: the next tick tries again.
- * @param isSweep also looks for the answered messages that no caller waits for
+ * @param isSweep looks whether the journal still has the `answered` messages, even if no caller
+ * waits for them
  */
 export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promise<void> {
   // One read runs at a time. `again` makes the running loop read once more.
@@ -185,8 +187,8 @@ function nextWatched({ answered }: Relay): Relayed[] {
 function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][number]): void {
   const { map, range, unsettled } = relay;
   const { from, key } = outboxItem.message;
-  // A command that was written to a partition by its number may have a key of another partition. It
-  // counts under the nearest hash of this range.
+  // A batch covers only the hashes of the sender's range. But a command that was written to a
+  // partition by its number may have a key outside that range, so it counts under the nearest hash.
   const senderHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
   const fromHash = Math.min(senderHash, range.endHash - 1);
   const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
@@ -303,7 +305,11 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
   });
 }
 
-/** Wakes the callers of `awaitMessages` whose messages are all settled. */
+/**
+ * Wakes the callers of `awaitMessages` whose messages are all settled. A caller names its command's
+ * key and log index. Once the journal is read up to that index, the wait covers the key's messages
+ * up to the position read, and no later ones.
+ */
 function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
   waits.settle((wanted: WantedMessages) => {
     if (readIndex < wanted.index) return undefined;

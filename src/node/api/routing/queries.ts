@@ -1,5 +1,10 @@
-// Calls a query of a service. Where this thread has a replica, the query runs on it directly;
-// otherwise it is sent as bytes.
+// Calls a query of a service: validates its input, finds the partition by its key, and gets the
+// answer. There are two paths. On the fast one (`direct`), this thread has a replica, and the query
+// runs on it with a copy of the input. On the general one (`readRouted`), it is sent as bytes.
+//
+// The general path also covers what may make a query wait or repeat. The service's partitions may
+// not exist yet (they are not "placed"). During a deployment, a partition may run an earlier
+// version of the service than this node's newest. And a query with `combine` asks all partitions.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { isThenable, onRejection } from '../../../base/thenables.ts';
@@ -163,12 +168,13 @@ async function readRouted(
   const time = new CallTime(access.owner.timing, pending.options);
   if (!keys.isPlaced())
     return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
-  // Asks one partition, and retries if its version cannot run the query. `isSettled`: the partition
-  // is known to accept the newest version's input. `isHeld`: the node's first calls wait for a
-  // version switch (`first-calls.ts`).
+  // Asks one partition, and retries if its version cannot run the query. If the partition is known
+  // to accept the input of the newest version (`isSettled`), that input is sent alone. Otherwise
+  // the call is prepared for the versions that the partition may be in. A node's first calls may
+  // also wait for the partition to switch to the newest version (`firstCalls`).
   const askAt = async (route: Route, round = 1, isVersionAssigned = false): Promise<unknown> => {
-    // The partition has a version by now, but this node's replica may not have applied it yet. So
-    // such a retry is linearizable.
+    // `isVersionAssigned`: this is a retry after the partition has got its version. This node's
+    // replica may not have applied that yet, so the retry is linearizable.
     const options: ReadOptions = isVersionAssigned
       ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
       : time.rest();
@@ -189,6 +195,8 @@ async function readRouted(
       await access.owner.awaitSwitch(earlyCall, { timeoutMs, signal } as WaitOptions);
       return askAt(route, round, true);
     }
+    // With builds (deployed bundles of the service's code), a call fits only one version. Forget
+    // the version that the partition was last seen in, so that the next round finds it out again.
     if (access.versions.builds !== undefined && round < roundsMax) {
       access.reached.delete(partitionId);
       return askAt(route, round + 1, isVersionAssigned || round > 1);

@@ -1,5 +1,11 @@
 // What the commands and queries of a service on one node have in common: their input is parsed, and
 // their key finds the partition.
+//
+// A service has numbered versions, each with its own input schemas, and each partition switches to
+// a later version by an entry in its log. So during a deployment, a partition may run an earlier
+// version than this node's newest. A call names the versions that its input fits. It can go at once
+// if the partition is known to be in one of them (`isSettled`). If the service runs "builds",
+// bundles of its code that the cluster numbers as versions, an input fits only one version.
 
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidArgument } from '../../../base/errors.ts';
@@ -29,12 +35,14 @@ import type { Owner } from './typed-handles.ts';
 export interface ServiceAccess {
   readonly owner: Owner;
   readonly machine: object;
+  /** Routes keys to the service's partitions. */
   readonly keys: MachineKeys;
   readonly versions: Versions;
   /** Whether the state is in SQLite, where a query may take long without blocking its node. */
   readonly hasStorage: boolean;
   /** The version that each partition was last seen in. A partition's version never decreases. */
   readonly reached: Map<PartitionId, number>;
+  /** Delays this node's first calls to a partition until it has switched to the newest version. */
   readonly firstCalls: FirstCalls;
   /** The names of the queries that were found to read their caller. */
   readonly personalQueries: Set<string>;
@@ -58,7 +66,7 @@ export interface Method {
   readonly counter: CallCounter;
   /** What the command or query gets as `context.caller`. */
   readonly caller?: string;
-  /** As in a `Call`, for an answer that callers share. */
+  /** The query runs without `context.caller`, so that several callers can share its answer. */
   readonly hidesCaller?: true;
   /** Checks a command again if its schema has generated a new key (`drawn-keys.ts`). */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
@@ -168,9 +176,10 @@ export function directDestination(
 }
 
 /**
- * Encodes the entry of a command. Earlier releases would silently ignore the binary form. So it is
- * used only after the partition's log has the entry that upgrades its journal, which those releases
- * cannot get past.
+ * Encodes the entry of a command, in the binary form if that is safe. A replica of an earlier
+ * release would silently ignore such an entry. So the form is used only once the partition has
+ * upgraded its journal (its stored events) to a later format: those replicas stop at the entry of
+ * that upgrade, and never see what follows.
  *
  * @throws INVALID_ARGUMENT
  */

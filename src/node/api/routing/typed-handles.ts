@@ -1,5 +1,9 @@
-// The handles for calling a typed state machine on a partition or by key. They encode commands,
-// make the ordinary calls of the node, and turn failed commands into rejections.
+// The handles for calling a typed state machine (a result of `defineMachine`) on a partition or by
+// key. They wrap the node's calls, which work with bytes: they encode commands, decode answers, and
+// turn failed commands into rejections. `typedRoute` has the calls that all handles share.
+// `typedPartition` adds the feed of entries for one partition, and `onlyPartition` finds that
+// partition for a machine that has just one. An `Instance` is the machine's running state in one
+// replica on this node.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
@@ -197,6 +201,7 @@ export function typedRoute<State, Command, Result, Queries>(
     async replicate(command: Command, options?: WriteOptions) {
       const { type, data } = sharedEntryOf(machine, command);
       const commit = await target.replicate(type, data, options);
+      // With a ticket, the write waits for `commit` or `rollback`, and has no result yet.
       return (
         commit.ticket === undefined ? resultOf(commit.result) : withPartitionId(commit)
       ) as never;
@@ -223,8 +228,9 @@ export function typedRoute<State, Command, Result, Queries>(
             restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
           );
         }, options);
-        // If a restore began after the node had cleared the read to run, the read has waited for
-        // the restore, and must be cleared again.
+        // If the state was being restored from a snapshot, `reader` was not called, and the read
+        // has only waited for the restore. It then begins again, with a new check of its
+        // consistency.
         if (restoring === undefined) return answer as never;
       }
     },

@@ -1,7 +1,12 @@
-// Batches the exactly-once writes of several callers into a group, which is one write of one
-// session: one request, one receipt (the cached response that deduplicates retries) and one series
-// of attempts. Each caller keeps its own time limit, signal, index and result. Once it is certain
-// that a group has had no effect and never will, its writes may be retried individually.
+// Batches the exactly-once writes of several callers into a group. To make retries safe, a write
+// belongs to a session, and the partition caches the response to each session's last write (the
+// `receipt`). Doing that for every write would be expensive, so a group is one write of one
+// session: one request, one receipt and one series of attempts (a `Submission`). Each caller keeps
+// its own time limit, signal, index and result.
+//
+// After a split, the group's keys may belong to different partitions. So a group is "pinned": it
+// takes effect only while the partition's key range is unchanged. Once it is certain that a group
+// has had no effect and never will, its writes are sent again one by one.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
@@ -81,8 +86,8 @@ class Group implements SentGroup {
     for (const signal of this.#signals) signal.addEventListener('abort', this);
     let failure: unknown;
     try {
-      // The results come from this node's state machine (`ownResults`), from the receipt, or else
-      // from the leader.
+      // Without a receipt for this write, the group was not applied. Otherwise the results come
+      // from this node's state machine (`ownResults`), from the receipt, or else from the leader.
       const outcome = await this.#submission.send();
       const { receipt } = outcome;
       if (receipt?.id?.sequence !== this.#id.sequence) this.#checkNoEffect(outcome);
@@ -91,7 +96,8 @@ class Group implements SentGroup {
       else this.#answerAll(outcome, await this.#withResults(receipt));
     } catch (error) {
       failure = error;
-      // The leader's limit is lower than this node's, and may concern only one of the writes.
+      // The leader may allow smaller entries than this node does. Perhaps only one of the writes is
+      // too large, so they are not failed together, but sent one by one below.
       const mayConcernOneWrite =
         isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
       if (!mayConcernOneWrite) for (const call of this.#calls) call.fail(error);
@@ -103,6 +109,7 @@ class Group implements SentGroup {
     for (const call of this.#calls) if (isWaiting(call)) void writeAlone(this.#api, call);
   }
 
+  /** Fails the calls whose deadlines have passed. */
   expire(nowMs: number): void {
     // The last deadline is left to the submission, which then fails with a more specific error.
     if (nowMs < this.#nextDeadlineMs || nowMs >= this.#lastDeadlineMs) return;
@@ -128,7 +135,11 @@ class Group implements SentGroup {
     this.#dropFinishedCalls(isUnsent);
   }
 
-  /** @param isUnsent the callers that have left were told that their writes have no effect */
+  /**
+   * Ends the attempts if no caller waits any more. If no attempt can have had an effect
+   * (`isUnsent`), the callers that have left were told so, and their commands must be taken out of
+   * the request.
+   */
   #dropFinishedCalls(isUnsent: boolean): void {
     const waiting = this.#calls.filter(isWaiting);
     if (waiting.length === 0) this.#abortAttempts?.abort();
@@ -145,9 +156,11 @@ class Group implements SentGroup {
   }
 
   /**
-   * Checks that an outcome without a receipt means that the group had no effect. If an attempt was
-   * uncertain, that is proven only if the key range has changed (so no attempt can take effect any
-   * more), and the session table has evicted no receipt as recent as this write (`forgottenStamp`).
+   * Checks that an outcome without a receipt means that the group had no effect. That is in doubt
+   * if an earlier attempt may have succeeded (`wasUncertain`). Two things must then hold:
+   * - The key range has changed (`hasMoved`), so no attempt can still take effect.
+   * - Its receipt cannot have been evicted: the time at which the write began (`stamp`) is later
+   *   than that of every evicted receipt (`forgottenStamp`).
    *
    * @throws SESSION_EXPIRED the receipt may have been evicted
    */

@@ -1,11 +1,15 @@
-// Places replicas for a caller on any node: those of a new partition, and those that replace the
-// replicas of a node that leaves. Placing does not need the balancer, so it also works while the
-// balancer is paused.
+// Chooses nodes for replicas in the course of an administrator's call, on whichever node that runs.
+// It does not need the balancer, so it also works while the balancer is paused. There are two
+// cases:
+// - A partition is created, and needs its first members (`firstReplicas`).
+// - Nodes change their roles in the cluster, for example because they leave. A partition that loses
+//   a voter then needs another one, a "substitute" (`placedGoal`).
 //
 // A placement is the replication factor and the node labels that a partition asks for; a demand is
 // a placement completed by the cluster's defaults. A factor of 0 means all nodes, or one on each
-// host. A partition `isEverywhere` if every joining node gets a replica of it. `lastingMembers` are
-// the members once all readmissions (returns after a lost disk) are complete.
+// host. A partition `isEverywhere` if every joining node gets a replica of it, so that nothing is
+// to be chosen. A node's role in the cluster follows from its role in partition 0. `lastingMembers`
+// are the members once all readmissions (returns after a lost disk) are complete.
 
 import { must } from '../../../base/assert.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -165,7 +169,8 @@ export async function addLatecomers(
   const [partitionId = 0] = partitionIds;
   const origin = control.cluster.map.entries.get(partitionId)?.origin;
   if (origin?.kind !== 'created' || !isEverywhere(control.cluster.map, partitionId)) return;
-  // The map may not have the factor of this node's options yet.
+  // The map may not have the balancing and the replication factor of this node's options yet. With
+  // either of them, the partition is not simply on all nodes.
   const { isBalancing, replicationFactor } = policyOf(control);
   if (
     isBalancing ||
@@ -197,7 +202,11 @@ interface PlacedGoal extends Goal {
 
 /**
  * Extends a cluster-wide change of roles (the goal) so that each partition keeps its placement: a
- * voter that leaves is replaced by another node, its substitute. @throws NO_LEADER
+ * voter that leaves is replaced by another node, its substitute. The change is later made in steps,
+ * and two hooks of the goal are called before each step of a partition. `rolesIn` gives the roles
+ * to aim for there, and `objectTo` can veto the step.
+ *
+ * @throws NO_LEADER
  */
 export async function placedGoal(operation: Operation, goal: Goal): Promise<PlacedGoal> {
   const { control } = operation;
@@ -210,14 +219,16 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
    * The voters of partition 0 as last reported by its leader, if this node has no replica of it.
    */
   let reportedVoters: readonly NodeId[] | undefined;
-  // Another caller may take a node's vote meanwhile. If this node does not see that in time,
-  // `changeKeepingPlacement` corrects the choice.
+  // Another caller may meanwhile take a node's vote in partition 0, and that node must then not be
+  // a substitute. If this node does not see the demotion in time, `changeKeepingPlacement` corrects
+  // the choice afterwards.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     votersAtStart.includes(nodeId) &&
     !(reportedVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
-  // Each partition's roles are cached while their inputs (`facts`) are unchanged, so that the steps
-  // taken match the plan.
+  // `rolesIn` is called many times for a partition, and should choose the same substitutes each
+  // time, so that the steps taken match the plan. So its choice is cached for as long as the
+  // members and the states of the nodes (`facts`) are unchanged.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
   const rolesIn = (members: MembersWithLeader): Goal['roles'] => {
@@ -282,9 +293,12 @@ function checkVoterRemains(
 
 /**
  * Makes the steps to a goal for all partitions, then replaces the substitutes that another
- * operation has demoted meanwhile. The other operation changes partition 0 first. So either its
- * demotions show here afterwards, or it finds the new votes of the substitutes by itself. Every
- * round names more nodes, so there is at most one per node.
+ * operation has demoted meanwhile.
+ *
+ * No demotion is missed, because the other operation changes partition 0 first. If it did so before
+ * the check here, the check sees it. If it does so later, it finds the substitutes' new votes and
+ * replaces them itself. Each round adds the demoted nodes to the goal, so there is at most one
+ * round per node.
  *
  * @throws as `changePartitions`
  */

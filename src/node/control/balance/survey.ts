@@ -202,12 +202,13 @@ function ledPartitions(
     if (watched === undefined) continue;
     const { report, leader, heat, left } = watched;
     const named = { voters: namesOf(report.voters), learners: namesOf(report.learners) };
-    // A replica id that maps to no node dates from before a readmission (a return with an empty
-    // disk).
+    // A node that returns with an empty disk is readmitted under a new replica id. Its old id,
+    // which maps to no node, stays in the partition until the new replica has caught up.
     const hasFormerReplica =
       named.voters.length < report.voters.length || named.learners.length < report.learners.length;
     const returning = hasFormerReplica ? returningNodes(control.replicas, report) : [];
-    // The readmission of a lost node never ends, so that node is replaced like any lost voter.
+    // A partition is not moved during a readmission. But the readmission of a node that is lost
+    // (long unreachable) never ends, so that node is replaced like any lost voter.
     const isReadmitting = hasFormerReplica && !returning.some(isLost);
     const { voters, learners } = hasFormerReplica ? lastingMembers({ ...named, returning }) : named;
     const isChanging = report.isJoint || changeOf(control.cluster.map, partitionId) !== undefined;

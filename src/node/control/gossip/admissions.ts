@@ -1,8 +1,11 @@
-// Tracks each member's admission, this node's included: its replica id, and its data directory,
-// which a random nonce identifies. A member that has lost its disk is readmitted with a new
-// directory and a higher replica id. `genesis` holds the bootstrap record (the initial members and
-// partition map) and the admissions; it `isComplete` once this node may take part in the cluster.
-// `roster` is the membership.
+// Tracks with which data directory each member takes part, this node included. Raft is unsafe if a
+// node forgets its votes and log, as after the loss of its disk. So every new directory draws a
+// random nonce, and a member's "admission" is that nonce together with its replica id. A member
+// that shows another nonce is not trusted until an administrator readmits it, which gives it a
+// higher replica id. Of two admissions, the one with the higher id is the newer.
+//
+// `genesis` holds the admissions and the bootstrap record (the initial members and partition map).
+// It `isComplete` once this node may take part in the cluster. `roster` is the membership.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
@@ -35,7 +38,8 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
     if (!genesis.isComplete && !isSelf) genesis.admissions.set(nodeId, { nonce, replicaId });
     return;
   }
-  // A directory that took part as one replica cannot become another replica.
+  // From here on, this is a readmission. One of this node is valid only if it names this directory,
+  // and the directory has not yet taken part as another replica.
   if (isSelf && (genesis.isComplete || nonce !== genesis.admissions.get(nodeId)?.nonce)) {
     rejectDirectory(control, undefined);
     return;
@@ -65,8 +69,9 @@ export function isOtherDirectory(
 
 /** Stores the admissions and the roster with the next write. */
 export function storeMembers(control: Control): void {
-  // A node that is not admitted may still be restarted with another record, to which this roster
-  // would not belong.
+  // A node that does not take part yet may still be restarted with another bootstrap record. A
+  // roster that it has heard from this cluster would not belong to that record, so it is not
+  // stored.
   if (!control.cluster.genesis.isComplete && control.cluster.roster.version > 0) return;
   for (const [key, value] of membersMetadata(control.cluster))
     storeMeta(control.replicas, key, value);
@@ -103,7 +108,7 @@ export function rejectDirectory(control: Control, peer: NodeId | undefined): voi
   else control.refuseNode(nodeWipedError(nodeId, peer));
 }
 
-/** What an operator runs to readmit a node. */
+/** What an administrator runs to readmit a node. */
 export function readmitCommand(nodeId: NodeId): string {
   return `kommander members readmit ${nodeId}`;
 }

@@ -1,8 +1,11 @@
-// Asks other endpoints for the roster (the cluster's membership) when no peer can be expected to
-// bring it. Members do not connect to a removed node, nor to one whose address they do not know. So
-// a node that was down needs these lookups to learn that it was removed, or where the others are
-// now, even if discovery finds only addresses without node ids. A new node that knows no member
-// hears of one when it is asked.
+// Lets a node that has been down find its cluster again. Normally its peers connect to it and
+// gossip the roster (the cluster's membership). But they do not connect to a removed node, nor to
+// one whose address they do not know. So the node sends "lookups", requests that need no connection
+// between peers, to every endpoint that it knows of, even one that discovery gives without a node
+// id. From the answers it learns that it was removed, or where the others are now. A lookup also
+// tells a new node, which may know no member, where one is.
+//
+// An answer has the other node's bootstrap record (`genesis`), whose hash identifies its cluster.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
@@ -81,8 +84,9 @@ export function checkJoinOption(control: Control): void {
       if (!isFormed(other) || other.genesis.recordHash === control.cluster.genesis.recordHash)
         return;
       const error = otherCluster(control, other);
-      // The address may have passed to another cluster since this node joined, which must not stop
-      // a working cluster.
+      // A node that is the only member stops. With more members, the error is only logged: the
+      // address may have passed to another cluster since this node joined, which must not stop a
+      // working cluster.
       if (control.peers.replicaIds.size === 1) control.failNode(error);
       else control.observe({ level: 'error', name: 'join-ignored', fields: { error } });
     });
@@ -99,8 +103,9 @@ export function lookUp(
     .then((answer) => {
       const isStopping = ['closing', 'closed', 'failed'].includes(control.node.state);
       if (isStopping || isKommanderError(answer)) return;
-      // The cluster was recovered without this node. Together with other old nodes that return, it
-      // could form a quorum and accept writes (split brain), so it stops.
+      // The answer may show that this node's cluster was recovered from a lost quorum without it.
+      // Together with other old nodes that return, it could form a quorum and accept writes (split
+      // brain), so it stops.
       const oldId = clusterIdOf(control.cluster.genesis);
       if (answer.kind === 'member' && hasReplaced(answer.genesis, control.cluster))
         return control.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));
