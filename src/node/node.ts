@@ -1,7 +1,10 @@
-// The public interface of a node. `opening.ts` opens it, and its `Life` (the lifecycle object)
-// closes it. The methods delegate to the layers. In names, "here" is this node's replica, and
-// "there" is the leader's. A write with `once` is deduplicated in a session, and a probe measures a
-// call.
+// Builds the public object of a node, `KommanderNode`, whose methods are documented in
+// `shared/api/node.ts`. `opening.ts` opens the node, and its `Life` (the lifecycle object) closes
+// it.
+//
+// Each method checks its arguments and delegates to one of the node's layers: `api` (routing,
+// sessions, feeds), `control` (members and partitions), `replicas` (the Raft groups on this node)
+// and `peers` (other nodes). In names, "here" is this node's replica, and "there" is the leader's.
 
 import { withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
@@ -145,6 +148,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       second?: WriteArguments[1],
       third?: WriteArguments[2],
     ) => {
+      // The probe counts the call for the metrics, and may time and trace it.
       const probe = writeProbe(layers);
       // This avoids `rejecting`, whose closure would cost every write an allocation.
       try {
@@ -154,6 +158,8 @@ export function nodeOf(layers: Layers): KommanderNode {
         const partition = namedPartition(layers, partitionId, write.key);
         if (partitionId === 0) warnOfSystemWrite(layers);
         checkRoom(layers.replicas, partition, write);
+        // `once` is set if the write may be retried, and a session must deduplicate it. Any other
+        // write is proposed directly, after those that wait to be batched, to keep the order.
         if (write.once === undefined) {
           flushPendingWrites(layers.api, partitionId);
           return writeHere(
@@ -284,6 +290,8 @@ export function nodeOf(layers: Layers): KommanderNode {
     [Symbol.asyncDispose]: close,
   };
   const machineOf: Owner['machineOf'] = (id) => partitionOf(layers.replicas, id).machine;
+  // What the typed handles (`service`, `subscribe` and others) use of this node. They get nothing
+  // else, because they also run against a node in another thread.
   const owner: Owner = {
     node,
     direct: directOf(layers.api),
@@ -402,7 +410,8 @@ function namedPartition(
 ): Partition {
   const { map } = layers.cluster;
   if (isMerged(map, partitionId)) throw partitionMoved(partitionId);
-  // A partition that this map lacks has no known hash space.
+  // With named machines, a key's hash depends on the machine of the partition, which is not known
+  // for a partition that this map lacks. So throw UNKNOWN_PARTITION before checking the key.
   if (map.machines.length > 0) partitionOf(layers.replicas, partitionId);
   if (
     key !== undefined &&
@@ -412,7 +421,10 @@ function namedPartition(
   return partitionOf(layers.replicas, partitionId);
 }
 
-/** The hash of a key in the hash space of a partition. @throws INVALID_ARGUMENT */
+/**
+ * The hash by which the partition map routes a key of this partition's state machine. Each machine
+ * has a range of hashes of its own, its hash space. @throws INVALID_ARGUMENT
+ */
 function hashInSpaceOf(layers: Layers, partitionId: PartitionId, key: string | Uint8Array): number {
   const space = spaceHere(layers.replicas, partitionId) ?? 0;
   return space * hashEnd + hashOfKey(checkedKey(key), layers.cluster.map.keyRouting);

@@ -1,8 +1,13 @@
-// Avoids replaying the log at a restart, because another Node.js or SQLite may compute another
-// state from the same commands. A node that shuts down gracefully stores the states of its typed
-// machines. A node that does replay commands under another runtime than before logs a warning.
+// Avoids replaying the log at a restart. The node may restart under another runtime (a version of
+// Node.js or SQLite), which may compute another state from the same commands. So a node that shuts
+// down gracefully takes snapshots of its typed state machines (`storeMachines`). If a start must
+// replay commands all the same, and the runtime has changed, it logs a warning (`restoreMachines`).
 // Untyped machines can tell a replay from a restore and may rely on that, so they are always
 // replayed.
+//
+// A replay rebuilds two things that are not in a snapshot: how much was logged since the last
+// checkpoint, and the outcomes, a list of which recent commands the machine refused, which change
+// feeds need. Both are saved beside each snapshot, in a `StopNote`.
 
 import process from 'node:process';
 import { utf8Bytes, utf8Text } from '../base/bytes.ts';
@@ -42,9 +47,7 @@ const namedMax = 32;
 const runtimeChars = 96;
 
 /**
- * A note that is stored with a snapshot taken at shutdown. It has what a replay would have rebuilt
- * besides the state: the progress towards the next checkpoint, and which recent commands were
- * refused (`outcomes`).
+ * What a replay would have rebuilt besides the state, for one snapshot taken at shutdown.
  */
 export interface StopNote {
   readonly snapshotName: string;
@@ -115,12 +118,13 @@ function runtimeBytes(): Uint8Array {
 export async function restoreMachines({ replicas, replays }: ReplayContext): Promise<void> {
   const restoredIndexes = new Map<Partition, LogIndex>();
   await restoreAll(replicas, async (partition) => {
+    // If the replica last stopped at an entry, an administrator may have asked to skip that entry.
     if (replicas.skips.stops.has(partition.id)) await takeWantedSkip(replicas, partition);
     restoredIndexes.set(partition, partition.applying.machineIndex);
     const note = noteOf(replays, partition);
     if (note === undefined) return;
     resumeCheckpoints(replicas, partition, note.progress);
-    await outcomesOf(replicas, partition, {
+    await setOrGetOutcomes(replicas, partition, {
       ...note.outcomes,
       refused: [...note.outcomes.refused],
     });
@@ -181,8 +185,10 @@ export async function storeMachines(
       next && !replicas.node.isDrained;
       next = pendingPartitions.pop()
     ) {
+      // The new note replaces the partition's earlier one. If it would exceed `refusedCountMax`,
+      // take no snapshot, so that the partition is replayed.
       const earlierCount = refusedIn(notes.get(next));
-      const currentOutcomes = await outcomesOf(replicas, next);
+      const currentOutcomes = await setOrGetOutcomes(replicas, next);
       if (
         !currentOutcomes ||
         refusedCount - earlierCount + currentOutcomes.refused.length > refusedCountMax
@@ -190,7 +196,8 @@ export async function storeMachines(
         continue;
       refusedCount += currentOutcomes.refused.length - earlierCount;
       const snapshotName = await snapshotAtStop(replicas, next, drained);
-      const outcomes = snapshotName && (await outcomesOf(replicas, next));
+      // Read the outcomes again: more commands may have been applied before the snapshot.
+      const outcomes = snapshotName && (await setOrGetOutcomes(replicas, next));
       if (!snapshotName || !outcomes) continue;
       notes.set(next, { snapshotName, progress: checkpointProgressOf(replicas, next), outcomes });
       isChanged = true;
@@ -217,7 +224,8 @@ export interface DistantInstance {
   exchangeOutcomes(given: Outcomes | undefined): Promise<Outcomes | undefined>;
 }
 
-async function outcomesOf(
+/** `exchangeOutcomes` for a partition's machine, which may run in another thread. */
+async function setOrGetOutcomes(
   { events }: Replicas,
   { machine }: Partition,
   given?: Outcomes,

@@ -1,5 +1,11 @@
-// Splits and merges the partitions of one machine as `plan.ts` decides. The leader of a partition
-// splits it. How partitions are measured, and where they are split, depends on the machine.
+// Automatically splits the partitions of one state machine that are too large or too busy, and
+// merges small neighbours. It runs on every node, and `plan.ts` has the rules. How partitions are
+// measured, and where they are split, depends on the machine (`ResizedMachine`).
+//
+// There are two rhythms. In a look, every few seconds, the node measures the partitions that it
+// leads, and splits those with an excess: more bytes, or more writes per second, than the limit.
+// Less often, a survey measures all partitions to plan merges. A partition's `Usage` is its latest
+// measurement with the recent history.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../base/errors.ts';
@@ -18,10 +24,10 @@ import {
   type Usage,
 } from './plan.ts';
 
-/** Milliseconds between two checks ("looks") of the partitions that this node leads. */
+/** Milliseconds between two looks. */
 export const lookMs = 5_000;
 /**
- * Looks between two surveys (measurements of all partitions, to plan merges), and until a split
+ * Looks between two surveys, and until a split
  * that failed or was useless is considered again.
  */
 export const looksPerSurvey = 12;
@@ -29,8 +35,9 @@ export const looksPerSurvey = 12;
 export const resizesMax = 16;
 const changeMsMax = 60_000;
 /**
- * Partitions that are sampled in one turn of the event loop. `resizesMax` does not bound this work,
- * because any number of them may be too large and yet have no useful split point.
+ * Partitions whose keys are sampled for a split point before the event loop gets a turn.
+ * `resizesMax` does not bound this work, because any number of them may be too large and yet have
+ * no useful split point.
  */
 const samplesPerTurn = 32;
 

@@ -1,9 +1,21 @@
-// The lifecycle of one replica's SQLite file: it is found or created, survives a full disk, a lock
-// and the deletion of its write-ahead log, and is set aside when it is damaged. The file is created
-// only by the first entry or snapshot, because a node also makes state machines just to check them,
-// and for partitions of which it has no replica. Here `log` is SQLite's write-ahead log, while
-// `logIds` identify Raft logs. `home` is what the node gives its stores, such as the directory and
-// the clock. `Health` reports troubles to the node; `troubleKinds` explains their names.
+// The lifecycle of one replica's SQLite file. The file is created only by the first entry or
+// snapshot, because a node also makes state machines just to check them, and for partitions of
+// which it has no replica. So `found` opens only an existing file, and `created` makes one if need
+// be.
+//
+// The class also deals with what can happen to the file:
+//
+// - The disk is full, or another program holds the write lock: roll back, wait, and try again
+//   (`insist`, `retry`).
+// - Another program has deleted SQLite's write-ahead log: copy that log's content into the file,
+//   and open the file again (`attached`).
+// - The file is damaged: report that, and keep the file under another name when it is replaced
+//   (`remove`).
+//
+// Each such trouble is reported to the node from `#health.begin` until `#health.end`;
+// `troubleKinds` explains the names. Here `log` is SQLite's write-ahead log, while `logIds`
+// identify Raft logs. `home` is what the node gives its stores, such as the directory and the
+// clock.
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -35,8 +47,8 @@ export interface Opened extends open.OpenDatabase {
 
 export class DatabaseFile implements OwnStore {
   /**
-   * The header of the last open state. It is used while none is open: in a restore, or after a
-   * failure.
+   * The header (the service's version, time and other metadata) that the database last had. It is
+   * used while no database is open: in a restore, or after a failure.
    */
   lastHeader: Header | undefined;
   readonly #versions: Versions;
@@ -155,7 +167,8 @@ export class DatabaseFile implements OwnStore {
   }
 
   /**
-   * Continues `insist` after a first attempt, and calls `onWait` before each wait.
+   * Retries `work`, which has failed with `firstError`, for as long as the disk is full or the
+   * database locked. Calls `onWait` before each wait.
    * @throws at once, unless the disk is full or the database locked
    */
   retry<Result>(
@@ -163,7 +176,7 @@ export class DatabaseFile implements OwnStore {
     work: () => Result | Promise<Result>,
     onWait?: () => void,
   ): Promise<Result> {
-    let isLock = this.#recover(firstError);
+    let isLock = this.#prepareRetry(firstError);
     const { files } = this.#ensureSetting();
     const clock = this.#clock;
     const reportMs = clock.monotonicMs() + lockLimits.quietMs;
@@ -181,7 +194,7 @@ export class DatabaseFile implements OwnStore {
         try {
           return await work();
         } catch (error) {
-          isLock = this.#recover(error);
+          isLock = this.#prepareRetry(error);
         }
       }
     };
@@ -288,7 +301,7 @@ export class DatabaseFile implements OwnStore {
    * Prepares another attempt after a full disk or a lock. @returns whether it was a lock
    * @throws any other error, after reporting damage
    */
-  #recover(error: unknown): boolean {
+  #prepareRetry(error: unknown): boolean {
     const { files } = this.#ensureSetting();
     const database = this.#database;
     const cause = database?.connection.failure ?? error;
@@ -301,6 +314,7 @@ export class DatabaseFile implements OwnStore {
       throw error;
     }
     if (!isLock) this.#health.begin('full', files, cause);
+    // If opening the file was what failed, the next attempt opens it again.
     if (this.#failure !== undefined) this.#hasLookedForFile = false;
     this.#failure = undefined;
     if (database?.connection.failure === undefined) return isLock;
@@ -310,7 +324,8 @@ export class DatabaseFile implements OwnStore {
       throw abandonTransaction(database.connection, failure);
     }
     this.#instance.outcomes = noOutcomes();
-    // Later commits can then use the space that the write-ahead log already has.
+    // The disk is full, but after a checkpoint, commits can reuse the space that the write-ahead
+    // log already has.
     if (!isLock) void database.log.checkpoint();
     return isLock;
   }

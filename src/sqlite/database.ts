@@ -1,5 +1,9 @@
 // The database that commands, queries and migrations get. It binds values in the same way in every
 // version of Node.js, and returns rows as plain objects.
+//
+// It works only while such a function runs, which the connection's `scope` shows. A statement
+// normally runs directly on the connection. In a query, the scope may have a `runner`, which gets
+// each statement instead (as a `Select`), so that it can stop a slow one (`queries/guard.ts`).
 
 import type { SQLInputValue } from 'node:sqlite';
 import { inspect, types } from 'node:util';

@@ -1,6 +1,8 @@
-// Reads from the statements of a migration which foreign keys they can have broken. Only those are
-// checked, because a check reads every row of a table. When in doubt, a table counts as changed: a
-// needless check only costs time.
+// A migration runs with foreign keys switched off, so they must be checked afterwards. A check
+// reads every row of a table, so only those foreign keys are checked that the migration can have
+// broken. This file finds them from the tokens of its statements: which tables they insert into or
+// delete from, and which columns they set, also through triggers. When in doubt, a table counts as
+// changed: a needless check only costs time.
 
 import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
 
@@ -126,7 +128,11 @@ export class Changes {
     }
   }
 
-  /** Every trigger of a changed table counts as fired, whatever its event and its condition. */
+  /**
+   * Adds the changes that triggers make, until no further table is reached. Every trigger of a
+   * changed table counts as fired, whatever its event and its condition. The table's own definition
+   * is read too, for `ON CONFLICT REPLACE`.
+   */
   #followTriggers(): void {
     if (this.#changes.size === 0) return;
     for (const sql of this.#unparsedDefinitions)

@@ -2,6 +2,11 @@
 // (docs/internals/stored-formats.md#state-in-sqlite): the summary with the applied index, the
 // timers, the journal (the events kept for subscribers), and the results for retries. They change
 // in the transaction that changes the application's tables.
+//
+// The results are stored because a restart does not run the commands again that the database
+// already has. Yet the node must rebuild its cached responses, with which it answers retried
+// writes. So each commit stores the results of its commands in one row, until the node says that it
+// no longer needs them (`settledIndex`).
 
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { block, decode, encode, list, record, whole } from '../base/codec.ts';
@@ -21,8 +26,9 @@ export interface Summary {
   logId: string;
   /** The last entry that is applied. */
   index: LogIndex;
+  /** The service's version, its time, and the library's other metadata about the state. */
   header: Header;
-  /** The names of the tables, and their entries of `Connection.sums`. */
+  /** For each table, the sum of the hashes of all its changes, by which replicas are compared. */
   sums: [name: string, sum: number][];
   journalBytes: number;
   resultBytes: number;
@@ -138,7 +144,8 @@ export class OwnTables {
   }
 
   /**
-   * Gives `last_insert_rowid()` and `changes()` values that do not depend on the connection's past.
+   * `last_insert_rowid()` and `changes()` depend on what the connection did before, which differs
+   * between replicas. This writes a dummy row, after which they are the same on all.
    */
   resetCounters(): void {
     this.#connection.step(ownStatements.resetCounters);
@@ -172,7 +179,7 @@ export class OwnTables {
     this.unsavedResultBytes = 0;
   }
 
-  /** Writes the results of one transaction, and drops some that are settled. */
+  /** Writes the results of one transaction, and drops some that are no longer needed. */
   #saveResults(results: readonly StoredResult[]): void {
     const { summary, settledIndex } = this;
     const connection = this.#connection;
@@ -190,8 +197,8 @@ export class OwnTables {
     const oldest = connection.own(
       'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
     );
-    // Dropping a few rows with each commit avoids a long pause in the first commit after a
-    // checkpoint.
+    // A Raft checkpoint makes many rows needless at once, and deleting them all would make one
+    // commit slow. So drop only a few with each commit, and more only to stay within the limit.
     for (let count = 0; count < 4 || summary.resultBytes > resultLimits.bytesMax; count++) {
       const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
       if (

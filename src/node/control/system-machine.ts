@@ -85,8 +85,9 @@ function applyMapCommand(
 
 function setSystem(control: Control, system: SystemState): void {
   control.system.state = system;
-  // Any entry sets this flag. One that precedes the genesis entry is applied to the node's local
-  // bootstrap record, and the genesis entry must not then overwrite the result.
+  // The flag makes a later genesis entry be ignored, and every entry sets it. Another entry may be
+  // committed before the genesis entry. It is then applied on top of this node's own copy of the
+  // bootstrap record, and the genesis entry must not overwrite the result.
   control.system.isApplied = true;
   adoptRoster(control, system);
   adoptMap(control, system.map);

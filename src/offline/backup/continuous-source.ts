@@ -1,7 +1,16 @@
-// Finds the cut (recovery point) of a continuous backup for a given time, and reads it as the
-// source of a restore. First come the bases: one full copy of each partition, stored in chunks
-// called pieces and listed in the cut's layout. Then come the tails: the later entries, which are
-// in the backup's numbered records. A span is an unbroken series of restorable cuts.
+// Finds the recovery point of a continuous backup for a given time, and reads it as the source of a
+// restore. As in PostgreSQL's point-in-time recovery, a partition is restored from a full copy and
+// the log entries after it. The backup's store has these things:
+//
+// - A base is the full copy of one partition, stored in chunks called pieces. A layout lists the
+//   partition map and one base for each partition.
+// - Records form a chain, numbered by `sequence`. Each has new log entries and any number of cuts,
+//   and names the layout of those cuts.
+// - A cut is a recovery point: a time, and a committed index for each partition.
+// - A partition's tail is its entries after its base, which are spread over the records.
+// - A span is an unbroken series of cuts that can be restored. Between two spans is a gap.
+//
+// The source gives all bases first, and then the tails up to the cut.
 
 import {
   type BackupRecord,
@@ -44,7 +53,8 @@ export async function findCut(
   const wantedMs = Math.min(timeMs ?? Infinity, span.throughMs);
   const reader = new RecordReader(objects);
   const isUpToWantedTime = ({ timeMs }: { readonly timeMs: number }): boolean => timeMs <= wantedMs;
-  // The `timeMs` of a record is that of its last cut.
+  // Find the last record that has no cut after the wanted time. A record's `timeMs` is the time of
+  // the last cut in it, or else in an earlier record.
   const recordBefore =
     wantedMs === span.throughMs
       ? await reader.get(span.throughSequence)

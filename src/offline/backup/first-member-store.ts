@@ -1,8 +1,17 @@
-// Restores a backup into the log store of one initial member of a new cluster. All members get the
-// same logs (start positions, terms and entries), with the new members as voters. The bootstrap
-// record (`genesis`) contains the source's `origin`, which identifies its recovery point. So the
-// new cluster gets its own id, and only nodes restored from the same recovery point can form it.
-// The record is written last, so a node refuses to start from an interrupted restore.
+// Restores a backup into the empty log store of one first member of a new cluster. Each member is
+// restored by itself, and all get the same logs (start positions, terms and entries), with the new
+// members as voters. The backup (`source`) has a `copy` of each partition: a state and the entries
+// after it, or only entries.
+//
+// The old cluster may have written entries after the backup, and their indexes must not be used
+// again. So the new cluster skips a range of indexes, the index gap: each restored log is
+// renumbered so that it ends at `gapEnd`. The gaps are recorded, so that the application still sees
+// the old entries under their old indexes.
+//
+// The bootstrap record (`genesis`: the first members and partitions) contains the source's
+// `origin`, which identifies its recovery point. So the new cluster gets its own id, and only nodes
+// restored from the same recovery point can form it. The record is written last, so a node refuses
+// to start from an interrupted restore.
 
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -69,8 +78,7 @@ interface Target {
   readonly wal: Wal;
   readonly confState: ConfState;
   /**
-   * The end of the index gap: the indexes that the new cluster skips, because lost entries may have
-   * had them. Each log is renumbered so that its last entry has this index.
+   * The end of the index gap, and so the index of the last entry of every restored log.
    */
   readonly gapEnd: LogIndex;
 }
@@ -86,8 +94,9 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
   const { origin, copies } = source;
   for (const copy of copies) checkParts(copy);
   const system = { ...genesisState(members, 1), map: withoutHistory(source.map) };
-  // The seed determines where the index gap ends. Members are restored independently and must get
-  // the same seed, so only a cluster of one member may use the clock.
+  // The length of the index gap varies with a seed. Members are restored independently, and must
+  // all arrive at the same length. So their seed is made of what they have in common, and only a
+  // cluster of one member may use the clock.
   const seed =
     members.size === 1 ? systemClock.wallMs() : JSON.stringify([origin, system.members, attempt]);
   const gapEnd = gapEndAfter(copies.map(lastIndexOf), seed);
@@ -200,9 +209,10 @@ async function fillState(
 ): Promise<void> {
   const { partitionId, gaps, baseIndex, baseTerm: term } = copy;
   const endIndex = target.gapEnd - (copy.index - baseIndex);
-  // The snapshot may cover internal entries after the last command. A change feed that has read all
-  // commands is positioned before those entries, and would find them compacted. So the log begins
-  // earlier, with empty entries in their place.
+  // The log could begin right at the snapshot. But the snapshot may cover entries of the library
+  // that came after the last command. A change feed that has read all commands resumes before those
+  // entries, and would find them compacted. So the log begins earlier, with empty entries in their
+  // place.
   const libraryEntryCount =
     partitionId === 0 ? 0 : baseIndex - (storedIndex(gaps, state.machineIndex) ?? baseIndex);
   const index = endIndex - Math.max(0, Math.min(libraryEntryCount, emptyEntriesMax));

@@ -1,8 +1,16 @@
-// Reports which times of a backup can be restored: either from listings of its objects, or by
-// reading every object that any of its cuts (recovery points) needs, each once. A continuous backup
-// is a chain of numbered records with entries and cuts. A cut needs a base (full copy) of each
-// partition, which its layout lists. A span is an unbroken series of cuts
-// (docs/internals/backups.md#the-shipper).
+// Reports which times of a backup can be restored. `listBackup` relies on listings of the backup's
+// objects. `checkBackup` reads every object that any recovery point needs, each once.
+//
+// A single backup has one recovery point. A continuous backup is a chain of records, numbered by
+// `sequence`, which hold log entries and cuts (docs/internals/backups.md#the-shipper). A cut is a
+// recovery point: a time, and an index for each partition. To be restored, it needs two things of
+// each partition:
+//
+// - its base, a full copy. The bases are listed in the layout that the cut's record names.
+// - its tail, the entries from the base to the cut's index, without a hole.
+//
+// The newest record (`head`) lists the spans, the unbroken series of cuts that should be
+// restorable. Damage may divide a span into several periods.
 
 import { type Base, type Layout, layoutCodec, recordName, type Span } from '../../backup/format.ts';
 import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
@@ -157,7 +165,8 @@ export async function checkSpans(
       if (span === undefined || record === undefined) continue;
       const bases = (await intactLayout(progress, record.layout))?.bases;
       const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
-      // Each partition needs its tail: unbroken entries from its base to its index in the cut.
+      // A partition's tail is intact if it begins after the last unreadable record, and the entries
+      // read so far reach without a hole from its base to its index in the cut.
       const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
         const { afterIndex = Infinity, index = 0 } = progress.logs.get(partitionId) ?? {};
         const reachesBase = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
@@ -190,6 +199,7 @@ function isWithin(span: Span, sequence: number, timeMs: number): boolean {
   return timeMs >= span.fromMs && timeMs <= span.throughMs;
 }
 
+/** Extends a partition's stretch of entries by a batch, or begins a new stretch after a hole. */
 function noteRun(
   { logs }: CheckProgress,
   id: PartitionId,
@@ -234,7 +244,8 @@ async function notingDamage<Value>(
     return await read();
   } catch (error) {
     if (!isDamage(error)) throw error;
-    // All records of a damaged bundle have the same problem.
+    // Old records are merged into larger objects. If one is damaged, all its records report the
+    // same problem, so list it once.
     const problem = problemOf(error);
     if (problems.length < problemsMax && !problems.includes(problem)) problems.push(problem);
     return undefined;

@@ -1,10 +1,19 @@
-// During the recovery from a lost quorum, produces what the stores of the new members hold: the
-// same logs for all, wholly committed, with the new members as voters. They are copied from the
-// survivors (the nodes whose stores remain). Terms stay, and each log's indexes are raised to the
-// end of the index gap, the range that is skipped because lost entries may have used it. Entries
-// about the old cluster's members and map become empty ones. A step is an entry of a split or
-// merge. A new log consists of `parts`, stretches of surviving logs; the first gives its base, the
-// state at which it begins.
+// When a cluster has lost its quorum for good, `kommander recover` builds a new one from the stores
+// of the surviving nodes (the survivors). This file produces what the new members' stores hold: the
+// same logs for all, wholly committed, with the new members as voters.
+//
+// `layout.ts` has already planned each `NewLog`. Its `parts` are stretches of surviving logs, and
+// the first part also gives its base, the snapshot at which it begins. While the entries are
+// copied:
+//
+// - The application's writes and all terms stay.
+// - The indexes are raised, so that the last copied entry is at `gapEnd`. The range that is skipped
+//   in this way (the index gap) may have been used by lost entries.
+// - The library's own entries, such as those about the old members and map, become empty ones,
+//   except where the plan has a step for that index. A step is an entry of a split or merge.
+//
+// After the copied entries, the plan may append further steps, and entries that hand lost messages
+// to their receivers.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../base/assert.ts';
@@ -100,7 +109,8 @@ export async function writeSnapshots(contents: Contents, target: SnapshotStore):
  * The Raft state and the runs (blocks of entries) of all logs. The runs of each log are together.
  */
 export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
-  // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
+  // Reading one partition may cost as much as reading its whole store. So the logs that are plain
+  // copies of one surviving log are only collected here, and copied below in one pass per survivor.
   const logsBySurvivor = new Map<Survivor, Map<PartitionId, NewLog>>();
   for (const log of contents.logs) {
     yield* raftStateItems(contents, log);
@@ -167,6 +177,10 @@ interface State {
   readonly pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 }
 
+/**
+ * The snapshot at which a new log begins: that of its first part, renamed for the log's partition.
+ * Partition 0 gets a new one, with the new cluster's members and map.
+ */
 function stateOf(
   { system }: Contents,
   { partitionId, parts: [firstPart], sealedFor }: NewLog,

@@ -1,9 +1,17 @@
-// Finds the messages of which a recovery keeps one side, the sending or the receipt, and loses the
-// other. No state machine runs here, so it finds only the messages that the kept logs name
+// A command of a service may send a message: another command, which may run in another partition.
+// So a message has two sides, its sending in the sender's log, and its receipt (delivery) in the
+// receiver's log. The recovery from a lost quorum may lose the last writes of each partition, and
+// so keep one side and lose the other. This file finds such messages, for the administrator to see
 // (docs/internals/messages.md#backups-and-recovery).
 //
-// A recovery forms a new cluster after the loss of a quorum, and may lose the last writes of a
-// partition. A message is a command that another command has sent, possibly to another partition.
+// No state machine runs here, so the only evidence is in the kept logs. Two kinds of entry name the
+// timestamp of a message's other side:
+//
+// - A `batch`, in the receiver's log, delivers messages, and says when each was sent.
+// - A `forget`, in the sender's log, lists delivered messages, and says when each was received.
+//
+// A partition's `Timeline` tells from such a timestamp whether the write is kept or lost. Only
+// partitions that may have lost writes have one.
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
@@ -75,8 +83,8 @@ export interface Losses {
 export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
 
 /**
- * A message as a kept entry names it. Its hashes are relative to the hash spaces (the key ranges)
- * of their state machines.
+ * A message as a kept entry names it, with the side that may be lost and that side's time. A hash
+ * space is the number of a service. Together with the hash of a key, it gives the partition.
  */
 interface MessageReference extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
   readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
@@ -126,9 +134,7 @@ export async function lossesOf(
 }
 
 /**
- * The messages that a kept entry names. A `forget` entry, in the sender's log, lists delivered
- * messages, whose receipt may be lost. A `batch` entry, in the receiver's log, lists incoming
- * messages.
+ * The messages that a kept `forget` or `batch` entry names.
  */
 function referencesIn(
   step: MessageStep | undefined,
@@ -155,8 +161,9 @@ function forgotten(
 
 /**
  * The side that may be lost for a message in a received batch. For an ordinary message, that is its
- * sending. For an answer that names the original message (`asked`), it is the receipt of that
- * original.
+ * sending. But the message may be the answer to one that this partition sent, and repeat that
+ * original in `asked`. Then it is the receipt of the original, whose sender and receiver are those
+ * of the answer, swapped.
  */
 function received(
   relayed: Relayed,
@@ -173,7 +180,7 @@ function received(
     const message = { ...sender, ...asked, ...ends, position: answers, tag: input };
     return [{ lost: 'receipt', timestamp, message, receiverSpace: space }];
   }
-  // A message that was refused has had no effect that could be lost.
+  // This is an answer which says that the original was refused, so no effect can be lost.
   if (answers !== undefined && !hasTakenEffect(String(propertyOf(valueIn(refusal), '0'))))
     return [];
   const { command, position, tag } = relayed;
@@ -207,8 +214,9 @@ function idOf(
 }
 
 /**
- * The receipts that seem lost, but are in a kept log after all. A sender records only the time of a
- * message's last delivery. That may have been a retry of an earlier delivery, which is kept.
+ * The receipts that seem lost, but are in a kept log after all. A message may be delivered more
+ * than once, and its sender records only the time of the last delivery. That one may be lost while
+ * an earlier one is kept.
  */
 async function keptReceipts(
   contents: Contents,

@@ -1,8 +1,21 @@
-// During the recovery from a lost quorum, lists the states that can be made from the logs of the
-// survivors (the nodes whose stores remain), the best first; pure. A *stage* is a log up to its
-// next committed split or merge, or to its end. A *step* is an entry of a split or merge, such as
-// the seal that freezes a merge's source. A step that is not known to be committed has no write
-// after it, and is left out.
+// For the recovery from a lost quorum, lists the states that can be made from the logs of the
+// survivors (the nodes whose stores remain), the best first. The functions are pure
+// (docs/internals/storage.md#recovery).
+//
+// The survivors stopped at different moments, some before a split or merge and some after it, so
+// they may disagree about which partition owns a key. Their logs are therefore compared in stages:
+//
+// - A step is a log entry of a split or merge: `split`, `merge`, or the `seal` that freezes the
+//   partition which is merged away (the source).
+// - A stage is a log up to just before one of its committed splits or merges, or up to its end. In
+//   one stage the partition has one range of keys, with one version. A key only ever moves to
+//   ranges with higher versions.
+//
+// For example, a log with a committed split at index 50 has two stages: through 49 with the whole
+// range, and through its end with the half that stays.
+//
+// A leader appends no write behind a step until it has applied the step. So a step that is not
+// known to be committed has no write after it, and the last stage ends before it.
 
 import { isReopening } from '../../cluster/map-format.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
@@ -36,8 +49,8 @@ export interface Stage extends Prefix {
 }
 
 /**
- * If two stages have the same key, the stage that comes first in the list has the later state of
- * that key.
+ * All stages of all survivors, the best first. If the ranges of two stages contain the same key,
+ * the stage that comes first has the later state of that key.
  */
 export function stagesOf(survivors: readonly Survivor[]): Stage[] {
   const stages = survivors.flatMap((survivor) =>
@@ -109,8 +122,8 @@ export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): 
 }
 
 /**
- * Logs that share an entry are equal up to it, so what one replica knows to be committed holds for
- * the other replica too.
+ * The highest index of this replica's log that any survivor knows to be committed. Logs that share
+ * an entry are equal up to it, so another replica's commit index counts if both have that entry.
  */
 function knownCommitIndex(survivors: readonly Survivor[], replica: Replica): LogIndex {
   const shared = replicasOf(survivors, replica.partitionId).map(({ replica: other }) => {
@@ -153,7 +166,8 @@ function prefixOf(
 ): Prefix | undefined {
   const { replica } = copy;
   if (!isUsable(replica)) return undefined;
-  // A borrowed base belongs to a split's target whose state is stored only in the source's log.
+  // Right after a split, the new partition may have no snapshot of its own (its base is
+  // "borrowed"). Its state must then be rebuilt from the log of the partition that was split.
   const parent = isBorrowed(replica.descriptor) ? parentOf(survivors, copy) : undefined;
   if (isBorrowed(replica.descriptor) && parent === undefined) return undefined;
   const sources = new Map<LogIndex, Prefix>();

@@ -4,7 +4,15 @@
 // give the same database.
 //
 // A switch is the log entry at which the replicas migrate to a later version of the service. Each
-// replica first tries the migration in a dry run, whose result is discarded.
+// replica first tries the migration in a dry run, whose result is discarded. A `Span` is the two
+// versions between which it migrates.
+//
+// When the switch runs in a child process, that process writes to the database file, but the entry
+// must still pass through the store (the state machine). So the store applies the entry twice, each
+// time with a stand-in, a function that it calls in place of the migration. The first time is a
+// rehearsal that is rolled back: it shows what else the entry changes, so that the process can
+// write that in the same transaction. The second time only loads what the process has committed
+// (`switch.ts`, docs/internals/migrations.md#sql-in-a-process).
 
 import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
@@ -111,6 +119,7 @@ export class Migrator {
     if (this.#kindsOf(span).every((kind) => kind === 'none')) return;
     const dryRun = new AbortController();
     this.#dryRun = dryRun;
+    // The result is worthless if the database was replaced or has switched meanwhile.
     const isOvertaken = (): boolean =>
       database !== this.#file.found() || database.own.summary.header.version !== span.from;
     try {
@@ -221,10 +230,13 @@ export class Migrator {
       } catch (error) {
         signal.throwIfAborted();
         const isLast = count === migratorLimits.attemptsMax;
-        const hasEnded = error instanceof ProcessFailure;
-        if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered)))
+        // If no process can be started, or none has ever answered, migrate on the event loop. Try
+        // again if the process has died, or if another program has deleted SQLite's write-ahead log
+        // (it is no longer attached). Any other error is the migration's own.
+        const hasProcessFailed = error instanceof ProcessFailure;
+        if (hasProcessFailed && (!error.hasStarted || (isLast && !hasAnswered)))
           this.#fallBackToEventLoop(error);
-        else if (isLast || (!hasEnded && database.log.isAttached())) throw error;
+        else if (isLast || (!hasProcessFailed && database.log.isAttached())) throw error;
         else await this.#pauseAfter(error, count);
       } finally {
         this.step = undefined;

@@ -1,5 +1,7 @@
-// Runs the stages of a migration in a child process, one statement after the other. The process has
-// no logic of its own: it is a connection whose statements do not block the event loop.
+// Runs a migration in a child process, one statement after the other, and keeps the pool of these
+// processes. A process has no logic of its own: it is a connection whose statements do not block
+// the event loop. A migration comes as stages (`migration-stages.ts`), each with its SQL (`step`)
+// and the checks that must pass after it.
 
 import { failedAfter, noteFile, prefixWithFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -84,7 +86,8 @@ export class RemoteConnection {
   }
 
   /**
-   * As `runStages`, for steps that are SQL.
+   * Runs the statements and then the checks of each stage, as `runStages` does on the event loop.
+   * Every step must be SQL, not a function.
    * @param onStep is told in a few words what runs next
    */
   async runStages(

@@ -1,8 +1,14 @@
-// Checks how the pages of a database fit together, while they pass in the order of the file: every
-// page has one use, the leaves of a tree have one depth and ascending rowids, a chain of overflow
-// pages has the length of its record, and an index has an entry for each row. The pointer maps of
-// the file (https://sqlite.org/fileformat2.html, 1.8) tell what a page is before it is read. They
-// are not trusted: each of their entries must be confirmed by one pointer.
+// A snapshot of a database is a copy of its file, read once from start to end. On the way, this
+// file checks how the pages fit together, so that damage is not passed on, and erases their unused
+// bytes, so that no deleted row reaches a backup. The rules are: every page has one use, the leaves
+// of a tree have one depth and ascending rowids, a chain of overflow pages has the length of its
+// record, and an index has an entry for each row.
+//
+// In the order of the file, a page may come before the page that points to it. So `begin` first
+// reads the interior pages of all B-trees, and SQLite's pointer maps
+// (https://sqlite.org/fileformat2.html, 1.8), which give the kind and the parent of every page.
+// `pass` then takes the pages in order, and `end` checks the totals. The pointer maps are not
+// trusted: each of their entries must be confirmed by exactly one pointer in another page.
 
 import { must } from '../../base/assert.ts';
 import {
@@ -147,6 +153,7 @@ export class PageGraph {
     return usedBytes;
   }
 
+  /** Walks down a tree. Once one leaf has shown the depth of all, no further leaves are read. */
   async #loadInterior(root: number): Promise<void> {
     for (const waiting = [root]; waiting.length > 0; ) {
       const numbers = waiting.splice(-readsMax).filter((number) => {
@@ -198,7 +205,10 @@ export class PageGraph {
     };
   }
 
-  /** @returns the bytes of payload in the last page of a chain */
+  /**
+   * Follows a chain of overflow pages back from its last page, and checks its length against the
+   * record that owns it. @returns the bytes of payload in the last page
+   */
   async #endChain(last: number): Promise<number> {
     let [first, length] = [last, 1];
     for (; this.#kinds[first] === kinds.laterOverflow; length++) {
@@ -207,6 +217,7 @@ export class PageGraph {
     }
     requireRule(this.#kinds[first] === kinds.firstOverflow, 'a chain has a beginning');
     const owner = this.#parents[first] as number;
+    // The page with the record has not passed yet, so read it now to learn the record's length.
     if (this.#stages[owner] === stages.referenced) this.#visit(await this.#read(owner), owner);
     const lastBytes = (this.#chainBytes[first] as number) - (length - 1) * overflowBytes;
     requireRule(

@@ -1,8 +1,14 @@
 // Runs the statements of a query on the event loop, and stops them when the query has used up its
-// time budget. A query plan does not tell a slow statement from a quick one, so each is tried. It
-// runs with ticks: interrupt points, which `interrupt-points.ts` adds as conditions. A statement
-// that cannot be stopped is not even begun, unless it is trusted, that is, known to be quick. A
-// stopped query begins again with a reader, a child process that runs its slow statements.
+// time budget. The caller then runs the query again with a reader, a child process that takes its
+// slow statements. A query plan does not tell a slow statement from a quick one, so each is tried.
+//
+// node:sqlite cannot interrupt a statement. So `interrupt-points.ts` adds ticks to its loops:
+// conditions that are always true, and call `#tick`, which throws once the time is over.
+//
+// Some statements cannot have ticks everywhere. The part without them is the statement's `gap`, and
+// could block the event loop for any time. Such a statement is normally not even begun here unless
+// it is trusted, that is, known to be quick, as after a quick run in a reader. `Trust` remembers
+// these statements.
 
 import type { StatementSync } from 'node:sqlite';
 import { assert, must } from '../../base/assert.ts';
@@ -215,7 +221,8 @@ export class Guard implements SelectRunner {
 
   /**
    * Whether the statement may start on the event loop: it has ticks throughout, or is trusted, or
-   * has some ticks and the database is small. One that has run long between ticks may not.
+   * has some ticks and the database is small. It may not if it once ran far beyond its budget
+   * without being stopped (`overruns`).
    */
   #mayBegin(guarded: Guarded, select: Select): boolean {
     const { overruns } = this.trust;
@@ -295,6 +302,8 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   });
   if (ticked === undefined) return unmodified;
   const partial = connection.own('SELECT 1 FROM pragma_index_list(?) WHERE partial');
+  // If the planner may use the value of a parameter, SQLite prepares the statement again for each
+  // run. So hide the values where they cannot improve the plan.
   const sql = withValuesHiddenFromPlanner(ticked.sql, {
     compared: [...relations.keys()].every((name) => partial.get(name) === undefined),
     limits: !plan.some((step) => step.includes('TEMP B-TREE')),

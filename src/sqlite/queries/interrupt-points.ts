@@ -2,6 +2,11 @@
 // gets an interrupt point, called a tick: a condition that is always true, and that now and then
 // calls a function which may throw. `guard.ts` uses the rewritten statement only if SQLite gives it
 // the same plan as the original.
+//
+// In simplified form, `SELECT * FROM t WHERE a = 1` becomes
+// `SELECT * FROM t WHERE (t._rowid_ % 251 > 1 OR tick()) AND (a = 1)`.
+// The rewriting works on tokens, without a parser, and variables such as `from`, `where` and `end`
+// are positions of tokens. A source is one table or subquery of a FROM clause; each gets a tick.
 
 import { isSign, libraryPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
@@ -97,6 +102,7 @@ export function withInterruptPoints(
   return { sql: parts.join(''), hasShortcut: draft.hasShortcut, hasSearch: draft.hasSearch };
 }
 
+/** Adds the ticks of the SELECT at this position. @returns false if a source cannot have one */
 function tryTickSelect(draft: StatementDraft, select: number): boolean {
   const { tokens } = draft;
   const end = find(draft, { start: select, end: tokens.length }, (at) =>
@@ -117,7 +123,7 @@ function tryTickSelect(draft: StatementDraft, select: number): boolean {
     const tick = tickOf(draft, source);
     if (tick === undefined) return false;
     const on = find(draft, source, (at) => wordOf(tokens[at]) === 'on');
-    // WHERE sees only those rows of an outer join that have matched.
+    // WHERE sees only those rows of an outer join that have matched, so its tick goes into ON.
     if (source.isOuter && on < source.end)
       prependTicks(draft, { start: on, end: source.end }, [tick]);
     else ticks.add(tick);

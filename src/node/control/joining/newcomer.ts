@@ -1,4 +1,9 @@
-// The state of a node that has no cluster yet, and its answers to other nodes.
+// The state of a newcomer, a node that has no cluster yet, and its answers to other nodes.
+//
+// With the option `bootstrapExpect`, newcomers found a cluster by choosing its bootstrap record
+// (the first members and partitions) with single-decree Paxos. This file is the acceptor's side: it
+// answers `prepare` and `accept`, and learns the result from `chosen`. `bootstrap.ts` is the
+// proposer. The messages are direct requests, which need no connection between members.
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import type { KommanderError } from '../../../base/errors.ts';

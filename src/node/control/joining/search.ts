@@ -1,15 +1,22 @@
-// Decides which endpoints a joining node asks, and whose answers it trusts. An address may be
-// reused by another cluster. So a member that was not found through the node's own options is
-// trusted only if its cluster is likely the intended one.
+// One round of the search by which a node without a cluster (a newcomer) finds other nodes. This
+// file decides which addresses the node asks, and whose answers it trusts.
 //
-// A node that was down when its cluster formed may know no member. So it also asks the endpoints in
-// the bootstrap record (the initial members and partition map) that it has accepted, and those of
-// nodes that have called it; the members keep calling the addresses from `join` and discovery that
-// no member has. Any of these addresses may now belong to another cluster. So the node prefers the
-// cluster to which its own `join` or discovery leads, and then one that has admitted its directory
-// or whose record it knows. A node that lists only its own address cannot tell whether it was left
-// out or is the first of another cluster, and joins any that was formed with the same
-// `bootstrapExpect` and `partitions`.
+// The node asks its leads: the addresses from its option `join` and from discovery, and those that
+// the trusted answers of the last round named. It trusts whoever answers there.
+//
+// The leads may not be enough: a node that was down while its cluster formed may know no member. So
+// the node also asks the nodes that have called it (members keep calling those addresses from their
+// own `join` and discovery at which they know no member), and the nodes in the bootstrap record
+// (the first members and partition map) that it has accepted, if any. But such an address may
+// belong to another cluster by now. So a member that answers there counts only if it is in the
+// intended cluster, which is the first of these:
+//
+// 1. A cluster that one of the leads belongs to.
+// 2. A cluster that has admitted this node's data directory, or whose bootstrap record the node
+//    knows.
+// 3. If the node lists no address but its own: any cluster that was formed with the same
+//    `bootstrapExpect` and `partitions`. Such a node cannot tell whether it was left out of that
+//    cluster or is meant to be the first node of another one.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -52,12 +59,14 @@ export async function lookUpAll(
   const intendedCluster = findIntendedCluster(newcomer, validAnswers, { leads, listsOthers });
   const others = new Map<string, Heard>();
   for (const answer of validAnswers) {
-    const cluster = answer.kind === 'member' ? answer.genesis.recordHash : undefined;
-    const isWelcome =
-      cluster === undefined ? callers.has(answer.askedAt) : cluster === intendedCluster;
-    if (!isWelcome && !leads.has(answer.askedAt)) continue;
+    const clusterHash = answer.kind === 'member' ? answer.genesis.recordHash : undefined;
+    // Away from the leads, a newcomer counts if it has called this node, and a member if it is in
+    // the intended cluster.
+    const isTrusted =
+      clusterHash === undefined ? callers.has(answer.askedAt) : clusterHash === intendedCluster;
+    if (!isTrusted && !leads.has(answer.askedAt)) continue;
     if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
-    others.set(`${answer.nodeId} ${cluster}`, answer);
+    others.set(`${answer.nodeId} ${clusterHash}`, answer);
     for (const hint of answer.endpoints.values()) noteHint(named, hint);
   }
   newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
@@ -92,7 +101,7 @@ async function askOthers(
   return others;
 }
 
-/** The record hash of the cluster with the best evidence, if any has some. */
+/** The hash of the intended cluster's bootstrap record, by the three rules in the header. */
 function findIntendedCluster(
   newcomer: Newcomer,
   validAnswers: readonly Heard[],

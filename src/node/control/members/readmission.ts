@@ -3,6 +3,10 @@
 // neither. The readmission is committed in partition 0. Each partition's leader then changes its
 // group step by step (`readmission-step.ts`), and a new leader continues where the last one
 // stopped.
+//
+// The member first restarts with an empty data directory, and presents that directory's nonce (its
+// random id) to its peers. An administrator then calls `readmit` on one of them (`node.ts`), which
+// uses this file to check the request and to build the entry.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { nextReplicaId, type RosterMember } from '../../../cluster/roster.ts';
@@ -31,6 +35,7 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
   // The data directory that the node has presented in place of its admitted one, if any.
   const directory = otherDirectoryOf(peers, nodeId);
   if (directory === undefined) {
+    // A member whose id has changed was readmitted before, so this is a repeated request.
     if (member.replicaId !== member.firstReplicaId) return undefined;
     throw refused(
       nodeId,

@@ -1,6 +1,15 @@
-// The peer calls with which the leader of partition 0 drives a split or merge. A step is a log
-// entry that splits a partition, seals it (freezes the source of a merge), or merges it. The source
-// gives up a range, and the target takes it.
+// The remote calls with which the leader of partition 0 drives a split or merge
+// (`split-merge-phases.ts`). Each `Topic` declares one call, and the function that answers it on
+// the called node.
+//
+// The source partition gives up a range of keys, and the target takes it. That happens through log
+// entries, called steps, which the leader of partition 0 asks their leaders to commit. A split is
+// one step, `split`, in the source. A merge is two: `seal` freezes the source's state, and `merge`
+// makes the target take that state over.
+//
+// A step carries the version of the partition map in which its split or merge began, and a replica
+// that applies the step adopts that number as the version of its range. So comparing versions tells
+// whether a replica has applied a step, or has stored its result.
 
 import { encode, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -76,8 +85,11 @@ async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   );
 }
 
+/** What a node reports about its replica of a partition. */
 interface ReplicaFacts {
+  /** The version of the range that the replica would have after a restart. */
   readonly storedVersion: number;
+  /** What its state machine lacks for splits and merges, as text; empty if nothing. */
   readonly missingMethods: string;
 }
 
@@ -89,8 +101,9 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   answer(control, partitionId) {
     const partition = control.replicas.partitions.get(partitionId);
     if (partition === undefined) return undefined;
-    // While a split can still be abandoned, report version 0 (nothing stored), which keeps the
-    // split in the map.
+    // A split ends once a majority of its target's voters report the new version. It must not end
+    // while it can still be abandoned, which is until the source on this node has deleted the
+    // range. Until then, report version 0 (nothing stored).
     const canBeAbandoned = awaitsSource(control.replicas, partition);
     return {
       storedVersion: canBeAbandoned ? 0 : recoverableRangeVersion(control.replicas, partition),
@@ -100,8 +113,9 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
 };
 
 /**
- * The machine itself is asked, because the node's copy of what it reports (`agenda`) lags behind
- * the commands.
+ * Asks a node why its state of a partition must not be split; undefined if it may be. The node asks
+ * the state machine itself, because its cached copy of the machine's `agenda()` lags behind the
+ * applied commands.
  */
 export const splitObstacleTopic: Topic<PartitionId, string | undefined, Control> = {
   name: 'split-obstacle',

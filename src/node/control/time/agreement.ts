@@ -1,9 +1,20 @@
-// Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once
-// a minute, and once per election timeout while they may disagree. A step is a correction of the
-// node's time. After startup, `time.start` is set until a peer confirms the time. Its `check` goes
-// from `undisputed` to `disputed` (a peer's frame disagreed) or `compared` (clocks were read,
-// without a majority). Its `use` is `unused`, `held` (proposals wait for a comparison) or `stamped`
-// (an entry has used the time).
+// Keeps the time of a node at the median of the members' wall clocks. Log entries get their
+// timestamps from this time, and timers and expiry depend on those, so one wrong clock must not
+// decide it (docs/internals/cluster.md#the-time-of-the-log).
+//
+// The node's time (`time.steady`) follows the host's wall clock, but ignores its jumps; `leadMs` is
+// how far it is ahead of that clock. The node reads its peers' wall clocks once a minute, and once
+// per election timeout while they may disagree. If its time is too far from the median, it sets the
+// time to the median. Such a correction is called a step.
+//
+// A node that has just started has only its own clock, which may be hours off. Until a peer
+// confirms the time, `time.start` is set, with these fields:
+//
+// - `check`: `undisputed` at first, `disputed` once the timestamp of a peer's message has
+//   disagreed, and `compared` once clocks were read without a majority for this time.
+// - `use`: `unused` at first, `held` while proposals wait for the comparison, and `stamped` once an
+//   entry has got its timestamp from this time.
+// - `floor`: a timestamp that is not below any from before the restart.
 
 import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
@@ -51,6 +62,7 @@ export function stepTime(control: Control, toMs: number): void {
   moveTime(control, toMs);
 }
 
+/** The time between two comparisons; none while a disputed start may hold up the first entries. */
 function intervalMs({ time: { start, steady }, clocks, settings }: Control): number {
   if (start?.check === 'disputed' && start.use !== 'stamped') return 0;
   const isInDoubt = clocks.isDisputed || steady.leadMs !== 0 || clocks.plannedStep !== undefined;
@@ -66,6 +78,7 @@ function retryHeldEntries(control: Control): void {
 async function compareClocks(control: Control): Promise<void> {
   const { clocks } = control;
   const beganMs = nowMs(control);
+  // Keeps `tickTime` from starting a second comparison meanwhile.
   clocks.comparedAtMs = Number.POSITIVE_INFINITY;
   clocks.isDisputed = false;
   try {
@@ -77,11 +90,15 @@ async function compareClocks(control: Control): Promise<void> {
   clocks.comparedAtMs = beganMs;
 }
 
+/**
+ * Steps the time to the median, if it is too far from it. The step is made at once, unless this
+ * node is the only member or timestamps would go back; then it waits for `stepDelayMs`.
+ */
 function correctTime(control: Control): void {
   const { time, clocks } = control;
   const readings = plausibleReadings(control);
   const isAlone = control.peers.replicaIds.size === 1;
-  // Without an answer, the node's own clock is a majority only if there is no other member.
+  // If there are other members but none has answered, this node's clock alone decides nothing.
   if (!isAlone && ![...control.peers.table.values()].some(({ clock }) => clock !== undefined))
     return;
   const timeMs = time.steady.wallMs();
@@ -125,8 +142,9 @@ function targetTimeMs(
     start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
   if (!isJustStarted || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
-  // Of two clocks that differ, a node that has just started takes the earlier one, by which nothing
-  // expires early.
+  // There are only two clocks, and they differ, so the median cannot tell which is right. A node
+  // that has just started takes the earlier one, by which nothing expires early. It ignores a clock
+  // that is behind its timestamps from before the restart.
   const floorMs = timestampWallMs(start.floor) - clockToleranceMs;
   const candidatesMs = readings.map(({ wallMs }) => wallMs).filter((wallMs) => wallMs >= floorMs);
   return candidatesMs.length > 0 ? Math.min(...candidatesMs) : medianMs;
@@ -140,6 +158,8 @@ function isBackwards({ time }: Control, toMs: number): boolean {
   const { start, hybrid } = time;
   if (timestampWallMs(hybrid.now()) - toMs <= driftMsMax) return false;
   if (start === undefined || start.use === 'stamped') return true;
+  // This node has stamped nothing since its start. So timestamps go back only if both its stored
+  // ones and those in its peers' disagreeing messages are far ahead of the new time.
   const knownMs = Math.min(timestampWallMs(start.floor), start.disputedMs ?? Infinity);
   return knownMs - toMs > driftMsMax;
 }

@@ -1,4 +1,7 @@
-// The public types of subscriptions to the events of a service.
+// The public types of subscriptions to the events of a service. Each partition keeps the events
+// that its commands have emitted, and the commands that were refused, as records in a bounded
+// journal. A subscriber reads on from a cursor. A consumer is a named subscriber whose position the
+// cluster stores. A hold only keeps unread records, for a subscriber that stores its own cursor.
 
 import type { BackoffOptions } from '../../../base/backoff.ts';
 import type { EventData } from '../../../services/commands/operations.ts';

@@ -1,7 +1,15 @@
-// The bootstrap record (`Genesis`): the initial members and partition map, which every initial
-// member of a cluster must accept. It is stored with the members that have accepted it, each with
-// the nonce (random id) of its data directory. `control/gossip` exchanges this state between nodes.
-// The roster is the membership as it has changed since.
+// The bootstrap record (`Genesis`) and its stored format. The record has the first members and the
+// first partition map. A cluster starts only when all first members have accepted the same record,
+// and the cluster's id is a hash of it. The roster is the membership as it has changed since.
+//
+// Each node stores the record together with two more things:
+//
+// - The admissions: for each member that has accepted the record, the nonce (random id) of its data
+//   directory. They show when a member returns with another directory. `control/gossip` exchanges
+//   this state between nodes.
+// - The origin, if the cluster began with data from a backup, or from the surviving disks of a
+//   cluster that lost its quorum (a recovery). The origin is part of the hash, so such a cluster
+//   gets a new id.
 
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../base/assert.ts';

@@ -1,7 +1,11 @@
-// The results of a state machine in the form in which they are kept for retries and sent to nodes
-// without a replica.
+// Encodes the results of commands, to keep them for retries and to send them to nodes without a
+// replica. A retried write must get the result of its first attempt, so every replica caches the
+// results of such writes. That cached response is called a receipt.
 //
-// A receipt is the cached response to a write, which a retry of that write gets.
+// A result has two forms. The packed form (`PackedResult`) is the encoding that is stored and sent.
+// The kept form (`KeptResult`) is what a receipt holds in memory: the packed form, or something
+// cheaper that `packedOf` turns into it on demand. Neither shares objects with the state, which
+// later commands may change.
 
 import { block, type Codec, optional } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -66,7 +70,10 @@ export function compactResult(kept: KeptResult): KeptResult {
   return kept instanceof Uint8Array && kept.length <= shortBytesMax ? new ShortBytes(kept) : kept;
 }
 
-/** In V8, a longer string may be a view that keeps a large one in memory. */
+/**
+ * The longest string that is kept without encoding it. In V8, a longer one may be a slice of a
+ * large string, and would keep all of that in memory.
+ */
 const smallLengthMax = 12;
 const smallFieldsMax = 4;
 
@@ -120,7 +127,9 @@ export function keptResult(machine: StateMachine | undefined, result: unknown): 
   if (result === skipped) return skippedResult;
   const codec = machine?.resultCodec;
   if (isSmall(result)) return new DeferredResult(codec, result, smallLengthMax);
-  // An application's codec might encode a copy differently, so copy only if it encodes by value.
+  // A small object can be encoded later too, but only from a copy, since the original may change.
+  // An application's codec might encode the copy differently, so copy only if there is no codec, or
+  // if it declares that it encodes by value.
   const isByValue = codec === undefined || ('isByValue' in codec && Object.isExtensible(result));
   const copy = isByValue ? smallCopyOf(result) : undefined;
   if (copy !== undefined) return new DeferredResult(codec, copy, smallFieldsMax * smallLengthMax);

@@ -1,10 +1,18 @@
-// Measures the memory of this thread, for all its nodes. Far from the limits, the gauge only
-// watches V8's own collections. Near the limits it asks for more collections, because V8 by itself
-// may let the heap grow by half of the remaining space between two collections. A fullness of 1 is
-// the level at which writes are refused (`limits.ts`). With a reading, a node may pass its
-// `MemoryNeeds`: its phase (`writing`, `snapshotting`, `restoring` a state, or `refusing` writes
-// until memory is freed), and the "spare" heap, the headroom that its state machines may suddenly
-// need.
+// Measures the memory of this thread, for all its nodes, which refuse writes before memory runs
+// out. The heap's size includes garbage, so the live data is known only right after a full garbage
+// collection. Far from the limits, the gauge only watches V8's own collections. Near the limits it
+// asks for more, because V8 by itself may let the heap grow by half of the remaining space between
+// two collections.
+//
+// Fullness is the use of memory as a share of the level at which writes are refused, so they are
+// refused from 1 on (`limits.ts`). A limit is exhausted (`exhaustedLimit`) at a higher level, when
+// the process is about to run out of memory.
+//
+// A node that reads the gauge may say what it is doing, in `MemoryNeeds`:
+//
+// - `phase`: `writing`, `snapshotting`, `restoring` a state, or `refusing` writes until memory is
+//   freed.
+// - `spareHeapBytes`: the extra heap that its state machines may suddenly need, as for a snapshot.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
@@ -32,9 +40,15 @@ const refusingPauseMs = 1_000;
 const collectionMsMax = 20_000;
 /** A low estimate of V8's marking speed, to tell when a collection that V8 started itself began. */
 const markedBytesPerMs = 262_144;
-/** The shares of the heap limit from which fragmentation counts as used heap (`withGaps`). */
-const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
-/** The shares of the heap at which a node may stay permanently, although V8 would abort there. */
+/**
+ * The shares of the heap limit from which fragmentation counts as used heap (`withFragmentation`).
+ */
+const fragmentationShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
+/**
+ * V8 aborts the process after several collections in a row that leave the heap mostly full. But a
+ * full node may stay at such a level permanently. So while the live data is between these shares of
+ * the heap limit, the gauge switches that abort off. It also does so for a large restore.
+ */
 const toleratedShares = { min: 0.75, max: 0.9 } as const;
 /** The time between two readings of the system's files about memory. */
 const systemPauseMs = 1_000;
@@ -100,25 +114,26 @@ class ProcessGauge implements MemoryGauge {
     const isInUse = phase === 'snapshotting';
     if (isInUse || this.#spare.isInUse)
       this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
-    this.#followRestore(phase, withGarbage(reading));
+    this.#noteRestore(phase, withGarbage(reading));
     // During a snapshot, a collection would not show how much memory stays in use.
     if (isInUse) return reading;
     if (this.#tryCollect(reading, needs))
-      return phase === 'restoring' ? withGaps(this.#reading(needs)) : this.#reading(needs);
+      return phase === 'restoring' ? withFragmentation(this.#reading(needs)) : this.#reading(needs);
     // Nearly all that a restore allocates stays live, so assume that none of the heap is garbage.
+    // But do not report an exhausted limit on that assumption alone.
     const worst = phase === 'restoring' ? withGarbage(reading) : reading;
     return exhaustedLimit(worst, bytes) === undefined ? worst : reading;
   }
 
-  #followRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
+  #noteRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
     const nowMs = systemClock.monotonicMs();
     if (phase === 'restoring' && heapBytes >= heapLimitBytes / 2) this.#restoredAtMs = nowMs;
     else if (nowMs - (this.#restoredAtMs ?? nowMs) >= collectionMsMax)
       this.#restoredAtMs = undefined;
-    this.#reviewTolerance();
+    this.#switchV8Abort();
   }
 
-  #reviewTolerance(): void {
+  #switchV8Abort(): void {
     const share = (this.#lastCollection?.heapBytes ?? 0) / this.#heapLimitBytes;
     const isTolerated =
       this.#restoredAtMs !== undefined ||
@@ -145,8 +160,10 @@ class ProcessGauge implements MemoryGauge {
     };
   }
 
+  /** An estimate of the heap without garbage, from the last collection. */
   #liveBytes(usedBytes: number): number {
-    // Garbage must not make a new process look full.
+    // Nothing is known before the first collection, and garbage must not make a new process look
+    // full. So count at most half of the limit.
     if (this.#lastCollection === undefined) return this.#heapLimitBytes / 2;
     const { heapBytes, survivingShare } = this.#lastCollection;
     if (this.#requestedAtMs === undefined) return heapBytes;
@@ -176,13 +193,16 @@ class ProcessGauge implements MemoryGauge {
     };
     const isUrgent = (): boolean =>
       phase === 'restoring'
-        ? exhaustedLimit(withGaps(worstCaseReading()), imminentBytes) !== undefined
+        ? exhaustedLimit(withFragmentation(worstCaseReading()), imminentBytes) !== undefined
         : phase === 'writing' && fullness() >= urgentFullness;
-    // Once writes are refused, they resume only well below the limit, so rule out garbage first.
+    // Writes are about to be refused, and would resume only well below the limit. If the last
+    // measurement may have included garbage, and a collection is cheap, measure exactly first.
     const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
     const mayBeGarbage = phase === 'writing' && isFull && this.#lastCollection?.isExact === false;
     if (mayBeGarbage && usedHeap() <= smallHeapBytes) return this.#collectNow();
     const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
+    // When it is urgent, first try a collection of only the young generation. If that does not
+    // help, a full one is due: a blocking one in a restore, or if memory may be about to run out.
     if (this.#requestedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
     const isDue = isUrgent() && hasGrown();
     if (isDue && (phase === 'restoring' || exhaustedLimit(worstCaseReading(), 0) !== undefined))
@@ -196,6 +216,7 @@ class ProcessGauge implements MemoryGauge {
       return this.#collectNow();
     if (this.#requestedAtMs !== undefined)
       return nowMs - this.#requestedAtMs >= collectionMsMax && this.#collectNow();
+    // Unless it is due, a collection is wanted only while memory may be full, and after a pause.
     const isWanted = phase === 'refusing' || (phase === 'writing' && fullness() >= 1);
     const pauseMs = Math.max(pauseFactor * durationMs, phase === 'refusing' ? refusingPauseMs : 0);
     if (!isDue && !(isWanted && nowMs - endedAtMs >= pauseMs)) return false;
@@ -217,7 +238,8 @@ class ProcessGauge implements MemoryGauge {
     const usedBytes = usedHeap();
     const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#lastCollection ?? {};
     const begunAtMs = this.#requestedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
-    // A snapshot's spare heap is subtracted, or every large checkpoint would look like a full node.
+    // A collection that overlapped a snapshot has counted the snapshot's temporary heap as live.
+    // Subtract that, or every large checkpoint would look like a full node.
     const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
     const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
     const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
@@ -232,7 +254,7 @@ class ProcessGauge implements MemoryGauge {
     };
     this.#peakBytes = heapBytes;
     this.#requestedAtMs = undefined;
-    this.#reviewTolerance();
+    this.#switchV8Abort();
   }
 }
 
@@ -244,13 +266,13 @@ function withGarbage(reading: MemoryReading): MemoryReading {
 }
 
 /** V8's limit applies to whole pages. If they nearly reach it, fragmentation counts as used. */
-function withGaps(reading: MemoryReading): MemoryReading {
+function withFragmentation(reading: MemoryReading): MemoryReading {
   const { heapBytes, heapLimitBytes } = reading;
-  if (heapBytes < gapShares.heapMin * heapLimitBytes) return reading;
+  if (heapBytes < fragmentationShares.heapMin * heapLimitBytes) return reading;
   const pagesBytes = getHeapSpaceStatistics()
     .filter(({ space_name: name }) => name !== 'new_space')
     .reduce((sum, { space_size: bytes }) => sum + bytes, 0);
-  const arePagesNearLimit = pagesBytes >= gapShares.pagesMin * heapLimitBytes;
+  const arePagesNearLimit = pagesBytes >= fragmentationShares.pagesMin * heapLimitBytes;
   return arePagesNearLimit ? { ...reading, heapBytes: Math.max(heapBytes, pagesBytes) } : reading;
 }
 

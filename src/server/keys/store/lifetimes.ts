@@ -1,8 +1,16 @@
-// Expiry in the key-value store: the deadlines of a partition's keys, and the leases whose ids
-// belong to the partition. All of it is in a second table beside the keys, so it is split, merged
+// Expiry in the key-value store, as in etcd: a key may have a time to live, or be attached to a
+// lease and end with it. This class has the deadlines of a partition's keys, and the leases whose
+// ids hash to the partition. A key and its lease may thus be in different partitions.
+//
+// All of it is stored as records in a second sorted table beside the keys, so it is split, merged
 // and included in snapshots and digests as they are. A key that never expires takes no space here.
-// A move is the background copy of a table after a split or merge (`table/move.ts`).
-// docs/internals/stored-formats.md#the-servers-machine lists the records.
+// After a split or merge, that table is rebuilt in the background, which is called a move
+// (`table/move.ts`). docs/internals/stored-formats.md#the-servers-machine lists the records.
+//
+// All replicas must expire a key at the same entry, so deadlines are in log time (`LogTime`), which
+// follows the timestamps of the entries but never goes back. If the clocks are set back, log time
+// stands still. If they are set back by more than `standstillMsMax`, it keeps running, ahead of the
+// timestamps (`leadMs`).
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
@@ -26,10 +34,14 @@ import { MovingTable } from './table/moving-table.ts';
 import { digestOf } from './table/totals.ts';
 
 /**
- * The first letter of a record's name. `key` and `lease` records describe what can expire (a
- * subject). The others are indexes: `attachment` of the keys by lease, and `timer` of the subjects
- * by deadline. Records reuse the fields of a stored value: a subject has its deadline in `index`
- * and its time to live in `term`, and a leased key has the lease's id in `value`.
+ * The first letter of a record's name. The names are:
+ *
+ * - `k` + key, and `l` + lease id: something that can expire, called a subject.
+ * - `a` + lease id + key: an index of the keys by their lease.
+ * - `t` + deadline + the subject's name: a timer, that is, an index of the subjects by deadline.
+ *
+ * Records reuse the fields of a stored value: a subject has its deadline in `index` and its time to
+ * live in `term`. A leased key has the lease's id in `value` instead.
  */
 const kinds = { attachment: 'a', key: 'k', lease: 'l', timer: 't' } as const;
 /**
@@ -46,8 +58,8 @@ export class Lifetimes {
   readonly records = new MovingTable();
   #time: LogTime = { ...noTime };
   /**
-   * A lower bound of the timers' names, where searches begin. Without it, each search during a move
-   * would pass over all timers that have fired.
+   * A lower bound of the timers' names, where searches begin. During a move, deleted records remain
+   * as tombstones, so a search from the start would pass over all timers that have fired.
    */
   #firstTimer: string = kinds.timer;
 
@@ -174,6 +186,7 @@ export class Lifetimes {
   /** Advances the log time to an entry's timestamp, and returns it. */
   #advanceLogTime(timestamp: Timestamp): number {
     const stampMs = timestampWallMs(timestamp);
+    // The timestamps have gone back. If there are no timers, `this.time` resets the log time.
     if (stampMs < this.#time.timeMs) this.#time = this.time;
     return advanceTime(this.#time, stampMs);
   }
@@ -230,10 +243,10 @@ export function recordRange(range: Pick<KeyRange, 'has'>): Pick<KeyRange, 'has'>
 }
 
 /**
- * The log time after a merge. Log time stands still when the clocks are set back, so the later of
- * the two times may be ahead of the clocks, and would expire the other partition's keys early. So
- * the earlier time is used, but at most `standstillMsMax` before the merged one. If it is merely
- * stale, the next entry advances it.
+ * The log time after a merge. The later of the two times may be ahead of the clocks, if they were
+ * set back, and would then expire the other partition's keys early. So the earlier time is used,
+ * but at most `standstillMsMax` before the later one. If it is merely out of date, the next entry
+ * advances it. The later time is used as it is if one side has no time, or runs with a lead.
  */
 function joinedTime(one: LogTime, other: LogTime): LogTime {
   const merged = mergedTime(one, other);
@@ -243,8 +256,9 @@ function joinedTime(one: LogTime, other: LogTime): LogTime {
 }
 
 /**
- * If a merge moves the time of a table ahead, returns a copy whose timers are postponed by the same
- * amount. Otherwise a clock that was wrong long ago would end all of them at once.
+ * The other side of a merge may have a log time far in the future, from a clock that was wrong long
+ * ago. Taking that time would fire all of this table's timers at once. So this returns a copy whose
+ * timers are postponed by as much as the time jumps; undefined if it does not jump.
  */
 async function withPostponedTimers(
   table: KeyTable,

@@ -1,8 +1,14 @@
 // The key-value state machine: one per partition, the same on every replica. It applies commands in
-// log order and answers reads from memory. The index of a key's last write is its version:
-// conditions compare it. Whether a read is linearizable is decided by the caller (`node.read`
-// first), not here. After a split or merge, a move (`table/move.ts`) copies the keys into a new
-// table in the background.
+// log order and answers reads from memory. Whether a read is linearizable is decided by the caller
+// (`node.read` first), not here.
+//
+// A key's version, often named `index`, is the log index of its last write (but see
+// `#versionFloor`); conditional writes compare it. The machine's version is something else: it says
+// which kinds of command are in use (`#machineVersion`).
+//
+// The state is two tables, the keys and their expiry (`Lifetimes`). After a split or merge, a
+// table's records are copied into a new table in the background, which is called a move
+// (`table/move.ts`). Meanwhile a table's `state` serves reads, while its `table` is incomplete.
 
 import { assert } from '../../../base/assert.ts';
 import { decode, encode, encodeShared, flag } from '../../../base/codec.ts';
@@ -126,9 +132,10 @@ export class KeyValueMachine implements StateMachine {
    */
   #restoring: Promise<void> | undefined;
   /**
-   * A key's version is normally a log index. But a merge brings keys from another log, whose
-   * indexes may be higher. Until this log has caught up, versions count up from this floor instead,
-   * so that a key's version never repeats. Otherwise it is 0. Part of the replicated state.
+   * A key's version must never repeat. It is normally a log index, but a merge brings keys from
+   * another log, whose indexes may be higher. If a key arrives with version 900 while this log is
+   * at 500, the next writes get 901, 902 and so on. This is the last such version, and 0 once the
+   * log has caught up. Part of the replicated state.
    */
   #versionFloor = 0;
   /**
@@ -265,7 +272,7 @@ export class KeyValueMachine implements StateMachine {
     return expiry === undefined ? storedOf(place) : { ...storedOf(place), expiry };
   }
 
-  /** As `Lifetimes.attachedLeases`. */
+  /** The first leases after `after` that have keys in this partition; none during a move. */
   attachedLeases(after: string | undefined, countMax: number): readonly string[] {
     return this.#lifetimes.attachedLeases(after, countMax);
   }
@@ -373,14 +380,15 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * The time that this takes does not depend on the number of keys. The source shares its table,
-   * from which a move copies the keys.
+   * Takes the keys in `range` from another machine in memory, for a split, or with `sourceIndex`
+   * for a merge. The time does not depend on the number of keys: the source only shares its table,
+   * from which a move then copies them.
    */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
     await this.#awaitMoves();
     await source.#awaitMoves();
-    // The log of a split continues that of its source.
+    // After a split, the new log continues the indexes of the source's, so the same floor holds.
     if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
     else
       await this.#raiseFloor(range, source.#keys.table, Math.max(source.versionFloor, sourceIndex));
@@ -408,6 +416,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
+   * Raises the version floor above every version that a merge brings in.
+   *
    * @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if
    *   that is not known
    */
@@ -454,6 +464,7 @@ export class KeyValueMachine implements StateMachine {
       return result;
     }
     if (command.kind === 'put') return this.#applyCommand({ ...command, operation: 'put' }, entry);
+    // A release deletes the next keys of a lease that has ended.
     if (command.kind === 'release') {
       const keys = this.#lifetimes.keysOf(command.lease, entryChangesMax);
       this.#expire(entry, keys);

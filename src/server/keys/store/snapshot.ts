@@ -1,11 +1,17 @@
 // Snapshots of a key-value machine: writes its state in chunks while writes to it continue, and
-// reads it back from chunks of any length. Format: version (u8), three zero bytes, number of keys
-// (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the
-// value; CRC-32 of everything before it (u32). Format 2 adds the version floor (varint; the lower
-// bound of new key versions after a merge) after the number of keys, and is written only if that
-// floor is not 0. Format 3 is written once the state machine is at its version 2. It always has the
-// floor, then the two numbers of the log time and the count of the expiry records of `lifetimes.ts`
-// (varints). Those records follow the keys, in the same form.
+// reads it back from chunks of any length. A `TableView` gives a table's records as they were when
+// the view was made. The bytes are:
+//
+// - the format (u8), three zero bytes, and the number of keys (varint);
+// - in formats 2 and 3, the version floor (varint), the lower bound of new key versions after a
+//   merge;
+// - in format 3, the two numbers of the log time, and the number of expiry records (varints);
+// - for each key, ascending: the key (text), index, term, bytes of the value (varints), the value;
+// - in format 3, the expiry records of `lifetimes.ts`, in the same form as the keys;
+// - the CRC-32 of everything before it (u32).
+//
+// Format 3 is written once the state machine is at its version 2. Before that, it is format 2 if
+// the floor is not 0, and otherwise format 1.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
@@ -47,7 +53,8 @@ export function stateSnapshot(
   if (!tables.every((table) => table instanceof KeyTable)) return moveSnapshot(tables, head);
   const views = tables.map(viewOf);
   const chunks = chunksOf(views, head);
-  // A generator that is ended before its first chunk runs no `finally`.
+  // The views must be closed even if no chunk is ever read. A generator that is ended before its
+  // first chunk runs no `finally`, so this wrapper closes them.
   const snapshot: IterableIterator<Uint8Array> = {
     next: () => chunks.next(),
     return() {
@@ -61,8 +68,9 @@ export function stateSnapshot(
 
 /**
  * A snapshot while a move (the background copy after a split or merge) is under way. It has the
- * state at the moment of its first chunk. That chunk is empty and comes at once, because a node
- * applies no entries while it waits for the first chunk.
+ * state at the moment of its first chunk, but can read that state only when the move has got that
+ * far. A node applies no entries while it waits for the first chunk, so an empty one is given at
+ * once.
  */
 async function* moveSnapshot(
   tables: readonly (KeyTable | TableMove)[],

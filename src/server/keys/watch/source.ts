@@ -1,7 +1,12 @@
-// Fetches pages of changes for all watchers of a server. A watcher asks by a range of key hashes,
-// and the query goes to the partition that owns the range now. Watchers that ask for the same
-// changes at the same time share the answer. For each partition, one subscription to its log (an
-// alarm) signals new changes.
+// Fetches the changes of keys for all watchers of a server (clients that follow keys, as with
+// etcd's watch). A watcher asks for the changes in a range of key hashes after a version (`after`),
+// and gets a page: those changes up to the version `through`. The query goes to the owner, the
+// partition that has the start of the range now. Watchers that ask for the same changes at the same
+// time share the answer.
+//
+// When a page has reached the latest change (`isLast`), an alarm is set: one subscription to the
+// partition's log, for all watchers. It waits for the next entry, calls `onChange`, and ends. The
+// watchers then ask again.
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../../base/assert.ts';
@@ -37,8 +42,9 @@ import { revisionGone } from './revision.ts';
 export const unavailableMsMax = 5_000;
 
 /**
- * The renewal of a lease changes no key and wakes no watcher. After this many in a row they are
- * woken all the same, so that their revisions keep up with the compaction of the log.
+ * The renewal of a lease changes no key, so an alarm ignores it. But a watcher that is never woken
+ * keeps its old position, while the log is compacted past it. So after this many renewals in a row,
+ * the alarm fires all the same.
  */
 export const passedRenewalsMax = 1_024;
 
@@ -136,7 +142,8 @@ export class ChangeSource {
     { fromHash, endHash }: Hashes,
     ask: (owner: Owner, endHash: number) => Promise<Result>,
   ): Promise<Result> {
-    // Local answers never wait, and thousands of them would block the node.
+    // Yield to the event loop first. A local replica answers without any I/O, so thousands of
+    // watchers in a row would block the node.
     await nextTurn(this.#options.clock);
     for (;;) {
       const owner = this.ownerOf(fromHash);
@@ -175,8 +182,8 @@ export class ChangeSource {
   }
 
   /**
-   * Asks every replica in turn, because one that has restarted or installed a snapshot has a
-   * shorter history than others.
+   * Called when the replica that was asked no longer has the changes. Asks every replica in turn,
+   * because one that has restarted or installed a snapshot has a shorter history than others.
    */
   async #pageFromOtherReplicas(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
     let failure = revisionGone('the changes after it are no longer kept');

@@ -1,6 +1,11 @@
 // The keys and values of a key-value machine, in sorted pages outside V8's heap: found by key,
 // listed in order, and counted. It decides when pages are split, joined and freed.
 // docs/internals/state-machines.md#the-servers-keys has the design.
+//
+// The table is like a B+ tree of fixed height. A record is a key with its value, and a page holds
+// the records of neighbouring keys, as bytes in a larger buffer (its `segment`). The index on the
+// heap groups the pages into branches. A `Path` locates a page in that index, and a `Probe` is a
+// key that is encoded for comparison with records.
 
 import { assert } from '../../../../base/assert.ts';
 import type { StoredValue } from '../stored-value.ts';
@@ -55,8 +60,9 @@ import { countRecord, type Totals } from './totals.ts';
 export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0 };
 
 /**
- * A snapshot or a move (the background copy after a split or merge), which passes over a table in
- * many turns of the event loop.
+ * A snapshot or a move (the background copy after a split or merge), which reads a table in key
+ * order over many turns of the event loop. It registers with the table to be told of changes, and
+ * to keep the pages that it has yet to read from being freed.
  */
 export interface Reader {
   /** The reader no longer needs any key before this one. */

@@ -1,8 +1,15 @@
-// A move copies keys into a new table in the background. It lets a split or merge take effect at
-// once, however many keys it concerns. The former tables no longer change. A move serves reads from
-// them and buffers the writes, while it fills a new table in the background: first with the keys,
-// then with the writes. The former tables free their pages as it passes them, so the keys are not
-// in memory twice.
+// A split or merge changes which keys a partition has. Copying them at once would hold up all
+// writes, so a move copies them into a new table in the background, and stands in for that table
+// meanwhile.
+//
+// The keys come from two former tables, which no longer change: `inside` for the keys in the range
+// that changes hands, and `outside` for all others. In a merge, for example, `inside` is the other
+// partition's table, and `outside` this partition's own.
+//
+// The move first copies those keys, in ascending order. Writes that arrive meanwhile are buffered
+// in layers, which it then applies, oldest first. A read looks in the layers, and then in the new
+// table or a former one, depending on how far the copy has got. The former tables free their pages
+// as the move passes them, so the keys are not in memory twice.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KeyRange } from '../../../../index.ts';
@@ -14,8 +21,9 @@ import { lengthOf, type RecordLocation } from './page.ts';
 /** Keys and buffered writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
 /**
- * Backpressure: each write also advances the move by this many steps (a step handles one record).
- * So a move buffers at most one write for every seven keys, however busy the node is.
+ * Writes must not pile up faster than the move handles them. So each write also advances the move
+ * by this many steps (a step handles one record). A write adds one step of work and does eight, so
+ * a move buffers at most one write for every seven keys, however busy the node is.
  */
 export const stepsPerWrite = 8;
 /** A long record counts as one more step for each time that it has this many bytes. */
@@ -199,7 +207,8 @@ export class TableMove {
     let passed: string | undefined;
     for (let cursor = lowestOf(cursors); cursor?.key !== undefined; cursor = lowestOf(cursors)) {
       const { key } = cursor;
-      // A pass never stops between two records of one key.
+      // Both former tables may have the key. The next call resumes by key, so never stop between
+      // those two records.
       if (stepsLeft <= 0 && key !== passed) {
         this.#progress.from = key;
         return undefined;
