@@ -1,5 +1,15 @@
-// Analyses and validates the schema of a service's version: its tables, the rules that let them be
-// split and merged, and the migrations that must lead to it.
+// A service with its state in SQLite declares a schema for each of its versions: the `CREATE`
+// statements for an empty database. A later version may also have `migrate`, which must turn the
+// tables of the version before into that schema. This file checks both:
+//
+// - `checkedSchema` runs the schema in a throwaway database, and reads its tables back. If the
+//   option `keys` is given, it also checks that the rows can be split and merged by key.
+// - `stagesOf` turns a migration into stages. A stage is the `migrate` of one version, with the
+//   checks that must pass after it.
+// - `checkStored` compares a stored database with the schema of its version.
+//
+// A dry run is a migration whose result is discarded. `Sources` are the time and the random numbers
+// that SQL gets in place of the real ones, so that all replicas compute the same rows.
 
 import { invalidOption, UntypedKommanderError } from '../base/errors.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
@@ -33,7 +43,10 @@ export interface Schema {
   readonly definitions: Definitions;
   readonly tables: readonly Table[];
   readonly references: readonly Reference[];
-  /** Whether `sql` is a series of migrations, which run with foreign keys off. */
+  /**
+   * Whether `sql` is not a list of `CREATE` statements but the series of all migrations so far, as
+   * it may be in a build of `kommander freeze`. They run with foreign keys off.
+   */
   readonly isHistory: boolean;
   /** Whether `sql` reads the time or draws random numbers, so that each run gives other rows. */
   readonly isVarying: boolean;
@@ -176,7 +189,14 @@ export function migrate(
   runStages(connection, stagesOf(versions, span), sources);
 }
 
-/** The stages of one run of a migration. A version without a `migrate` reads no table. */
+/**
+ * The stages that lead from one version to a later one. Version 0 is an empty database, which
+ * simply gets the schema of `to`.
+ *
+ * Checking rows takes long in a large table. So `changes` records what the statements of a stage
+ * may have changed, and `checks`, which is called after them, covers only those tables. A version
+ * without a `migrate` thus reads no table.
+ */
 export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stage[] {
   if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
   const stages = versionsBetween(versions, from, to).map((version): Stage => {

@@ -1,11 +1,16 @@
-// The store of a service whose state is in SQLite. A command is one savepoint in the transaction of
-// `transaction.ts`. `database-file.ts` opens and closes the file.
+// The store of a service whose state is in SQLite, for one replica. The service calls it as a
+// `ServiceStore`: `applying` takes a batch of committed entries, `running` runs one command of that
+// batch, and `reading` or `querying` runs a query. `methods` has what the node needs for snapshots,
+// splits and merges. A command is one savepoint in the transaction of `transaction.ts`.
 //
-// `own` holds the library's tables in the database, such as the summary with the applied index.
-// `log` is SQLite's write-ahead log. A switch is the entry that upgrades the service's version.
-// Version 0 means that the partition has no version yet. `#file.found()` opens the database if its
-// file exists, `created()` creates it if necessary, and `insist()` retries on a full disk or a
-// lock.
+// The file is created only by the first entry or snapshot. `#file.found()` opens it if it exists,
+// `created()` creates it if necessary, and `attached()` also waits for a repair if another program
+// has deleted its write-ahead log. `insist()` retries work on a full disk or a lock.
+//
+// In an open database, `own` holds the library's own tables, such as the summary with the applied
+// index, and `log` is SQLite's write-ahead log. A switch is the entry that upgrades the service's
+// version. Version 0 means that the partition has no version yet; queries then read a "blank"
+// database in memory.
 
 import { UntypedKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
@@ -75,7 +80,10 @@ export class SqliteStore implements ServiceStore {
   #blankForQueries: BlankDatabase | undefined;
   /** The connection on which the application's code runs. */
   #activeConnection: Connection | undefined;
-  /** No entry up to this index is given to `applying` again. */
+  /**
+   * No entry up to this index is given to `applying` again, so their stored results are no longer
+   * needed.
+   */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
   /** Whether the entry that is being applied has run before, and was reported then. */
@@ -185,11 +193,16 @@ export class SqliteStore implements ServiceStore {
   ): unknown[] | Promise<unknown[]> {
     const database = this.#file.created();
     const { log, transaction } = database;
+    // An error in a query may have rolled the open transaction back. If so, this restores it.
     transaction.mend();
-    // Writes are paused, or earlier entries still wait for their commit.
+    // The batch must wait while writes are paused, as at the end of a checkpoint (`hold`), or while
+    // earlier entries wait for disk space for their commit (`stall`).
     const obstacle = log.hold ?? transaction.stall;
-    // A failed batch must be undone at once, before a query can see its partial changes.
+    // After the wait, start over at `applying`. It undoes a failed batch at once, before a query
+    // can see its partial changes.
     if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
+    // A service step is an entry of the leader that fires timers or switches the version. It goes
+    // through the migrator, because a switch migrates the tables.
     if (entries[0]?.type !== serviceStepType) return this.#applyBatch(entries, outcomeOf);
     const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
     return this.#migrator.applying(database, batch);
@@ -260,7 +273,8 @@ export class SqliteStore implements ServiceStore {
     const isIdle = connection.failure === undefined && !connection.raw.isTransaction;
     if (isIdle) this.#tryStep(connection, 'BEGIN');
     run();
-    // SQLite ends the transaction itself after some errors, and refuses to commit a spoiled one.
+    // SQLite ends the transaction itself after some errors, and after others refuses to commit it.
+    // So ROLLBACK is used, which loses nothing, since queries only read.
     if (isIdle && connection.failure === undefined && connection.raw.isTransaction)
       this.#tryStep(connection, 'ROLLBACK');
   }
@@ -368,6 +382,7 @@ export class SqliteStore implements ServiceStore {
     return blank;
   }
 
+  /** Commits and syncs the database. @returns the index of the last entry that survives a crash */
   async #durableIndex(settledIndex: LogIndex = 0): Promise<LogIndex> {
     this.#settledIndex = settledIndex;
     // Rewriting a large database blocks entries for long, so it is allowed only at startup.

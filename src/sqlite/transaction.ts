@@ -1,9 +1,16 @@
-// The transaction in which a database applies its entries. It may span several batches, and SQLite
-// may undo it as a whole: on a full disk, even during a query, and after a full-text search that
-// has "spoiled" it (SQLite then refuses to commit). By then, the results of its entries have
-// already been returned to their callers (the entries are "answered"). So the entries are kept
-// until the commit, and after such a rollback they are run again before anything reads the state
-// (docs/internals/state-machines.md#commits).
+// The SQLite transaction in which a replica applies its entries
+// (docs/internals/state-machines.md#commits). The Raft log has already made the entries durable. So
+// callers get their results without waiting for SQLite's commit (the entries are then "answered"),
+// and under load one transaction spans many batches.
+//
+// But SQLite may lose that transaction as a whole. It rolls it back on a full disk, even during a
+// query. And after a failed full-text search, it may refuse to commit: the transaction is
+// "spoiled". Answered writes must not vanish, so the entries are kept until the commit, and after
+// such a loss they run again before anything reads the state (`mend`).
+//
+// If the commit finds the disk full or the database locked, the transaction stalls: later entries
+// wait, and the commit is retried. So that queries can continue meanwhile, the answered entries run
+// again without a commit (`#catchUp`).
 
 import { assert, must } from '../base/assert.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
@@ -76,8 +83,8 @@ export class Transaction {
   readonly #rankedSearchIndexes = new Set<LogIndex>();
   #isApplying = false;
   /**
-   * Remembers a failure that was not due to a full disk. If the disk fills up later, the same error
-   * would be mistaken for a full disk.
+   * Set by a failure that was not due to a full disk or a lock. `isTransientError` cannot be asked
+   * again instead: if the disk fills up later, it would blame the same error on that.
    */
   #hasFailed = false;
   /**
@@ -98,7 +105,7 @@ export class Transaction {
   }
 
   /**
-   * Applies a batch. The caller must first call `mend`, and wait for any `stall` to end. If that
+   * Applies a batch. The caller must first call `mend`, and wait for any `stall` to end. If `apply`
    * throws, the connection has failed, and the batch is undone. @returns the outcomes
    */
   apply(entries: readonly CommittedEntry[], run: EntryApplier): unknown[] {
@@ -117,7 +124,9 @@ export class Transaction {
         this.#entries.push(entry);
         this.#byteCount += entryBytes + entry.data.byteLength;
       }
-      // Other connections must see the tables of the version whose code reads them.
+      // `#pace` decides whether the commit may wait. It may not while writes are paused (`hold`),
+      // or after a change of the version: a query on another connection would then run the new code
+      // on the old tables.
       const mustCommitNow = own.summary.header.version !== version || log.hold !== undefined;
       if (!this.#pace.tryPostpone() || mustCommitNow || this.#isLarge()) this.#commit();
       return outcomes;
@@ -207,10 +216,13 @@ export class Transaction {
   }
 
   /**
-   * If a full-text index does not match its content, a search with ORDER BY rank makes FTS5 report
-   * a damaged file, and SQLite then refuses to commit. So the transaction begins again, and this
-   * time the entry's ranked searches fail without being run. It also begins again, with temporary
-   * files, for a command that is too large for memory. Each happens at most once for an entry.
+   * Runs one entry, and starts the transaction over if the entry spoils it. That has two causes,
+   * each of which occurs at most once for an entry, so three attempts suffice:
+   *
+   * - A ranked search (ORDER BY rank) in a full-text index that does not match its content makes
+   *   FTS5 report a damaged file, and SQLite then refuses to commit. In the next attempt, the
+   *   entry's ranked searches fail without being run.
+   * - A command is too large to keep its temporary data in memory. The next attempt uses files.
    */
   #runWithRestarts(entry: CommittedEntry): unknown {
     for (let attempt = 1; ; attempt++) {

@@ -1,6 +1,11 @@
-// SQLite's write-ahead log of an open database. Commits only append to it. Its syncs, and the
-// checkpoints that copy it into the database's file, run off the event loop. While there is no
-// checkpoint, that file does not change, so a snapshot reads it beside the writes.
+// SQLite's write-ahead log of one database. "Log" and "checkpoint" are SQLite's terms here, not
+// Raft's: a commit appends pages to the log, and a checkpoint copies them into the database's file.
+// Checkpoints and syncs would block the event loop, so this class runs them on other threads.
+//
+// A checkpoint copies most pages while writes continue. For the last pages it sets `hold`, which
+// makes Raft entries wait, and then lets SQLite reset the log. Between checkpoints the database's
+// file does not change, so a snapshot can read it during writes; the two take turns. The log is
+// "attached" unless another program has deleted it.
 
 import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
@@ -27,27 +32,28 @@ export const walLimits = {
   /** A checkpoint begins when the log has grown by this much. */
   usualBytes: 8_388_608,
   /**
-   * Under load it begins later, so that it copies a busy page once for many changes: after this
-   * many times the growth during the last checkpoint, or after `busyShare` of the database, whose
-   * busy pages grow with it. But it begins at most after `busyBytesMax`.
+   * Under load, a later checkpoint is cheaper, because it copies a page once however often it has
+   * changed. So the log may then grow to the larger of two sizes: `busyFactor` times its growth
+   * during the last checkpoint, and `busyShare` of the database, since a larger database has more
+   * busy pages. `busyBytesMax` limits both.
    */
   busyFactor: 16,
   busyShare: 0.125,
   busyBytesMax: 50_331_648,
   /** A log beyond this size is reported if another program keeps the checkpoints from finishing. */
   heldBytes: 67_108_864,
-  /** Beyond this, entries wait for a checkpoint during which the log has doubled. */
+  /** Entries wait for a running checkpoint if the log exceeds this, and has doubled during it. */
   bytesMax: 1_073_741_824,
   /**
-   * They wait for a snapshot, which delays the checkpoint, only if the disk has less free space
-   * than this.
+   * A snapshot keeps the checkpoint from beginning. Entries then wait at `bytesMax` only if the
+   * disk has less free space than this.
    */
   freeBytesMin: 1_073_741_824,
 };
 
 /** Callbacks to the store, for events that have no caller to report to. */
 export interface LogListener {
-  /** See `commitEntries`. */
+  /** The open transaction of entries must be committed now (`commitEntries`). */
   commitWanted(): void;
   /** The connection has failed. */
   failed(): void;
@@ -57,7 +63,7 @@ export interface LogListener {
   held(bytes: number | undefined): void;
 }
 
-/** The passes of a checkpoint that run beside the writes, until one has copied few pages. */
+/** While writes continue, a checkpoint repeats its pass until one has copied few pages. */
 const passesMax = 8;
 const fewPages = 512;
 
@@ -88,7 +94,10 @@ export class WriteAheadLog {
   /** Stays open with the connection: closing it would end this process's locks on the file. */
   readonly #fileDescriptor: number;
   readonly #logDescriptor: number;
-  /** Its read transaction stops checkpoints at the present end of the log. */
+  /**
+   * A second connection, on which `#pin` opens a read transaction. While that is open, SQLite
+   * checkpoints no later commit, and cannot reset the log.
+   */
   #pinnedConnection: DatabaseSync | undefined;
   #lockQueue: Promise<unknown> = Promise.resolve();
   #checkpointing: Promise<unknown> | undefined;
@@ -136,9 +145,11 @@ export class WriteAheadLog {
   }
 
   /**
-   * Whether both files still have their names; if not, the listener is told. A process loses its
-   * locks on a file by closing any descriptor of it, as after a copy. The next program that reads
-   * the database then believes that it is the last user, and deletes the log.
+   * Whether the database's file and its log are still at their paths; if not, the listener is told.
+   *
+   * The log can vanish because of how POSIX locks work. A process loses its locks on a file when it
+   * closes any descriptor of that file, for example after copying it. The next program that opens
+   * the database then believes that it is the only user, and deletes the log when it is done.
    */
   isAttached(): boolean {
     const { path, isKept } = this.#files;
@@ -155,8 +166,9 @@ export class WriteAheadLog {
   }
 
   /**
-   * Ends the open transaction of entries, whose changes no other connection sees, and whose lock
-   * keeps any other from writing. @throws DISK_FULL, or the failure of the connection
+   * Commits the open transaction in which entries are applied. Until then, no other connection can
+   * see their changes, or write.
+   * @throws DISK_FULL, or the failure of the connection
    */
   commitEntries(): void {
     this.listener?.commitWanted();
@@ -177,8 +189,8 @@ export class WriteAheadLog {
   }
 
   /**
-   * Shortens a log that is still long after its checkpoint or after the load has ended, even
-   * without commits.
+   * Called periodically, because without commits nothing else would shorten the log. If there was
+   * no commit since the last call, the load has ended, and the usual size limit holds again.
    */
   checkpointIfLong(): void {
     if (this.#reviewedCommitCount === this.#commitCount)
@@ -224,8 +236,8 @@ export class WriteAheadLog {
 
   /** Runs `work` while no checkpoint or snapshot is running. */
   async exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
-    const end = await this.#acquireLock();
-    return work().finally(end);
+    const unlock = await this.#acquireLock();
+    return work().finally(unlock);
   }
 
   /**
@@ -264,13 +276,18 @@ export class WriteAheadLog {
   }
 
   /**
-   * The database as a file whose pages were checked. The connection must not write before the first
-   * piece is there.
+   * Yields the database's file in chunks. The first chunk is empty, and says that the state of the
+   * snapshot is fixed; the connection must not write before that.
    *
-   * @throws PARTITION_BUSY the file had a flaw that is no damage; the next snapshot succeeds
+   * A snapshot must not spread damage, so `checkedPages` checks each page as it is read. If that
+   * refuses the file, SQLite copies and checks it instead, and the copy is sent. If no copy can be
+   * made, the file itself is checked and sent.
+   *
+   * @throws PARTITION_BUSY the file is intact, but was refused after some chunks had been yielded;
+   *   the next snapshot succeeds
    */
   async *snapshot(): AsyncGenerator<Uint8Array> {
-    const end = await this.#acquireLock();
+    const unlock = await this.#acquireLock();
     const files = this.#files;
     const { disk, path, scratchPath, copyPath } = files;
     let hasAllCommits = true;
@@ -281,14 +298,14 @@ export class WriteAheadLog {
       hasLock = false;
       if (descriptor !== this.#fileDescriptor) closeSync(descriptor);
       this.#unpin();
-      await (hasAllCommits ? Promise.resolve() : removeScratch(files)).finally(end);
+      await (hasAllCommits ? Promise.resolve() : removeScratch(files)).finally(unlock);
     };
     try {
       hasAllCommits = await this.#finishCheckpoint();
       const reader = this.#pin();
       yield new Uint8Array();
-      // Another program reads an older state, which the file must keep. The pinned connection sees
-      // our state.
+      // If another program still reads an older state, the checkpoint could not bring the file up
+      // to date. The pinned connection sees the present state, so copy that to a scratch file.
       if (!hasAllCommits) await this.#track(() => loadSqlite().backup(reader, scratchPath));
       const sourcePath = hasAllCommits ? path : scratchPath;
       if (!hasAllCommits) descriptor = openSync(scratchPath, 'r');
@@ -460,8 +477,8 @@ export class WriteAheadLog {
     let copiedPages = 0;
     for (let pass = 0; pass < passesMax; pass++) {
       const commitCount = this.#commitCount;
-      // Without the pinned connection, the next commit could reset the log, and sync on the
-      // event loop.
+      // Once a pass has copied the whole log, the next commit would reset it, which involves a sync
+      // on the event loop. The pinned connection prevents that.
       this.#pin();
       const { log, checkpointed } = await this.#runPassiveCheckpoint([]);
       // SQLite syncs the file only in the pass that reaches the end of the log.
@@ -503,12 +520,12 @@ export class WriteAheadLog {
   }
 
   async #runPassiveCheckpoint(
-    then: readonly string[],
+    laterStatements: readonly string[],
     onTurn?: () => void,
   ): Promise<Record<'busy' | 'log' | 'checkpointed', number>> {
     const { disk, path } = this.#files;
     const settings = walSettings(this.#files, this.#logSizeLimitBytes);
-    const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...then];
+    const statements = [...settings, 'PRAGMA wal_checkpoint(PASSIVE)', ...laterStatements];
     const begin = (): void => {
       this.checkAttached();
       onTurn?.();
@@ -527,7 +544,10 @@ export class WriteAheadLog {
     return this.#pinnedConnection;
   }
 
-  /** A new connection would create another log, and mistake it for the one that is deleted. */
+  /**
+   * Called before another connection is opened. If the log was deleted, that connection would
+   * create a new one, and mistake it for the old.
+   */
   checkAttached(): void {
     this.#connection.check();
     if (!this.isAttached()) throw new Error('its write-ahead log was deleted');

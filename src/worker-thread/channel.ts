@@ -1,6 +1,10 @@
 // RPC between two threads. Calls, notices (one-way calls) and answers arrive in the order in which
 // they were made, and those of one turn of the event loop are batched into one parcel. The channel
 // knows nothing of nodes: `protocol.ts` says what is called.
+//
+// A thread can also make a blocking call (`callSync`). Its event loop cannot deliver the answer
+// meanwhile. So the answer comes over a second port, which the caller reads directly, and the
+// caller sleeps on a counter in shared memory until the other thread changes it.
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { badArgument } from '../node/shared/bad-argument.ts';
@@ -18,8 +22,9 @@ export interface ChannelEnd {
 }
 
 /**
- * `lastAnswer` changes with each answer to a blocking call, and is negative when the sender has
- * ended.
+ * The positions of the counters in `own` and `other`. `lastAnswer` changes with each answer to a
+ * blocking call, and is negative once the answering thread has ended. `unreadKib` is the size of
+ * the calls and notices that this end has not taken yet.
  */
 const counters = { lastAnswer: 0, unreadKib: 1 } as const;
 

@@ -1,7 +1,11 @@
 // Serializes the values that one thread sends to the other in one turn of the event loop, as one
-// parcel: numbers and bytes into one buffer, which is transferred. Structured cloning would copy
-// the whole buffer behind every view, drop the code of an error, and see a value only when the turn
-// is over and its owner may have changed it.
+// "parcel". Structured cloning would not do: it copies the whole buffer behind every view, and
+// drops the code of an error. It would also see a value only when the turn is over, and its owner
+// may have changed it by then.
+//
+// `Packer` copies each value at once. Its structure becomes a list of numbers, which refer to the
+// strings and bytes that are stored beside it. Numbers and small byte arrays share one buffer,
+// which is transferred. `Unpacker` reads the values back.
 
 import { format } from 'node:util';
 import { isKommanderError, UntypedKommanderError } from '../base/errors.ts';
@@ -22,7 +26,9 @@ export interface Parcel {
 
 /**
  * The type tags in a parcel's list of numbers. A number of 0 or more stands for itself. Other
- * values begin with `~(tag + 16 * size)`.
+ * values begin with the negative number `~(tag + 16 * size)`. `size` is the length of a list, map
+ * or byte array, or else a position in `constants`, `texts` or `blocks`. An object's keys and
+ * values follow its tag, and end with the constant `undefined`.
  */
 const tags = {
   constant: 0,
@@ -40,8 +46,8 @@ const tags = {
   spilled: 9,
 } as const;
 /**
- * The symbol stands for functions, symbols and big integers. No valid argument is one of these, so
- * the node refuses the symbol.
+ * Functions, symbols and big integers are not sent, and arrive as the symbol in this list. No valid
+ * argument is one of these, so the node's usual check of its arguments refuses the call.
  */
 const constants = [undefined, false, true, null, Symbol('not data')] as const;
 const blockBytesMin = 65_536;

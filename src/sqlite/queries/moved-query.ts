@@ -1,7 +1,15 @@
-// Runs a slow query that has moved off the event loop: its slow statements go to a reader (a child
-// process). A query is synchronous, so it is run again after each fetch of rows (`replay.ts`),
-// until it has its answer or turns out to need the event loop after all. Meanwhile, a slow query is
-// reported to the node.
+// Drives one call of a query that was too slow for the event loop, and has therefore "moved": its
+// slow SQL statements now go to a reader, a child process. The query's own function still runs
+// here.
+//
+// That function is synchronous, and cannot wait for the reader. So a run of it is stopped at the
+// first slow statement, the reader fetches that statement's rows, and the function runs again from
+// its beginning. `Replay` keeps the rows of all earlier statements and returns them at once, so
+// each run gets further. `Guard` times the statements that stay on the event loop, and a `Session`
+// makes both processes read the same state of the database.
+//
+// The runs end with the answer, or with `CannotMove` if this method does not work for the query.
+// Meanwhile, the query is reported to the node as slow.
 
 import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
@@ -23,13 +31,13 @@ import type { Session } from './session.ts';
 export const queryLimits = {
   /**
    * How often one call may run its query. It needs one more run for each slow statement, and for
-   * each slice of quick ones.
+   * each time slice that it spends on quick ones.
    */
   runCountMax: 10_000,
   /**
-   * When a statement has taken this long, the query runs once more, to see whether it still asks
-   * for the same rows. A parameter that comes from the clock has changed by then, even if it is in
-   * whole seconds.
+   * A query that passes the present time to a statement asks for other rows in each run, and so
+   * cannot move. To notice that without waiting for the reader, the query runs once more when a
+   * statement has taken this long. The time has changed by then, even if it is in whole seconds.
    */
   recheckMs: 1_000,
   /** After this time, a query is reported as slow although it has not ended. */
@@ -52,6 +60,7 @@ export interface Start<Result> {
   readonly job: QueryJob<Result>;
   readonly run: QueryRun<Result>;
   readonly session: Session;
+  /** The statements that are known to be quick. */
   readonly trust: Trust;
   /** The statement at which the query was stopped on the event loop. */
   readonly slowSql: string | undefined;
@@ -100,9 +109,11 @@ export class MovedQuery<Result> {
       const { result, stop } = this.#runOnce();
       if (stop === undefined) return result;
       const runMs = clock.monotonicMs() - beganMs;
-      // All slow queries together get at most half of the event loop's time.
+      // All slow queries together may take half of the event loop's time. With n of them, each gets
+      // 1 / 2n of the time, and so pauses for 2n - 1 times the length of its run.
       assert(readers.runningCount > 0, 'a moved query has a reader');
       const pausing = runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
+      // `wanted` is the statement for the reader. Without one, the query only has to run again.
       if (stop.wanted === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.wanted);
@@ -116,7 +127,11 @@ export class MovedQuery<Result> {
     throw new CannotMove('statements');
   }
 
-  /** `result` is valid only if `stop` is undefined. @throws CannotMove */
+  /**
+   * Runs the query's function from its beginning. `result` is valid only if `stop` is undefined.
+   * @throws CannotMove the run has stopped at another statement or other values than an earlier run
+   * had there (`isInVain`), or the rows are too large to keep
+   */
   #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
     const { clock, within } = this.#runner;
     const { session, run } = this.#start;
@@ -138,6 +153,10 @@ export class MovedQuery<Result> {
     return memoryShortageOf(this.#runner.checkHeap, byteCount) === undefined;
   }
 
+  /**
+   * Runs a statement in the reader. Its rows arrive in pieces, and the callback checks before each
+   * piece that there is memory for it.
+   */
   #fetch(wanted: RowRequest): Promise<Fetched> {
     const { clock, checkHeap } = this.#runner;
     const { job, session, run } = this.#start;

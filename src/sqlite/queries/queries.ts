@@ -1,7 +1,13 @@
-// Runs the queries of one replica so that a slow one delays only its caller. Each is first tried on
-// the event loop. If it takes too long, `Guard` stops it, and it begins again on a later state,
-// with a reader (a child process) for its slow statements. If it cannot move there, it runs to its
-// end on the event loop after all (docs/internals/state-machines.md#slow-queries).
+// Runs the queries of one replica so that a slow one delays only its caller. A query is a
+// synchronous function of the application that runs SQL statements, and would otherwise block the
+// whole node (docs/internals/state-machines.md#slow-queries). A call has up to three stages:
+//
+// 1. It is tried on the event loop, where `Guard` stops it when a short time budget is used up.
+// 2. It then "moves": it begins again, and its slow statements run in a reader, a child process.
+//    Writes continue meanwhile, so the call gets a `Session`, which keeps reading one state of the
+//    database. That may be a later state than in stage 1.
+// 3. If it proves unable to use a reader, it begins once more, and runs to its end on the event
+//    loop after all.
 
 import { mkdtempSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -36,7 +42,10 @@ export interface Host extends Runner {
   readonly file: DatabaseFile;
 }
 
-/** The replica's database, or until its first command the initial state in memory. */
+/**
+ * The replica's database, or until its first command the initial state in memory. `own` holds the
+ * library's own tables, such as the summary with the service's version.
+ */
 type QueriedDatabase = Pick<OpenDatabase, 'connection' | 'own'>;
 
 /** One call that has left the event loop. */
@@ -122,7 +131,8 @@ export class Queries {
     let lentReader: SqlProcess | undefined;
     const checkedRemainingMs = (): number => {
       file.check();
-      // Closing a database marks its connection as failed and then waits for the readers, so check.
+      // Closing a database marks its connection as failed, and then waits for its readers. This
+      // check ends the call, so that the closing can finish.
       call.database?.connection.check();
       call.moved?.reportIfDue();
       const remainingMs = job.limits.deadlineMs - clock.monotonicMs();
@@ -167,7 +177,10 @@ export class Queries {
     if (database === undefined) throw new DatabaseReplaced();
     call.database = database;
     const others = { isRead: () => this.#sessionCount > 0, isSlow: readers.isSlow(job.name) };
+    // Overlapping sessions would keep SQLite from ever resetting its write-ahead log (`log`). So
+    // once that log is long, this waits for the other sessions to end, and for a checkpoint.
     await awaitGap(database, others, signal);
+    // Another program may have deleted that log meanwhile, or the database was closed.
     if (!database.log.isAttached()) throw new DatabaseReplaced();
     return await database.log.reading(async () => {
       const session = new Session(database.files.path, reader, signal);

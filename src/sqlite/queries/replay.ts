@@ -1,7 +1,13 @@
-// Lets a query use the rows from a reader (the child process that runs its slow statements). A
-// query is synchronous, and so cannot wait for them. Instead it is run again on the same state, and
-// then gets the rows of its earlier runs at once, but only for the very same statement and values.
-// So each run gets further than the last, or else shows that the query cannot move to a reader.
+// Lets a query use rows that come from a reader, the child process that runs its slow statements. A
+// query is a synchronous function, and cannot wait for them. So at a slow statement, `Replay` stops
+// this run of the function by throwing. `moved-query.ts` then fetches the rows, passes them to
+// `add`, and runs the function again from its beginning, on the same state of the database.
+//
+// The rows of every statement are cached under its position in the run: first, second, and so on. A
+// later run gets them at once if it makes the same statement, with the same values, at that
+// position. Any other statement is tried on the event loop, under the time limit of `Guard`. So
+// each run gets further than the last, or else shows that the query does not repeat itself, and
+// cannot use a reader.
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../base/assert.ts';
@@ -11,7 +17,10 @@ import { bytesOf, type Select, type SelectRunner } from '../rows.ts';
 import { type Guard, guardLimits, queryStoppedError } from './guard.ts';
 import { trustLimits } from './known-quick-statements.ts';
 
-/** `iterate` reads so many rows ahead, and this many times more whenever they are used up. */
+/**
+ * Nobody knows in advance how many rows a query will take from an iterator. So `iterate` fetches
+ * `aheadCount` rows. If the query uses them up, it runs again with `aheadFactor` times as many.
+ */
 const aheadCount = 1_024;
 const aheadFactor = 16;
 
@@ -34,7 +43,7 @@ export interface Stop {
   /** The position of the statement among those of the run. */
   readonly at: number;
   /**
-   * The statement that a process has to run. Without it, the run has only yielded to the event
+   * The statement that the reader has to run. Without it, the run has only yielded to the event
    * loop.
    */
   readonly wanted: RowRequest | undefined;
@@ -47,7 +56,7 @@ export interface Stop {
 
 interface CachedStatement {
   readonly wanted: RowRequest;
-  /** Throws what the statement has thrown. Absent while a process runs the statement. */
+  /** Throws what the statement has thrown. Absent while the reader runs the statement. */
   readonly rows?: () => readonly (readonly unknown[])[];
   /** Absent if the rows are wanted as arrays. */
   readonly rowOf?: ((cells: readonly unknown[]) => object) | undefined;
@@ -62,7 +71,7 @@ export class Replay implements SelectRunner {
   stop: Stop | undefined;
   /** An estimate for all rows that are kept. Invariant: the sum over `#cached`. */
   byteCount = 0;
-  /** The statement that has taken longest in a process. */
+  /** The statement that has taken longest in the reader. */
   slowest: { readonly sql: string; readonly elapsedMs: number } | undefined;
   readonly #guard: Guard;
   readonly #clock: Clock;
@@ -121,7 +130,7 @@ export class Replay implements SelectRunner {
     return cached.rows().map((cells) => rowIn(cached, cells));
   }
 
-  /** Not a generator, for the same reason as `Guard.iterate`. */
+  /** Not a generator: one that a hard time limit has terminated midway could not be closed. */
   iterate(select: Select): Iterator<object> {
     const at = this.#position;
     const rowCountMax = this.#aheadCounts.get(at) ?? aheadCount;
@@ -143,6 +152,7 @@ export class Replay implements SelectRunner {
     return { next, return: end };
   }
 
+  /** The rows of the run's next statement, from the cache or the event loop. Else stops the run. */
   #next(select: Select, rowCountMax: number): Answered {
     if (this.stop !== undefined) throw queryStoppedError;
     const at = this.#position++;
@@ -173,8 +183,9 @@ export class Replay implements SelectRunner {
   #tryOnEventLoop(wanted: RowRequest): Answered | 'slow' | 'late' {
     const guard = this.#guard;
     if (this.#isReplaying) {
-      // A run does at least as much new work as it has repeated, which bounds the total time of the
-      // repetitions.
+      // This is the run's first statement that is not answered from the cache. Every run repeats
+      // all earlier work, so with a fixed time budget the repetitions would soon take most of the
+      // time. The budget for new work is therefore at least as long as the repetition has taken.
       const replayedMs = this.#clock.monotonicMs() - this.#runBeganMs;
       guard.beginRun(Math.max(guardLimits.sliceMs, replayedMs), true);
       this.#isReplaying = false;

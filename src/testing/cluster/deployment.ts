@@ -1,8 +1,14 @@
-// Rehearses the rolling deployment of a new definition of a state machine on a test cluster, as an
-// operator would. The switch is the log entry at which replicas migrate to the new version. The
-// check deploys node by node with the switch held back, rolls back, and then deploys permanently.
-// Builds (bundled versions of a service) are also rolled back after the switch. With a backup,
-// `replay.ts` tries it on real data instead.
+// `checkDeployment` rehearses a rolling deployment on a test cluster: it replaces the state machine
+// `from` by `to` as an administrator would, under the user's load, and compares the replicas after
+// each step.
+//
+// Restarting the nodes with new code does not change the state yet. That happens at the switch, the
+// log entry at which the replicas migrate to the new version. The option `holdVersions` holds the
+// switch back. So the check first deploys with that option, then rolls back, and then deploys
+// permanently. Builds (services bundled by `kommander freeze`) are also rolled back after the
+// switch.
+//
+// Given a backup instead, `replay.ts` tries the new code on real data.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -121,7 +127,7 @@ async function rollBackAndForward(
   run.isSwitched = false;
   await rollingRestart(run, 'the rollback after the switch', check.from);
   // A `migration` obstacle is tolerated here: pending timers of a command that `from` lacks block
-  // the switch until an operator discards them.
+  // the switch until an administrator discards them.
   await step(run, 'at the switch of the rollback', async () => {
     const obstacle = await awaitSwitch(run, check.from);
     if (obstacle !== undefined && obstacle.reason !== 'migration')

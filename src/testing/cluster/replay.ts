@@ -1,7 +1,13 @@
-// Tests new code against real traffic from a backup, and reports where it behaves differently. The
-// deployed code replays each partition; at the time `since`, the new code gets a copy of the
-// partition's state, migrates it, and runs the same commands at the same times, with the same
-// random numbers. At the end, the migration runs once more, on the newest state.
+// Tests new code against real traffic from a backup, and reports where it behaves differently.
+// `from` is the deployed code, and `to` the new code. For each partition:
+//
+// 1. The deployed code restores the backup's snapshot, and replays the log up to the time `since`.
+// 2. The new code gets a copy of that state, and migrates it.
+// 3. Both run the remaining commands, at the same times and with the same random numbers, and
+//    their outcomes are compared.
+// 4. The migration runs once more, on the newest state.
+//
+// Each of the two machines is wrapped in a `Recorder`, which notes what every entry has done.
 
 import { createReadStream } from 'node:fs';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -82,7 +88,9 @@ interface Replay {
 }
 
 interface Partition {
+  /** The backup's description of the partition. */
   readonly copy: SourceCopy;
+  /** The machine with the deployed code. */
   readonly old: Recorder;
   /** The machine with the new code. It exists from the first command that is compared. */
   next: Recorder | undefined;
@@ -172,9 +180,9 @@ async function restoreFrom(
 }
 
 /**
- * Replays entries of one partition. An operator's manual change of SQL rows fits only the tables
- * and values that it was planned for. So only the old code applies it, and the new code begins
- * again from the corrected state.
+ * Replays entries of one partition. An administrator's manual change of SQL rows fits only the
+ * tables and values that it was planned for. So only the old code applies it, and the new code
+ * begins again from the corrected state.
  */
 async function play(
   replay: Replay,
@@ -212,14 +220,16 @@ async function playCommands(
   let remaining = entries;
   const isInComparedPeriod = ({ timestamp }: EntryPosition): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
-  // What ran before `since`, or before the deployed version did, is not compared.
+  // Comparing begins at the first entry from `since` on at which the partition has the deployed
+  // version. Until then, only the old machine runs. While its version is an earlier one, it runs up
+  // to each service step (an entry of the leader), since that may switch the version.
   for (
     let first = remaining[0];
     first !== undefined && partition.next === undefined;
     first = remaining[0]
   ) {
-    // A machine at version 0 has not begun yet, so begin it at the version of the call, unless that
-    // number names a build (`aliasMin` and above).
+    // Version 0 means that the partition has no version yet. Give it the version that the caller
+    // has used, unless that number stands for a build (`aliasMin` and above).
     const call = callIn(first);
     if (call !== undefined && call.lastVersion < aliasMin && (await versionOf(old)) === 0)
       await applyOld(replay, partition, [
@@ -241,6 +251,8 @@ async function playCommands(
   const { next } = partition;
   if (next === undefined || remaining.length === 0) return;
   const oldOutcomes = await applyOld(replay, partition, remaining);
+  // The new code gets the entry that the same call would make after the upgrade. If the call would
+  // make none, its translation is its outcome instead, which has no `index`.
   const translations: (CommittedEntry | Applied)[] = [];
   for (const entry of remaining) translations.push(await translateEntry(replay, entry));
   const newOutcomes = await withFailureContext(
@@ -296,6 +308,7 @@ function compare(replay: Replay, entry: CommittedEntry, [before, after]: [Applie
     const time = new Date(timestampWallMs(timestamp));
     replay.differences.push({ time, partitionId, index, ...what(), ...outcomes });
   };
+  // First the timers that the entry has fired on either side, and then its own command, if any.
   for (const [id, { command, key, timer }] of new Map([...after.firings, ...before.firings])) {
     const [from, to] = [before, after].map(({ firings }) => firings.get(id)?.outcome);
     recordComparison({ from, to }, () => ({ command, key, timer }));

@@ -1,6 +1,11 @@
-// Detects nondeterminism: gives the code of a state machine a fake clock and fake random numbers (a
-// "disguise"), and records which of them it reads. The global functions are replaced only while a
-// check runs, and all other code of the process gets the true values from them.
+// Helps to find out whether a state machine depends on the real clock or on real random numbers,
+// which would make its replicas differ. The check runs the same entries on copies of the machine
+// that each have another "disguise": a fake clock and fake random numbers. The disguise also
+// records which of these functions the machine has called.
+//
+// While a check runs, globals such as `Date.now` and `Math.random` are replaced by proxies. An
+// `AsyncLocalStorage` tells the proxies whether a machine is calling. All other code of the process
+// gets the true values from them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import crypto from 'node:crypto';
@@ -8,7 +13,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import process from 'node:process';
 import { type Random, seededRandom } from '../../base/random.ts';
 
-/** `low` and `high` give extreme values, which cross every threshold. A number is a seed. */
+/**
+ * Which fake values a disguise gives. `low` and `high` give extremes, so that a test such as
+ * `Math.random() < 0.001` comes out differently in the two. A number is the seed of random values.
+ */
 export type Bias = 'low' | 'high' | number;
 
 /** A function that gives each replica another value, and where a machine first called it. */
@@ -32,8 +40,8 @@ export interface Disguise {
 interface MachineCall {
   readonly disguise: Disguise;
   /**
-   * If set, random values are real and the clock is only shifted. Values then stay unique, because
-   * the machine may name a directory by them.
+   * If set, random values are real and the clock is only shifted, so that values stay unique. This
+   * is for the factory of a raw state machine, which may name a directory by them.
    */
   readonly isGentle: boolean;
   readCount: number;
@@ -44,8 +52,8 @@ type AnyFunction = (...args: never[]) => unknown;
 type Fake = (machineCall: MachineCall, real: unknown, args: readonly unknown[]) => unknown;
 
 /**
- * The most extreme values in one call into a machine. Later values are random, so that a loop which
- * waits for another value ends.
+ * How many extreme values one call into a machine gets. Later values are random, so that a loop
+ * which waits for another value ends.
  */
 const extremesMax = 16;
 const dayMs = 86_400_000;

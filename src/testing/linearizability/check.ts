@@ -1,6 +1,10 @@
-// Decides whether a history is linearizable. The keys are searched separately and take turns, so a
-// hard key does not delay the verdict on an easy one that is illegal. Time and memory are bounded,
-// and a history that is not decided within the bounds is reported as unknown.
+// Decides whether a history is linearizable. For each key, `search.ts` looks for a legal order by
+// "placing" one operation after the other, and remembers in a memo what it has tried. The keys take
+// turns, so a hard key does not delay the verdict on an easy one that is illegal. For an illegal
+// key, `narrow` then finds the first operation that cannot be placed.
+//
+// Time and memory are bounded, and a history that is not decided within the bounds is reported as
+// unknown.
 
 import { must } from '../../base/assert.ts';
 import { invalidArgument } from '../../base/errors.ts';

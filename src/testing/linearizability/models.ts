@@ -1,7 +1,10 @@
-// Sequential models of the objects that are checked most often. An undefined output means an
-// unknown outcome, so outputs are wrapped: a read that found nothing answers `{ value: undefined
-// }`, and a write answers `{}`. Values are compared with ===. An output of the wrong shape is a
-// mistake in the recording, and throws.
+// Sequential models for the linearizability checker: registers, a key-value store and lists. Each
+// says how a single copy of the object would answer. Its `marks` only make the search faster: a
+// mark is a short summary of a state, and the model says which one an operation needs or makes.
+//
+// An undefined output means an unknown outcome, so real outputs are wrapped. A write answers `{}`,
+// and a read that found nothing answers `{ value: undefined }`. Values are compared with ===. An
+// output of the wrong shape is a mistake in the recording, and throws.
 
 import { inspect } from 'node:util';
 import { unreachable } from '../../base/assert.ts';
@@ -239,7 +242,10 @@ function holdsExactly(list: AppendedList, values: readonly RegisterValue[]): boo
   return true;
 }
 
-/** Compares only the last element, since each earlier element was compared when it was the last. */
+/**
+ * Whether `values` begins with `list`. Compares only the last element, since each earlier element
+ * was compared when it was the last.
+ */
 function isBeginning(list: AppendedList, values: readonly RegisterValue[]): boolean {
   return list.length === 0 || values[list.length - 1] === list.value;
 }

@@ -1,13 +1,22 @@
-// The linearizability search. Looks for an order in which a single copy would have answered as the
-// clients saw (Wing and Gong 1993, with the memo of Lowe 2017). Operations are placed one after the
-// other. An operation may come next if it was called before the first return of an unplaced
-// required operation. When none fits, the search backtracks. Required operations must be in the
-// order; optional ones, such as those of unknown outcome, may be left out (`task.ts`). Marks are
-// summaries of states that prune the search (`mark-counts.ts`).
+// The linearizability search: a depth-first search for an order of the operations in which a single
+// copy would have answered as the clients saw (Wing and Gong 1993, with the memo of Lowe 2017).
 //
-// Each step tries read-only operations first, since no later place is better for them, then
-// changing operations, and optional ones last. The state is one struct, so a search can be paused
-// and resumed. This file never reads the clock.
+// To "place" an operation is to append it to that order. Required operations must be placed;
+// optional ones, such as those of unknown outcome, may be left out (`task.ts`). An operation may be
+// placed next if two things hold: it was called before any unplaced required operation returned,
+// and it "fits", that is, the model gives its recorded output in the present state. When there is
+// none, the search backtracks.
+//
+// Two things prune the search. The memo remembers each set of placed operations with its resulting
+// state, so that none is explored twice. And a model may give each state a mark, such as the value
+// of a register. A branch is hopeless once a required operation needs a mark that the state lacks
+// and no unplaced operation can make (`mark-counts.ts`).
+//
+// Each step tries read-only operations first, then changing operations, and optional ones last. A
+// read-only operation that fits is placed without trying alternatives: it leaves the state as it
+// is, so placing it early rules nothing out. Operations and states are represented by numbers. All
+// progress is in one struct, so a search can be paused and resumed. This file never reads the
+// clock.
 
 import { assert, must } from '../../base/assert.ts';
 import {
@@ -37,12 +46,12 @@ import type { Task } from './task.ts';
 
 export interface Search<State, Input, Output> {
   readonly task: Task<State, Input, Output>;
-  /** Events of the operations that are not placed. */
+  /** The calls and returns of the unplaced operations, as linked lists in the order of time. */
   readonly events: EventList;
   readonly states: StateTable<State>;
   readonly marks: MarkCounts<State> | undefined;
   readonly memo: Memo;
-  /** What is placed now, and the state that it led to. */
+  /** What is placed now, as bit sets of 32-bit words, and the state that it led to. */
   readonly now: Configuration;
   /** How many of the required operations are placed. */
   placedRequiredCount: number;
@@ -226,14 +235,15 @@ function areNextOutputsPossible<State, Input, Output>(
 }
 
 /**
- * Equal optional operations are placed in the order of their calls, and only where another
- * operation needs their mark.
+ * Whether to try an optional operation now. Of several with equal input and output ("twins"), it
+ * suffices to try the one that was called first, so each waits until its earlier twin is placed. If
+ * the model defines `avoids`, the operation must also help another one.
  */
 function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: number): boolean {
   const { task, now, marks } = search;
-  const twin = task.earlierTwin[operation - task.requiredCount] as number;
-  if (twin >= 0) {
-    const bit = twin - task.requiredCount;
+  const earlierTwin = task.earlierTwin[operation - task.requiredCount] as number;
+  if (earlierTwin >= 0) {
+    const bit = earlierTwin - task.requiredCount;
     if ((((now.optional[bit >>> 5] as number) >>> (bit & 31)) & 1) === 0) return false;
   }
   return marks?.marks.avoids === undefined || isMarkNeededNext(search, marks, operation);
@@ -241,9 +251,10 @@ function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: num
 
 /**
  * Whether placing an optional operation now can help, for an object whose mark is its whole state.
- * All read-only operations that fit without it are placed already. So it helps only if the next
- * operation needs the new mark or avoids the present one; any other operation would overwrite the
- * new mark.
+ * For example, a write of 5 with unknown outcome helps a read that has returned 5, or a failed
+ * compare-and-set that expected the present value. In general, an operation that may come next must
+ * need the new mark or avoid the present one. Any other would overwrite the new mark, since all
+ * read-only operations that fit without it are placed already.
  */
 function isMarkNeededNext<State>(
   { events, now, states }: Search<State, unknown, unknown>,

@@ -51,7 +51,7 @@ export interface MachineTrouble {
 
 /** One host of the cluster: its disk persists, and processes start and end on it. */
 export interface Host {
-  /** The entry that the operator skips before the next start. */
+  /** The entry that the administrator skips before the next start. */
   entryToSkip?: string | undefined;
   readonly nodeId: NodeId;
   /** Where its next process listens. */
@@ -73,8 +73,8 @@ export interface Host {
   /** When its last process ended. */
   endedAtMs: number;
   /**
-   * No process is started here: the operator gave up an emptied or damaged disk, or the host is not
-   * a member now, in a run whose nodes change.
+   * No process is started here: the administrator gave up an emptied or damaged disk, or the host
+   * is not a member now, in a run whose nodes change.
    */
   isLost: boolean;
   /**
@@ -178,16 +178,19 @@ export interface ActiveModel {
   /** The model has a state machine of its own, so the workload is left out. */
   readonly hasMachine: boolean;
   machine(partitionId: PartitionId, nodeId: NodeId): StateMachine;
+  /** Whether the model has changed this machine's state on purpose. */
   isAltered(machine: StateMachine): boolean;
-  /** As in `ModelParts`. */
+  /** Whether no replica can apply the entry. */
   readonly stopsAll: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
-  /** As in `ModelParts`. */
+  /** Whether no replica can delete the range in a split, or take it in a merge. */
   readonly failsAt: ((partitionId: PartitionId, range: KeyRange) => boolean) | undefined;
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   keyOf(entry: CommittedEntry): string | undefined;
-  /** As in `ModelParts`. */
+  /** The partitions with a machine in memory that is never split or merged. */
   readonly fixedIds: readonly PartitionId[];
-  /** Undefined if the model has no part in trials. */
+  /**
+   * Undefined if the model has no part in trials, the long faults under which progress is checked.
+   */
   readonly examine: ((trial: TrialView) => Promise<void>) | undefined;
   /** A listener of a partition without a state machine was told of this entry. */
   told(entry: CommittedEntry): void;
@@ -201,8 +204,10 @@ export interface World {
   readonly settings: SimulationSettings;
   readonly time: VirtualClock;
   readonly log: EventLog;
+  /** How often the run has reached each of the situations that faults are meant to cause. */
   readonly coverage: Coverage;
   readonly network: SimulatedNetwork;
+  /** The leaders, votes and entries seen so far, against which Raft's safety rules are checked. */
   readonly safety: Safety;
   readonly hosts: ReadonlyMap<NodeId, Host>;
   /** The initial endpoint of each node. */

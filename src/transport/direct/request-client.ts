@@ -1,7 +1,12 @@
 // The client side of a direct request, which a node sends to an address that need not be its peer,
-// for example to join (request-wire.ts): how the answering node is authenticated, and what the user
-// is told about a failure. Nothing is logged here, since a node that joins repeats its request
-// until it is answered.
+// for example to join (request-wire.ts). It takes two HTTP/2 requests on a new connection:
+//
+// 1. The introduction: both nodes tell their ids and, if they have a shared secret, a nonce.
+// 2. The request itself. With a secret, it and its reply each carry a proof of that secret. The
+//    proofs cover the "transcript": both introductions, the TLS session if there is one, and a
+//    digest of the request.
+//
+// Nothing is logged here, since a node that joins repeats its request until it is answered.
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { withNotes } from '../../base/error-notes.ts';

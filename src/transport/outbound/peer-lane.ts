@@ -1,8 +1,11 @@
 // Maintains the outbound connection of one lane (traffic class: control, bulk or snapshot) to one
 // peer. It connects, does the handshake, and reconnects with exponential backoff until it is
-// closed. When the node's credentials change, a new connection replaces the present one without a
-// gap. A connection sends the frames, which are batches of messages (socket/socket-connection.ts,
-// grpc/grpc-connection.ts, rest/rest-connection.ts).
+// closed. A connection sends the frames, which are batches of messages
+// (socket/socket-connection.ts, grpc/grpc-connection.ts, rest/rest-connection.ts).
+//
+// A working connection must be replaced when the node's credentials change, or when the peer asks
+// to close it. To avoid a gap, the lane then opens a second connection, the successor, and keeps
+// sending on the current one until the peer has accepted the successor.
 
 import { KommanderError } from '../../base/errors.ts';
 import { protocolVersionMin } from '../../base/release.ts';
@@ -112,6 +115,7 @@ export class PeerLane {
     if (this.#isClosed || this.#current !== undefined) return;
     this.#retry?.cancel();
     this.#retry = undefined;
+    // The queue starts one attempt per turn of the event loop, over all lanes and peers.
     this.#node.connects.enter(this.#begin);
   }
 
@@ -170,6 +174,8 @@ export class PeerLane {
     const error = this.#mismatch(answer);
     if (error !== undefined) return this.#refuse(attempt, error);
     const former = attempt === this.#successor ? this.#current : undefined;
+    // The incarnation grows with each start of the peer. If it differs, the connection that is
+    // being replaced leads to an earlier process, and counts as lost.
     if (former !== undefined && former.accepted?.incarnation !== answer.incarnation) {
       this.#handleLoss(former, 'another process of the peer has taken its place');
       if (!this.#isCurrent(attempt)) return;
@@ -227,6 +233,8 @@ export class PeerLane {
 
   #refuse(attempt: ConnectAttempt, error: KommanderError): void {
     if (!this.#isCurrent(attempt)) return;
+    // The peer only says "not yet", for example because it has no cluster yet. Retry, and do not
+    // report a refusal.
     if (isPostponed(error.details.code)) return this.#handleLoss(attempt, error.message);
     const { context, counters, refusals } = this.#node;
     const { peer, endpoint } = this.#options.target;
@@ -249,6 +257,8 @@ export class PeerLane {
     }
     const successor = this.#successor;
     this.#successor = undefined;
+    // If only the successor has failed, the current connection stays. If the current one is lost, a
+    // successor takes its place. Without one, the lane reconnects after a pause.
     if (attempt === successor) {
       if (attempt.isOutdated) this.renew();
       return;

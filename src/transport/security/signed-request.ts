@@ -1,6 +1,10 @@
 // Signatures of client calls with a shared secret: three headers that cover method, path, called
-// node and body. A signature is valid for one call within a minute. To prevent replays, the node
-// remembers the nonces of valid calls, and refuses further calls when it cannot store more nonces.
+// node and body. A signature is valid for one call, within a minute of its time.
+//
+// To prevent replays, the node remembers the nonce of each valid call until that minute has passed,
+// and refuses further calls when it cannot store more nonces. It also refuses a call whose nonce it
+// may have forgotten: one that was signed before the node started, or one that falls into the
+// minute again because the node's clock was set back.
 
 import { hash } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';
@@ -79,9 +83,10 @@ export class RequestChecker {
    */
   readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
   /**
-   * The ranges of signing times whose nonces were evicted, ascending. If the clock is set back,
-   * those calls could be replayed, so these times are refused. A single range would not do: after
-   * the clock had been ahead, it would cover the present.
+   * The spans of signing times whose nonces were evicted, ascending. If the clock is set back,
+   * those calls could be replayed, so these times are refused. A single span would not do. Suppose
+   * the clock is an hour ahead for a while, and is then corrected: one span from the first evicted
+   * time to the last would include the present, and refuse all calls for an hour.
    */
   readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
 
@@ -160,8 +165,9 @@ export class RequestChecker {
 
   #mayBeForgotten(timeMs: number): boolean {
     const { wallMs, monotonicMs } = this.#started;
-    // The time of the start according to the present clock, in case the clock was wrong at the
-    // start.
+    // If the clock was far ahead at the start and has been corrected since, all calls would seem to
+    // be signed before the start. In that case, use the time of the start according to the present
+    // clock.
     const correctedMs = this.#clock.wallMs() - (this.#clock.monotonicMs() - monotonicMs);
     const startMs = wallMs - correctedMs > requestWindowMs ? correctedMs : wallMs;
     return (

@@ -1,8 +1,13 @@
-// Keep-alive for HTTP/2 sessions and plain sockets, with one timer for all: it sends PINGs, and
-// closes connections whose PINGs are not answered and inbound sessions without a stream. It counts
-// the ticks of that timer ("turns"), not time, so that a process that was suspended reads what
-// arrived before it closes a connection. A destroyed session first sends GOAWAY, and over TLS it
-// can wait forever for a peer that is gone: then the TCP connection is closed.
+// Keep-alive for all connections of a transport, which are HTTP/2 sessions or plain sockets (a
+// `Link` is either). One timer serves them all. At each of its ticks, called a turn, every
+// connection gets a PING. A connection is closed if several PINGs in a row are unanswered, and so
+// is an inbound session that has had no stream for long.
+//
+// The limits count turns, not time. Otherwise a process that was suspended would close all its
+// connections on waking, before it has read the answers that are waiting.
+//
+// Destroying a session does not always close it: it first sends GOAWAY, and over TLS that can wait
+// forever for a peer that is gone. So a turn later, its TCP connection is destroyed too.
 
 import type { EventEmitter } from 'node:events';
 import type { Http2Session, Http2Stream } from 'node:http2';
@@ -21,9 +26,9 @@ const unansweredMessage = `${unansweredMax} PINGs are unanswered`;
  */
 export const idleTurnsMax = 60;
 /**
- * A PING and its answer cannot overtake a frame (a batch of messages), which on a slow network
- * takes seconds. So the receiver of a frame sends PINGs with this payload, which tell the sender
- * that its bytes arrive.
+ * On a slow network, a large frame (a batch of messages) takes seconds. PINGs are stuck behind it,
+ * so its sender would take the connection for dead. The receiver therefore sends PINGs with this
+ * payload while the frame arrives, and the sender counts them as answers.
  */
 const receivingPayload: Buffer = Buffer.from('receives');
 /**
@@ -65,8 +70,9 @@ export class SessionMonitor {
     const watched: Watched = this.#watch(session, session, {
       connection,
       listen() {
-        // Node.js reads no PINGs while a write waits, but the write advances only if the peer
-        // reads.
+        // Two other signs of life count as answers: a frame is arriving, or the write queue has
+        // shrunk, which shows that the peer reads. The second is needed because Node.js reads no
+        // PINGs while a write waits.
         const lastBytes = unsentBytes;
         unsentBytes = unsentBytesOf(connection);
         if (watched.isReceiving || unsentBytes < lastBytes) watched.unansweredCount = 0;

@@ -1,6 +1,11 @@
-// What gRPC puts around messages: the five-byte prefix, the metadata with the handshake, and the
-// events of the response. Written by hand over node:http2, and compatible with any implementation
-// of gRPC. A plain socket carries the same (socket/socket-wire.ts).
+// A node sends frames (batches of Raft messages) to a peer on one long gRPC stream. This file has
+// what gRPC puts around them, written by hand over node:http2, and compatible with any
+// implementation of gRPC. A plain socket carries the same (socket/socket-wire.ts).
+//
+// - Every message has a prefix of five bytes, by which `MessageSplitter` cuts up the stream.
+// - The request's headers are the handshake: which node calls which, in which cluster.
+// - The response consists of events, which accept or refuse the handshake. With a shared secret,
+//   the first is a challenge, which the caller answers with a proof of that secret.
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
@@ -35,14 +40,15 @@ export const offerHeader = 'kommander-socket-offer';
 /** In front of every message: one byte of flags, and four bytes of length, big-endian. */
 export const prefixBytes = 5;
 /**
- * Bytes allocated when the length of a message is known, enough for a usual full frame; more only
- * as they arrive.
+ * The most bytes that are allocated for a message before they arrive. That is enough for a usual
+ * full frame.
  */
 const partialBytesMin = 1_114_112;
 /**
- * Read buffers are freed early (`read-buffer.ts`) only for messages of at least this size. Freeing
- * has a cost: once any buffer in the process has been detached, V8 checks for that at every access
- * to a typed array.
+ * A message that arrives in several chunks is copied together, and the chunks can then be freed
+ * without waiting for the garbage collector (`read-buffer.ts`). That is done only for messages of
+ * at least this size. Freeing has a cost: once any buffer in the process has been detached, V8
+ * checks for that at every access to a typed array.
  */
 const freeingBytesMin = 262_144;
 /** Characters of a cluster id in a handshake. */

@@ -1,6 +1,16 @@
-// The application's proxy of a node that runs in another thread. A new method of `KommanderNode`
-// does not compile until it is added here, and `proxied` accepts only methods whose arguments and
-// results are plain data.
+// With the option `worker`, the node runs in another thread, while its state machines stay in the
+// application's thread. This file makes the `KommanderNode` that the application gets: a proxy,
+// whose methods work in one of three ways.
+//
+// - `thread.call` sends an asynchronous method to the node's thread.
+// - `thread.ask` blocks until that thread has answered, for a synchronous method.
+// - `view` answers the frequent getters from its copies of the partition map and of the leaders.
+//
+// The copy of the map may be out of date. So a read or write by partition id carries the version of
+// that partition's key range, and fails with PARTITION_MOVED if the node has another version.
+//
+// A new method of `KommanderNode` does not compile until it is added here. `proxied` accepts only
+// methods whose arguments and results are plain data.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
@@ -57,6 +67,7 @@ export interface ProxyParts {
   readonly metering: Metering;
   /** Gives the node's thread what `metering` has counted. */
   readonly sendMeters: () => void;
+  /** What must end with the node. Closing it closes the node. */
   readonly life: Life;
 }
 
@@ -170,6 +181,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     view.checkKnown(id);
     return replicaOf(id).machine;
   };
+  // What the handles of typed services need of their node.
   const owner: Owner = {
     node,
     machineOf,
@@ -212,14 +224,16 @@ function write<Name extends keyof WritingMethods>(
   given: Parameters<Methods[Name]>,
 ): Promise<CommitResult> {
   const trace = name === 'commit' ? undefined : telemetry.traceWrite?.();
-  const steps =
+  const traceCallbackId =
     trace &&
     thread.channel.register<TraceStep>(
       (step, ...facts) => void Reflect.apply(trace[step], trace, facts),
     );
+  // The machine runs in this thread, so its result need not come back from the node's thread as a
+  // copy. `results` keeps what `apply` returns until `endWrite`, and `commitOf` looks it up.
   const batch = results.beginWrite();
   const sent = given.map((each) => withStartTime(settings.clock, each)) as typeof given;
-  const sending: Promise<SentCommit> = thread.call(name, sent, steps);
+  const sending: Promise<SentCommit> = thread.call(name, sent, traceCallbackId);
   const outcome = sending.then(
     (sent) => {
       try {
@@ -233,9 +247,9 @@ function write<Name extends keyof WritingMethods>(
       throw error;
     },
   );
-  if (trace === undefined || steps === undefined) return outcome;
+  if (trace === undefined || traceCallbackId === undefined) return outcome;
   outcome.then(trace.succeed, trace.fail);
-  return outcome.finally(() => thread.channel.unregister(steps));
+  return outcome.finally(() => thread.channel.unregister(traceCallbackId));
 }
 
 /**
@@ -261,8 +275,8 @@ function routeAt(parts: ProxyParts, hash: number): Route {
       options?: ReadOptions,
     ) {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
-      // The reader's result or error stays in this thread. The node's thread only decides which
-      // attempt counts.
+      // The node's thread calls `reader` back when the read is confirmed, and may repeat that. The
+      // result or error of the last attempt counts, and never leaves this thread.
       let attempt: Promise<Result> | undefined;
       const callbackId = thread.channel.register(async (id: PartitionId, index: LogIndex) => {
         machines.noteIndex(id, index);

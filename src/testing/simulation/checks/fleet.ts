@@ -1,6 +1,15 @@
-// The safety rules of a fleet (a simulated cluster whose nodes join, leave and move), checked after
-// every step: one cluster, one roster (membership list) per version, one disk per replica id, votes
-// only for learners that have caught up, and none for nodes that were removed.
+// The safety rules for a simulated cluster whose nodes join, leave and move (a "fleet"). After
+// every step, the state of a node is compared with `Fleet`, the simulator's record of all that it
+// has seen so far. The roster is the cluster's list of nodes, which partition 0 commits in numbered
+// versions. A configuration is the set of voters and learners of one partition. The rules:
+//
+// - All nodes form one cluster, and rosters of one version are equal.
+// - A replica id belongs to one node and one disk forever.
+// - A node is removed only if the simulated administrator has asked for that, and only once it
+//   votes in no partition.
+// - A node gets a vote only as a learner that has stored the log up to its own addition.
+//
+// `world.coverage` only counts the situations that a run has reached.
 
 import { isDeepStrictEqual } from 'node:util';
 import { partOf } from '../../../base/parts.ts';
@@ -36,6 +45,7 @@ export function checkFleetNode(world: World, host: Host, layers: Layers): void {
   for (const roster of [layers.control.system.state, layers.cluster.roster]) {
     if (!partOf(world, newCheckedRosters).has(roster)) checkRoster(world, host, roster);
   }
+  // A node that falls silent while it joins may lose its votes, which is then no violation.
   noteSilence(world, layers);
   for (const partition of layers.replicas.partitions.values()) checkConfiguration(world, partition);
 }
@@ -81,7 +91,10 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
   if (fleet.roster === undefined || version > fleet.roster.version) followRoster(world, roster);
 }
 
-/** Records a newer roster, and checks each removal against the operator's requests (`wishes`). */
+/**
+ * Records a newer roster, and checks each removal. `wishes` has what the simulated administrator
+ * wants for each member.
+ */
 function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);
   for (const member of fleet.roster?.members ?? []) {
@@ -133,6 +146,7 @@ function noteAdmitted(world: World, { nodeId }: RosterMember): void {
     world.formerMembers.add(`${partitionId} ${nodeId}`);
 }
 
+/** Records a partition's configuration if it is the newest so far, and checks the change. */
 function checkConfiguration(world: World, { id: partitionId, raft }: Partition): void {
   const fleet = fleetOf(world);
   const { confIndex: index, confState } = raft;
@@ -145,6 +159,8 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
     votedUntil.set(id, index);
   // The latest configuration that is not joint.
   const plain = isJoint(confState) ? (former?.plain ?? confState) : confState;
+  // A partition may lose voters only for a reason, such as a request. `noteWishes` records the
+  // reasons that `checkVoterCount` accepts.
   noteWishes(world);
   fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
   if (former !== undefined)
@@ -165,7 +181,11 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
 
 const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
 
-/** Even after a power failure, a quorum of voters must know that the node has lost its vote. */
+/**
+ * Called when the roster drops a member. After a power failure, voters know only the commit index
+ * on their disks, and could fall back to a configuration that needs this member. So a quorum of
+ * each partition must have stored that the change which took its vote is committed.
+ */
 function checkVoteRemovalDurable(
   { configurations, disks }: Fleet,
   { nodeId, replicaId }: RosterMember,

@@ -1,5 +1,11 @@
-// The checks at the end of a simulated run: the answers to callers match what took effect, and
-// after all faults have ended the cluster converges to one leader per partition and equal replicas.
+// The checks at the end of a simulated run. Once all faults have ended, the cluster must converge
+// within a bound to one leader per partition and equal replicas. And what callers were told must
+// match what took effect.
+//
+// The reference for both is a partition's `order`: the simulator's record of the entries that its
+// state machines were given. An entry's `content` is its type and data as one string, which
+// identifies a write. A position in that sequence (`place`) is an index with `chain`, the hash of
+// all entries up to it.
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { isApplierBusy } from '../../../node/replica/state/apply.ts';
@@ -217,8 +223,10 @@ function checkStoredEntry(
   order: AppliedOrder,
   entry: Entry,
 ): void {
-  // The command that was applied at a placeholder's index is stored in a later entry.
+  // One entry may hold several commands. It is then preceded by placeholders, so that each command
+  // gets an index of its own. Those indexes are checked with that later entry.
   if (sessionEntryIn(entry)?.kind === 'placeholder') return;
+  // What the state machines must have been given at each index; undefined means nothing.
   const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
   const isStep = hasPayload(entry) && payloadType(entry) === serviceStepType;
   for (const { index, type, data } of isStep
@@ -267,7 +275,10 @@ export function checkRecording(world: World): void {
   );
 }
 
-/** Compares what callers were told with what took effect. */
+/**
+ * Compares what callers were told with what took effect.
+ * @param isUnique no two writes have the same content, so a repeated or failed one is recognisable
+ */
 export function checkOutcomes(world: World, clients: Clients, isUnique: boolean): void {
   for (const write of clients.acknowledged) checkAcknowledged(world, write);
   if (!isUnique) return;

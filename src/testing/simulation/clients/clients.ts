@@ -2,6 +2,10 @@
 // node, retries when told that nothing happened, gives up after a while, and records what it saw.
 // Its answers are compared with what took effect: an acknowledged write must be applied, a failed
 // one must not, and one of unknown outcome may be.
+//
+// The operations come from the user's workload. A write is identified by its `content`, which is
+// its type and data as one string. `history` is the input of the linearizability check, and its
+// times are numbers from the counter `world.nextMoment`.
 
 import { type ErrorCode, isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -133,7 +137,7 @@ export async function runClient(
 /** The most operations that are drawn to find enough of the wanted kind and partition. */
 const drawsMax = 100;
 
-/** Sends many operations to one node at the same time, each from a client of its own. */
+/** Sends a burst (`Rush`) of operations to one node at once, each from a client of its own. */
 export function sendBurst(
   world: World,
   clients: Clients,
@@ -193,7 +197,8 @@ async function write(
   clientCall: ClientCall<Exclude<AnyOperation, { kind: 'read' }>>,
 ): Promise<void> {
   const { client, operation } = clientCall;
-  // How the operation is routed to its partition (`ways.ts`).
+  // A `way` is one of the APIs by which a caller can address the operation, such as by partition id
+  // or by key (`ways.ts`).
   const way = drawWay(world, clientCall.random, operation);
   const { object } = way;
   const writes = operation.kind === 'batch' ? operation.writes : [operation];
@@ -259,6 +264,7 @@ export function checkAcknowledged(world: World, write: Clients['acknowledged'][n
   );
 }
 
+/** Keeps a read of a user's state machine, for the check of determinism at the end of the run. */
 function noteRead(
   world: World,
   clients: Clients,

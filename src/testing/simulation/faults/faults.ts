@@ -1,6 +1,12 @@
 // Injects faults into a simulated cluster; `plan/fault-kinds.ts` describes each kind in one line. A
 // lasting fault ends by itself, or at the latest with the run. A fault that cannot happen now, for
 // example because no node leads, does nothing.
+//
+// `world` is the simulated cluster. A host is a disk on which processes of one node start and end.
+// A process ends by `kill`, or by a loss of `power`, which may also lose unsynced data.
+// `clock.input` runs a callback inside a process: at once, after a pause of the process, or never
+// if it is dead. `host.expected` tells the checks which data loss a fault has caused, and
+// `world.coverage` counts the situations that the run has reached.
 
 import type { Random } from '../../../base/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -71,6 +77,9 @@ export function injectFault(world: World, fault: PlannedFault): void {
   faultActions[fault.kind](world, fault.random);
 }
 
+/**
+ * What each kind of fault does. Those that are only named here are explained in their own files.
+ */
 const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
   ...fleetChanges,
   ...trials,
@@ -84,6 +93,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   stall: (world, random) =>
     stallMachine(world, random, someHost(world, random), somePartition(world, random)),
 
+  /** All clients pause, so that partitions become idle. */
   lull(world, random) {
     const nowMs = world.time.monotonicMs();
     if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * drawDurationMs(world, random);
@@ -124,7 +134,8 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     };
     nodeProcess.clock.input(() => {
       node.close().then(end, (error: unknown) => {
-        // The log store did not close in time, so the process is killed, as an operator would do.
+        // The log store did not close in time, so the process is killed, as an administrator would
+        // do.
         world.log.note('close-failed', { nodeId: host.nodeId }, { error: String(error) });
         end();
       });
@@ -229,6 +240,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     startLater(world, host, downMs(world, random));
   },
 
+  /** Takes an image of a host's disk, lets the node run on, and later puts the image back. */
   rollBack(world, random) {
     const host = hostToLose(world, random);
     if (host?.nodeProcess === undefined) return;
@@ -304,6 +316,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     world.machineTroubles.push({ work, fate: 'fails', stepsBefore, die: () => {} });
   },
 
+  /** One node is cut off and falls behind. When it is back, all hosts lose power at once. */
   blackout(world, random) {
     const { nodeIds } = world.settings;
     const isolatedId = oneOf(random, nodeIds);
@@ -336,6 +349,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     });
   },
 
+  /** Flips a bit of a stored snapshot: while it is sent, while its node is down, or at any time. */
   rot(world, random) {
     const when = oneOf(random, ['sent', 'sent', 'down', 'any'] as const);
     if (when === 'sent') {

@@ -1,7 +1,15 @@
-// The planned changes of a fleet (a simulated cluster whose nodes change): nodes start, move and
-// lose their disks, and the simulated operator gets orders, which are membership changes to carry
-// out. `wishes` has the role that the operator wants for each node. A change is left out if it
-// would leave too few voters, or if a lost disk could then cost a quorum.
+// The planned changes in a simulated cluster whose nodes join, leave and move (a "fleet"). Some act
+// on hosts directly: a node starts, gets another address, or loses its disk. The others only record
+// what the simulated administrator (`fleet-operator.ts`) is to do:
+//
+// - `wishes` has, for each member, the role that the administrator wants it to have.
+// - An order is the membership call that the administrator repeats until it succeeds.
+// - `entrances` says how each node is started: with the initial member list (`listed`), as a
+//   `founder` that forms the cluster without such a list, or by joining with a role.
+//
+// A change is left out if it would leave too few voters, or if a lost disk could then cost a
+// quorum. The anchor, a node whose address is the only one that discovery reports, is never moved,
+// removed or emptied.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
@@ -92,8 +100,7 @@ export const fleetChanges: Readonly<
     wipeHost(world, host, random);
     host.expected = 'readmission';
     // With an empty disk and its original options, a sole initial member or a founder could form a
-    // second cluster, so it must join instead. `entrances` says how each node enters the cluster;
-    // `listed` means by the initial member list.
+    // second cluster, so it must join instead.
     const mayStayListed = entrances.get(host.nodeId) === 'listed' && firstNodes.length > 1;
     if (!mayStayListed || random.below(3) === 0) entrances.set(host.nodeId, 'voter');
     world.log.note('emptied', { nodeId: host.nodeId }, { entrance: entrances.get(host.nodeId) });
@@ -133,6 +140,7 @@ export function splitFounders(world: World): void {
   disturbLinks(world, pairsBetween(world, separatedFounders), 'cut', random.below(8 * electionMs));
 }
 
+/** The hosts that are not in use: they start no process (`isLost`), and are not members. */
 function spareHosts(world: World): Host[] {
   const { wishes } = fleetOf(world);
   return [...world.hosts.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
@@ -157,6 +165,7 @@ function candidates(world: World, random: Random): NodeId[] {
     .map(([nodeId]) => nodeId);
 }
 
+/** Orders these roles, unless that could cost a quorum. @returns whether it has */
 function tryOrder(
   world: World,
   kind: Order['kind'],
@@ -194,8 +203,9 @@ function mayLoseDisk(world: World, { nodeId }: Host): boolean {
 }
 
 /**
- * Whether two other nodes vote in every partition, know it, and will keep voting. Two voters
- * outvote one lost disk.
+ * Whether two nodes outside `except` vote in every partition, have stored that, and will keep
+ * voting: no unfinished call asks for another role (`isContested`). At most one disk is lost at a
+ * time, so the intact voters then remain a majority.
  */
 function hasTwoStableVoters(world: World, except: readonly NodeId[]): boolean {
   const { wishes, configurations } = fleetOf(world);

@@ -25,9 +25,12 @@ import {
 export const votersMin = 2;
 
 /**
- * Asks for a random change of the members. The leader is asked for the differences, and any other
- * node for the whole new configuration. A forwarded request may arrive after another change, and
- * must still lead to the members that were drawn here.
+ * Asks for a random change of the members, unless the new voters would lack a majority of intact
+ * disks.
+ *
+ * The result is compared with the members that were drawn here. The leader is simply asked for the
+ * differences. But any other node forwards the request, which may then arrive after another change.
+ * So such a node is told the role of every node.
  */
 export function changeMembers(
   world: World,
@@ -68,7 +71,7 @@ export function changeMembers(
         if (removesLeader) world.coverage.leaderRemoved += 1;
         if (!isLeader) world.coverage.changeForwarded += 1;
         checkChanged(world, partitionId, { wanted, result });
-        if (random.below(2) === 0) world.disturb(formerSide(nodeIds, voters, wanted.voters));
+        if (random.below(2) === 0) world.disturb(nodesToDisturb(nodeIds, voters, wanted.voters));
       },
       (error: unknown) =>
         checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
@@ -90,10 +93,10 @@ export function changeVoters(
 }
 
 /**
- * The nodes to disturb after a change: all except a bare majority of the new voters. They often
- * include a majority of the former voters.
+ * The nodes that lose power after a change, and restart cut off from the rest: all except a bare
+ * majority of the new voters. They often include a majority of the former voters.
  */
-function formerSide(
+function nodesToDisturb(
   nodeIds: readonly NodeId[],
   former: readonly NodeId[],
   voters: readonly NodeId[],
@@ -156,7 +159,10 @@ function checkNotChanged(
   );
 }
 
-/** During a readmission leaders change members by themselves, which may alter the result. */
+/**
+ * While a node that has lost its disk is readmitted, leaders change members by themselves, which
+ * may alter the result.
+ */
 function isReadmitting(world: World): boolean {
   return [...world.hosts.values()].some(({ expected }) => expected === 'readmission');
 }
@@ -209,7 +215,7 @@ function differences(
 export function keepsQuorumsWithout(world: World, host: Host): boolean {
   const lost = lostHosts(world);
   lost.add(host.nodeId);
-  // Any nodes may become the voters of a partition.
+  // In a run whose partitions change, any `votersMin` nodes may become the voters of a partition.
   if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
   return possibleVoters(world).every((voters) => {
     const intactCount = voters.filter((nodeId) => !lost.has(nodeId)).length;

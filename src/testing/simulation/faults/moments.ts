@@ -1,6 +1,15 @@
-// Simulated faults that wait for the moment (a `FaultPoint`, see `world.ts`) at which they do most
-// harm: a leader was just elected, entries have just reached a quorum, or everything depends on one
-// answer. At any other moment most of these faults would reveal nothing.
+// Simulated faults that wait for the moment at which they do most harm. At a random time, most of
+// them would reveal nothing. The simulator announces each such moment (`FaultPoint`) of a replica:
+//
+// - `elected`: it leads a new term.
+// - `fragile`: a quorum has the entries that this leader inherited, but none of its own term. They
+//   can still be overwritten, as in Figure 8 of the Raft paper.
+// - `handingOver`: it begins a leadership transfer.
+// - `restored`: it has installed a snapshot, and not yet answered.
+// - `changeCommitted`: it has committed a change of the members, and no other replica knows yet.
+// - `joint`: it has entered a joint configuration.
+//
+// `world.rush` sends a burst of client operations to one node.
 
 import type { Random } from '../../../base/random.ts';
 import type { Timer } from '../../../ports/clock.ts';
@@ -49,7 +58,9 @@ interface Alternation {
   readonly random: Random;
   readonly partitionId: PartitionId;
   readonly rounds: number;
+  /** The state that the links of a leader get. */
   readonly state: LinkState;
+  /** The leader that the previous round has cut off. */
   readonly cutOff: NodeId | undefined;
 }
 
@@ -229,7 +240,7 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   const moment = oneOf(random, ['handingOver', 'restored'] as const);
   // The silence is too short for the connection to notice.
   const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
-  // The request to take over is repeated for an election timeout.
+  // A leader repeats its request to take over for an election timeout, so this silence is longer.
   const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
   atNextFaultPoint(world, { moment, partitionId }, (nodeId) => {
     if (nodeId === undefined) return;

@@ -1,7 +1,10 @@
-// The simulator's fault profiles (`fault-kinds.ts` describes each fault): which faults a run has,
-// how often, and which states it must reach. Every seed switches some faults of its profile off, so
-// that one fault cannot always hide the effect of another (swarm testing), and draws the strength
-// of the rest.
+// The simulator's fault profiles. A profile says which faults a run has, and how often (`weights`);
+// `fault-kinds.ts` describes each fault. Every seed switches some of them off, so that one fault
+// cannot always hide the effect of another (swarm testing), and draws the strength of the rest.
+//
+// A profile also lists `promises`: rare situations that its faults are meant to cause, such as a
+// torn write (`coverage.ts`). With `--coverage`, a long series of seeds fails if it never reaches
+// one of them.
 
 import {
   type CoverageState,
@@ -311,9 +314,9 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     ],
   }),
   /**
-   * Nodes are restored from older images. Connections lose no frames, as with TCP, because the
-   * first thing that a restored node hears from a peer must be that the peer knows a later start of
-   * it.
+   * The disks of nodes are restored from older images. A restored node cannot tell that by itself,
+   * but its peers know of a later start of it. That must be the first thing that it hears from
+   * them, so connections lose no frames here, as with TCP.
    */
   images: profile({
     weights: {

@@ -1,7 +1,11 @@
-// The disk of one simulated node. For the real RocksDB engine it stands in for the library and the
-// files. It outlives processes. Synced data stays. Unsynced data survives the death of a process,
-// but a power loss may drop, keep or tear it. Syncs can be slow or fail, the disk can be full, and
-// records can be corrupted.
+// The disk of one simulated node. It outlives the node's processes. Synced data stays. Unsynced
+// data survives the death of a process, but a power loss may drop, keep or tear it. Syncs can be
+// slow or fail, the disk can be full, and records can be corrupted.
+//
+// `SimulatedDisk` and `DiskBase` serve both log engines. The rest of this file is a fake RocksDB,
+// on which Kommander's real RocksDB engine runs. It models RocksDB as a `table` of rows and a
+// write-ahead `log`, with one record for each write. A crash decides how much of that log survives
+// (`closeLog`), and the next open replays it into the table (`openStore`).
 
 import { KommanderError } from '../../../base/errors.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
@@ -171,8 +175,9 @@ interface Disk extends DiskBase {
   /** The log as the last crash or close left it; undefined while a process has the store open. */
   closedLog: Uint8Array | undefined;
   /**
-   * Copies of logs that the engine saved before recovery. `provenBatch` searches them for sync
-   * markers, to tell corruption from a torn write at the end.
+   * Copies of logs that the engine saved before RocksDB recovered them. Records carry sync markers,
+   * which name a batch that was already synced. `provenBatch` finds the highest, so that the engine
+   * can tell the loss of a synced batch (corruption) from a torn write at the end.
    */
   aside: Uint8Array[];
   owner: ProcessClock | undefined;

@@ -1,5 +1,13 @@
-// Gives each partition of a simulated node a state machine in memory, one with a store on the host,
-// or none at all. In the middle of a machine's work, its process may die or its store may fail.
+// Makes the state machines of a simulated node. Each is the user's machine inside a
+// `watchedMachine`, which checks what it is given and adds delays and failures; this file connects
+// that wrapper with the simulation (`world`). The machine's state is in memory, or in a simulated
+// store that outlives the process.
+//
+// A run may also have no state machines. The node's listeners then check the entries instead
+// (`logListeners`).
+//
+// `activeModel` is a test that brings its own machine or checks. `coverage` counts the situations
+// that the run has reached.
 
 import { must } from '../../../base/assert.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
@@ -34,6 +42,7 @@ export function machineOptions(
       nodeProcess.machineNames.set(partitionId, name);
       return machineOf(world, nodeProcess, partitionId);
     };
+  // A run with named machines has two: one for the keys with an even hash, and one for the others.
   const [even, odd] = [factoryOf('even'), factoryOf('odd')];
   const names = world.ranges?.names;
   if (names === undefined) return { stateMachine: even };
@@ -55,6 +64,8 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
   const isAltered = (): boolean => world.activeModel?.isAltered(inner) === true;
   const watched = watchedMachine({
     inner,
+    // Where partitions split and merge, a tally counts the writes of each key hash as part of the
+    // state. That reveals a state that is lost, outdated or in the wrong partition.
     tally:
       world.ranges === undefined || isFixed(world, partitionId)
         ? undefined
@@ -70,6 +81,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     stallEnd: () => world.trial?.cured,
+    // How the machine produces its snapshots.
     giving: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
       'whole',
       'inPieces',
@@ -205,8 +217,8 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
 }
 
 /**
- * Notes the nodes that a configuration lacks. If one of them becomes a member again, the log may
- * legitimately have been compacted past its entries.
+ * Notes the nodes that a configuration lacks, for `noteSkipToCheckpoint`. Compaction does not wait
+ * for them, so one that becomes a member again may legitimately miss entries.
  */
 export function noteMembers(world: World, partitionId: PartitionId, confState: ConfState): void {
   const members = new Set(membersOf(confState));

@@ -1,5 +1,13 @@
-// The processes of a simulated cluster: how they start on a host's disk, what they report, and how
-// they end. A failed process is restarted, as an operator would do.
+// The processes of a simulated cluster: how they start, what they report, and how they end. A host
+// is a disk that outlives its processes. A process runs a real node on that disk, with a simulated
+// network and a clock of its own.
+//
+// A node may fail only for a reason that the simulation has given it, such as a failing disk or the
+// data loss noted in `host.expected`. It is then restarted, or its host is given up, as an
+// administrator would do. Any other failure is a violation, which ends the run.
+//
+// `world.coverage` counts the situations that the run has reached. `world.fleet` exists in runs
+// whose nodes change, and `world.ranges` in runs whose partitions change.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -122,6 +130,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
   world.activeModel?.opened(nodeProcess);
 }
 
+/** Handles a node that has not opened: retries, gives the host up, or reports a violation. */
 function noteOpenFailed(world: World, nodeProcess: NodeProcess, error: unknown): void {
   const { host } = nodeProcess;
   const { nodeId } = host;
@@ -243,11 +252,12 @@ function retireHost(world: World, host: Host): void {
 /** Empties the disk of a host without a process. */
 export function wipeHost(world: World, host: Host, random: Random): void {
   host.disk.wipe();
-  // The operator may keep the stores of the state machines while wiping the log. In a run whose
-  // partitions change, a node would refuse that, so they are always cleared.
+  // The administrator may keep the stores of the state machines while wiping the log. In a run
+  // whose partitions change, a node would refuse that, so they are always cleared.
   if (random.below(2) === 0 || world.ranges !== undefined) host.machineStores.clear();
-  // `durableBefore` keeps what earlier commits relied on. A node on an older image has acknowledged
-  // nothing, so the record of the disk from before that image is kept.
+  // `durable` is the simulator's record of what the disk holds. Earlier commits have rightly
+  // counted on that, so it is kept in `durableBefore`. But a node on an older image (`outdated`)
+  // has acknowledged nothing, so the record from before that image stays there.
   if (host.expected !== 'outdated') {
     host.durableBefore = { replicaId: host.replicaId, view: host.durable };
   }
@@ -275,7 +285,7 @@ export function afterMachineFailure(world: World, host: Host): void {
 }
 
 /**
- * Restarts a node that has failed, as its operator would.
+ * Restarts a node that has failed, as its administrator would.
  * @throws ViolationError the run gave it no reason to fail
  */
 export function replaceFailed(world: World, nodeProcess: NodeProcess): void {

@@ -1,7 +1,12 @@
 // The safety rules of a whole simulated cluster (Figure 3 of the Raft paper, and the promises to
 // callers): election safety, leader append-only, log matching, leader completeness, commit
 // monotonicity, one vote per term, and nothing acknowledged or committed before it is durable.
-// After every step they are checked on whatever that step has changed.
+// After every step of the simulation, they are checked on whatever that step has changed.
+//
+// A `ReplicaWatch` holds the state of one replica at the last check, and so shows what has changed.
+// A `PartitionRecord` collects what any replica has ever done, across restarts. Durability is
+// judged by a `DurableView`, the simulator's own record of what a disk has synced, and never by
+// what a node believes. `coverage` only counts the situations that a run has reached.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
@@ -383,7 +388,10 @@ export function checkSent(
   }
 }
 
-/** A node on an older image has forgotten its promises, so it must make no new ones. */
+/**
+ * A node whose disk was restored from an older image has forgotten votes and acknowledgements that
+ * it gave, so it must give no new ones.
+ */
 function checkOutdated(from: NodeId, partitionId: PartitionId, message: PeerMessage): void {
   const isPromise =
     message.type === 'appendEntriesResponse' ||

@@ -1,7 +1,15 @@
-// Wraps a user's state machine in a simulated replica. The wrapper compares every entry with those
-// of other replicas, checks the user's invariant after every batch, adds delays, and puts the
-// applied position and a checksum into snapshots. The state is in memory or on a disk of its own
-// (`platform/machine-on-disk.ts`).
+// Wraps a user's state machine in a simulated replica. The node calls the wrapper, which adds
+// delays and failures, and checks the user's invariant after every batch. The state is in memory or
+// on a disk of its own (`platform/machine-on-disk.ts`).
+//
+// All replicas of a partition share `order`, the record of the entries that any of them has
+// applied. The wrapper compares each entry, result and snapshot with that record. Its own
+// `position` in it is an index and `chain`, a hash of all entries so far. Snapshots carry the
+// position and a checksum, so that a restored state is checked too.
+//
+// Splits and merges change a state without an entry. So in runs that have them, a second wrapper,
+// the `tally`, counts the writes of each key hash as part of the state, and those counts are
+// checked.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
@@ -80,7 +88,7 @@ export interface WatchOptions {
   readonly opened: (index: LogIndex) => void;
   /** Called when the machine takes a snapshot after this entry. */
   readonly gives: (index: LogIndex) => void;
-  /** Whether a model has changed the state on purpose. */
+  /** Whether a test has changed the state on purpose, so that it may differ from other replicas. */
   readonly isAltered: () => boolean;
   /** Whether no replica can apply the entry. Such an entry has no place in the sequence. */
   readonly stopsAll?: ((entry: Pick<CommittedEntry, 'type' | 'data'>) => boolean) | undefined;
@@ -124,15 +132,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
         });
 
   /**
-   * Splits and merges change a state without an entry, so in such runs the tally (a wrapper that
-   * counts writes per key hash) compares instead. Equal databases have different files, and are
-   * compared by their digests at the end.
+   * Checks that all replicas have the same snapshot at this index. That does not hold with splits
+   * and merges, where the tally checks instead. Nor does it for equal databases, whose files may
+   * differ; they are compared by their digests at the end.
    */
   function compareState(index: LogIndex, state: Uint8Array): void {
     const isDatabase = instanceOf(options.inner)?.store !== undefined;
     if (tally === undefined && !isDatabase && !options.isAltered()) noteState(order, index, state);
   }
 
+  /** A point between two steps of the work, at which the process may die or the store may fail. */
   async function passFaultPoint(work: MachineWork): Promise<void> {
     const fate = options.fate(work);
     if (fate === 'dies') await new Promise<never>(() => {});

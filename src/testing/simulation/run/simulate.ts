@@ -2,6 +2,10 @@
 // codec, run under one virtual clock, while planned faults strike and clients do what the workload
 // draws. The safety rules are checked after every step. At the end all faults heal, and liveness
 // and the history are checked.
+//
+// The `World` holds the whole simulated cluster, and a violation is a broken rule. Two things are
+// called a model: `options.model` is the sequential specification for the linearizability check,
+// and `activeModel` is a test that takes part in the run with its own clients and checks.
 
 import { must } from '../../../base/assert.ts';
 import { invalidArgument } from '../../../base/errors.ts';
@@ -94,7 +98,7 @@ export interface SimulationResult {
   readonly digest: string | undefined;
 }
 
-/** What `modelProof` adds to the options. */
+/** Further options for a run with an `ActiveModel`, which `modelProof` in the tests adds. */
 export interface ModelOptions {
   readonly activeModel?: (world: World, clients: Clients) => ActiveModel;
   /** The real event loop gets a turn after every step. */
@@ -139,6 +143,8 @@ async function simulateAny(
   } catch (error) {
     world.violation ??= asViolation(error);
   }
+  // A user's state machine may itself be at fault, for example by reading the real clock.
+  // `explainViolation` checks that, even if the run has found nothing.
   const violation = world.isMachineTrusted
     ? world.violation
     : await explainViolation(world, clients.reads);
@@ -222,12 +228,14 @@ async function runFaultPhase(
     });
   }
   world.activeModel?.start();
+  // Has the nodes compare their replicas now and then.
   keepVerifying(world);
   const clientCount = world.activeModel?.hasMachine ? 0 : settings.clients;
   for (let client = 0; client < clientCount; client++) {
     runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
   await run(world, settings.durationMs);
+  // A trial (a long fault under which progress is checked) may need more time for its verdict.
   while (world.trial?.isUnjudged) await run(world, settings.electionMs);
 }
 
@@ -252,6 +260,7 @@ function newWorld(
     options.needsRealTurns ? 1 : usualStepsPerTurn,
   );
   const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
+  // A fleet is a cluster whose nodes join, leave and move. At first, only its `firstNodes` run.
   const fleet = settings.isFleet ? newFleet(settings) : undefined;
   const clockRandom = randomStreamOf(seed, 'clocks');
   const hosts = new Map<NodeId, Host>(

@@ -1,5 +1,11 @@
-// The checks after every step of a simulated run. They cover the replicas of every process in which
-// something happened, and find processes and replicas that have failed without a reason.
+// The checks after every step of a simulated run. A step is one callback of the virtual clock, such
+// as a timer or the delivery of a frame. The checks cover the replicas of every process in which
+// something has happened (`world.touched`), and find processes and replicas that have failed
+// without a reason.
+//
+// `layers` is the inside of a running node, and a `watch` the state of a replica at the last check.
+// `world.ranges` exists in runs whose partitions split and merge, and `world.fleet` in runs whose
+// nodes join and leave. `world.coverage` counts the situations that the run has reached.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { hasLeft } from '../../../node/control/gossip/roster.ts';
@@ -125,8 +131,8 @@ function isInheriting({ role, log, currentTerm }: RaftState): boolean {
 }
 
 /**
- * Only a leader's snapshot may remove entries that a hold (`retain`) pins, on a replica that was
- * too far behind.
+ * A caller of `retain` gets a hold, which protects entries from compaction. The only exception is a
+ * replica that was so far behind that it has installed the leader's snapshot.
  */
 function checkHolds(
   { host, restoredIndexes }: NodeProcess,
@@ -192,6 +198,8 @@ function noteLeaderStates(
   const { log, progress, currentTerm } = raft;
   const quorumMatchIndex = quorumIndex(raft.confState, (id) => progress.get(id)?.matchIndex ?? 0);
   const isFromEarlierTerm = (termAt(log, quorumMatchIndex) ?? currentTerm) < currentTerm;
+  // Figure 8 of the Raft paper: entries of an earlier term have reached a quorum, but can still be
+  // overwritten.
   if (isFromEarlierTerm && quorumMatchIndex > watch.inheritedIndex) {
     watch.inheritedIndex = quorumMatchIndex;
     coverage.oldTermOnQuorum += 1;

@@ -1,7 +1,10 @@
-// A trial (a long simulated fault under which progress is checked) with gray failures: faults that
-// never heal, but leave a quorum that can store and exchange entries. Under each of them, every
-// partition must take write after write within a bound. Where no node is doing better than another,
-// the leaders must also not change.
+// Checks in the simulator that a cluster keeps working under gray failures: faults that never heal,
+// but leave a quorum that can store and exchange entries. Such a check is a "trial": other faults
+// are suppressed, so that progress can be judged.
+//
+// `degrade` waits until the cluster is healthy, and starts one of `faultStarters`. Then it writes
+// to every partition in rounds, and each write must succeed within a bound. If the fault affects
+// all nodes equally, a new leader would be no better, so the terms must not change either.
 
 import { isKommanderError } from '../../../../base/errors.ts';
 import { Lane } from '../../../../ports/transport.ts';
@@ -96,7 +99,10 @@ function hasBacklog(world: World): boolean {
   });
 }
 
-/** Whether all nodes run, and agree on a leader and a log that is committed for each partition. */
+/**
+ * Whether all nodes run without a backlog, and agree on a leader for each partition. No leadership
+ * transfer may be under way, and no election timeout may still be lengthened (`electionScale`).
+ */
 function isSettled(world: World): boolean {
   const processes = steadyProcesses(world);
   if (processes.length < world.hosts.size || hasBacklog(world)) return false;
@@ -159,6 +165,7 @@ async function expectWrite(
   );
 }
 
+/** The faults. Each returns what may still be expected of the cluster under it. */
 const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>> = {
   allDisksSlow(world, { trial, random }, slowMs) {
     // Each sync takes from `1 - spread` to 1 times `slowMs`. With a spread of 0.3, no disk is ever
@@ -204,6 +211,7 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
     return { delayMs: 40 * slowMs };
   },
 
+  /** The leader's frames vanish on one lane: `bulk` carries appends, and `control` heartbeats. */
   laneDead(world, { random }) {
     const lane = oneOf(random, [Lane.bulk, Lane.bulk, Lane.control]);
     return breakLeaderLinks(world, { kind: 'lost', lane });
