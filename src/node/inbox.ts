@@ -1,6 +1,7 @@
-// Dispatches what arrives from peers to the partitions. An invalid item does not affect the others
-// in its frame. Before the cluster is formed, and from peers with an unknown data directory, only
-// gossip is accepted.
+// Dispatches what arrives from peers. A frame is one peer's batch of items: Raft messages for any
+// partition, RPCs (`call`) and their responses, node-to-node heartbeats (`pulse`), and gossip about
+// the cluster (`genesis`). An invalid item does not affect the others in its frame. Before the
+// cluster is formed, and from peers with an unknown data directory, only gossip is accepted.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -69,8 +70,10 @@ function receiveItem(layers: Layers, from: NodeId, item: FrameItem): void {
 export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError): void {
   if (layers.node.state === 'closing') return;
   const endpoint = layers.peers.table.get(peer)?.endpoint;
-  // A refusal names only the cluster id, which another cluster may share. The peer's bootstrap
-  // record tells which cluster was recovered.
+  // The peer says that this node's cluster was replaced by a recovery from a lost quorum, in which
+  // case this node must stop. But a refusal names only the cluster id, which another cluster may
+  // share. So `lookUp` fetches the peer's bootstrap record, which tells which cluster was
+  // recovered, and stops the node if it is this one.
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(layers.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = layers.settings;

@@ -1,6 +1,9 @@
 // Opens a node. It reads the store, and if the store is empty, accepts the listed members or finds
 // a cluster. It opens the partitions, applies the entries that were already committed, and then
 // connects to its peers.
+//
+// `Layers` is the whole internal state of a node. Its `Presence` is its transport and discovery,
+// which a joining node needs before the layers can be built.
 
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
@@ -58,6 +61,7 @@ export async function openLayers(
   const members = settings.members ?? checkFixedNodes(options.discovery);
   const openedResources = new Set<Closable>([options.discovery]);
   let builtLayers: Layers | undefined;
+  // Damage that the log store reports before the replicas exist is kept until they do.
   const damages: Parameters<WalEvents['damaged']>[] = [];
   const keepAlive = settings.clock.keepAlive?.();
   try {
@@ -72,6 +76,9 @@ export async function openLayers(
     const presence = newPresence(settings, options);
     const { wal } = options;
     let firstState = firstStateOf(settings, members, contents);
+    // `firstState` is the stored cluster, or a new one of the listed members. A node that must
+    // first find its cluster gets the state with which it takes part in agreeing on one, which has
+    // a `nonce`.
     if ('nonce' in firstState) {
       openedResources.add(options.transport);
       firstState = await enterCluster(presence, {
@@ -92,8 +99,11 @@ export async function openLayers(
     openedResources.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(layers);
     if (backup !== undefined) beginContinuous(layers.api, backup, contents.meta);
+    // A replica that was suspected of having diverged stays so after a restart.
     resumeDoubts(layers.replicas, contents.meta);
     for (const damage of damages) stopReplica(layers.replicas, ...damage);
+    // The start fails if a service's deployed code cannot work on its state, or if the disk is full
+    // while the states are restored.
     await checkBuilds(layers.replicas);
     await startUnlessFull(layers.replicas, () => restoreMachines(layers));
     checkMachineStores(layers);
@@ -106,6 +116,7 @@ export async function openLayers(
       enterState(layers.node, 'running');
     startTimer(layers);
     syncTelemetryProviders(layers.api);
+    // `newcomer` is set if the node has joined or formed its cluster during this start.
     if (presence.newcomer === undefined) checkJoinOption(layers.control);
     else reportJoined(layers);
     return layers;

@@ -1,7 +1,8 @@
-// A state machine may keep a store of its own, which a restore or recovery cannot see. If such a
-// store is ahead of the new log, it has applied entries that the cluster has lost, so the node
-// refuses to start with it. The stores of services also know which log they belong to, and the node
-// closes them.
+// A state machine may keep its state in a store of its own, such as an SQLite database. A restore
+// from a backup, or a recovery from a lost quorum, makes a new Raft log but cannot see that store.
+// If the store is ahead of the new log, it has applied entries that the cluster has lost, so the
+// node refuses to start with it. This file also tells the stores of services which log they belong
+// to, and closes them.
 
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import type { StoreHome } from '../services/instance.ts';
@@ -13,13 +14,14 @@ import { recoveredFrom, replacedNonces, storedIndex } from './shared/index.ts';
 /**
  * Refuses a store that is ahead of the log, in a cluster that was restored or recovered (one whose
  * bootstrap record has an `origin`). Such a log skips the indexes that lost entries may have had
- * (`gaps`); `storedIndex` converts a machine's index to the index in that log.
+ * (`gaps`), and its entries are renumbered. `storedIndex` converts a machine's index to the index
+ * in that log, and is undefined inside a gap.
  * @throws APPLY_FAILED
  */
 export function checkMachineStores(layers: Layers): void {
   if (layers.cluster.genesis.origin === undefined) return;
-  // A node that has lost its log since the restore may keep its stores, because the cluster has
-  // their entries.
+  // Only a first member of the new cluster that still has its log is checked. A node that has lost
+  // its log since the restore may keep its stores, because the cluster has their entries.
   if (!isFirstMember(layers) || partitionOf(layers.replicas, 0).raft.currentTerm === 0) return;
   for (const {
     id: partitionId,
@@ -28,14 +30,17 @@ export function checkMachineStores(layers: Layers): void {
     raft,
     storage,
   } of layers.replicas.partitions.values()) {
+    // The last entry that the machine's store has applied. After a restore, as opposed to a
+    // recovery, any index outside the gaps is accepted.
     const index = applying.machineIndex;
     if (
       recoveredFrom(layers.cluster.genesis) === undefined &&
       storedIndex(gaps, index) !== undefined
     )
       continue;
-    // After the gap (the log indexes that it skips), a recovery writes an empty entry for each
-    // entry that it has left out. The state machine's store may have passed those entries.
+    // After the gap, a recovery writes an empty entry for each entry that it has left out. The
+    // machine's store may have passed those entries. So an index that lies n entries into the gap
+    // counts as the nth entry after the gap, and is accepted if the log reaches that far.
     const { afterIndex = 0, throughIndex = 0 } = gaps.at(-1) ?? {};
     const logIndex = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
     if (logIndex <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0))

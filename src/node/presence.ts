@@ -1,5 +1,8 @@
 // Opens the transport and the discovery, and passes their reports to the node. A node that joins a
-// cluster needs both before it has partitions, so they may be open before the layers exist.
+// cluster needs both before it has partitions, so they may be open before the layers (the node's
+// internal state) exist. Until then, frames from peers are ignored, and requests are answered by
+// the `newcomer`: the state of a node that is still looking for a cluster, or agreeing with others
+// on a new one.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isWildcardEndpoint } from '../base/endpoint.ts';
@@ -67,7 +70,11 @@ export function newPresence(
   };
 }
 
-/** Joins or forms a cluster. @throws INVALID_OPTION, and as `findCluster` */
+/**
+ * Joins or forms a cluster. New nodes agree on their first members by Paxos, and `acceptor` is this
+ * node's state in that agreement.
+ * @throws INVALID_OPTION, and as `findCluster`
+ */
 export async function enterCluster(
   presence: Presence,
   {

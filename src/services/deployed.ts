@@ -50,7 +50,10 @@ export function checkFrozen(name: string, source: AnyDefinition, frozen: AnyDefi
   }
 }
 
-/** The finding of a node that runs the frozen version although these files were edited since. */
+/**
+ * The warning in `kommander explain` of a node that runs the frozen version although these files
+ * were edited since.
+ */
 export function unfrozenEdit(files: readonly string[]): MachineFinding {
   return {
     cause: 'edit-not-frozen',

@@ -1,5 +1,7 @@
-// What a machine reports of the work in its state. A node asks each of its replicas, in the way in
-// which it watches consumers and timers, and adds the answers to its findings and metrics.
+// A service may have a function `health`, which looks at its state and reports problems (findings)
+// and measurements (gauges). A node calls it on each of its replicas, when it also checks their
+// consumers and timers. It shows the findings in `kommander explain`, and the gauges in its
+// metrics.
 
 import { reasonOf } from './commands/thrown.ts';
 

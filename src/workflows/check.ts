@@ -1,6 +1,8 @@
 // `workflows.check`: tests before a deployment whether new workflow code can continue the stored
-// runs. It replays their histories, and runs none of their steps. An undo is the compensation of a
-// step or child.
+// runs (executions of workflows). It replays each run's history, the stored outcomes of its steps
+// and waits, through the new function, and runs none of the steps. A child is a run that another
+// run has started, and an undo is the compensation of a step or child. `link` makes the calls to
+// the service that stores the runs.
 
 import { byName, type Workflow } from './definition.ts';
 import type { Link } from './link.ts';
@@ -54,6 +56,8 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
 
 /** Undefined if the run was removed or retried meanwhile. */
 async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<Replay | undefined> {
+  // The script is what a replay needs: the run's input, and a part of its history. `entriesOf` gets
+  // the whole history.
   const script = await link.service.script({ workflow: run.workflow, id: run.id });
   const entries = script && (await link.entriesOf(script, 0, script));
   if (script === undefined || entries === undefined) return undefined;
@@ -64,7 +68,9 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
 }
 
 function problemIn(replay: Replay): string | undefined {
-  // `mistake` is a misuse of `flow`; `unclear()` is a signal whose receiver is ambiguous.
+  // `mismatch()` says why the code cannot continue with the history, and `unclear()` names a signal
+  // whose receiver is ambiguous. `mistake` is a misuse of `flow`, which counts only if the run has
+  // not already failed or been cancelled (`stop`).
   const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
   return (
     replay.mismatch() ?? replay.waits.unclear() ?? mistake?.error.message ?? changedInputOf(replay)

@@ -1,6 +1,8 @@
-// Finds and loads the builds (bundled versions) of a service on one node: those of its image, which
-// is the folder of builds that it was deployed with, and those that it has stored on its disk. A
-// bundle runs only when a state needs it.
+// Finds and loads the builds of a service on one node. A build is the service's code, as
+// `kommander freeze` has bundled it. A partition may still be in an earlier build than the one that
+// was deployed, so the node looks in two places: in its image, the folder of builds that it was
+// deployed with, and in its store, the builds that it has saved on its own disk. A bundle is
+// evaluated only when a state needs it.
 
 import { assert } from '../../base/assert.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -61,7 +63,10 @@ export class Library {
     return this.#loaded.get(id);
   }
 
-  /** Stores a build with those that its migrations need. @throws the errors of the file system */
+  /**
+   * Stores a build, and the other builds whose code its migrations need (`pinnedBy`).
+   * @throws the errors of the file system
+   */
   keep(id: string): void {
     const build = this.find(id);
     if (build === undefined) return;

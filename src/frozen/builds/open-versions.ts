@@ -1,7 +1,9 @@
-// Makes the exports of `index.js` in the folder where `kommander freeze` keeps a service's builds
-// (its bundled code with its migrations). The head is the item of `builds.json` that names the
-// current build and the earlier ones. An image is the folder's builds as a node uses them, with the
-// current one loaded.
+// `kommander freeze` keeps a service's builds (its bundled code with its migrations) in a folder.
+// The application imports `versions` from that folder's `index.js`, and writes
+// `defineMachine({ ...versions, … })`. This file makes `versions`, and the other export, `schema`.
+//
+// The head is the item of `builds.json` that names the current build and the earlier ones. An image
+// is the folder's builds as a node uses them, with the current one loaded.
 
 import { invalidOption } from '../../base/errors.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -43,17 +45,21 @@ export function openBuilds(folder: BuildsFolder): {
       versions: folder.numbered?.record.versions ?? [],
     });
   const { definition } = new BuildVersions(image).newest;
+  // `defineMachine` finds this function in the spread `versions`, and lets it make the service. The
+  // result carries both the definition in the source and the frozen one, and the node chooses which
+  // of them to run.
   const _define = (source: AnyDefinition): object => {
     const deployed: Deployed = { definition, findEdits };
     return Object.assign(machineOf(image, source), { [deployedKey]: deployed });
   };
+  // The service as the latest earlier build in the folder has it, for the test of an upgrade.
   const previous = (): object | undefined => {
     const current = head.earlier.find((id) => image.builds.has(id));
     if (current === undefined) return image.numbered && define(image.numbered.definition);
     return machineOf(imageOf(folder, { ...head, current }, image.require));
   };
   const versions = { version: head.serial, initial: definition.initial, _define };
-  // A spread must not load the earlier build.
+  // The getter is not enumerable, so that `...versions` does not load the earlier build.
   Object.defineProperty(versions, 'previous', { get: previous });
   return { versions, schema: joinedSql(files) };
 }

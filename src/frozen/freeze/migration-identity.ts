@@ -1,5 +1,7 @@
-// Tells whether the options `migrate` and `migrateTimer` of the source are a new migration, or only
-// a reformatting of the last one. A new one runs, and a migration that runs twice ruins the data.
+// `kommander freeze` identifies a migration in code (the options `migrate` and `migrateTimer`) by a
+// hash of its text, and a cluster runs each migration that it has not run yet. So a migration that
+// was only reformatted would run a second time, and ruin the data. This file tells a new migration
+// from a reformatting of the last frozen one.
 
 import { createRequire } from 'node:module';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -15,6 +17,8 @@ import { refusal } from './refusal.ts';
  * migration only in variable names, comments or SQL layout, the frozen hash is returned, so that it
  * does not run again.
  *
+ * @param baseline the builds and migrations that are frozen so far, and the request (`order`)
+ * @param next the definition that is being frozen
  * @throws INVALID_ARGUMENT a migration that has stayed in the source for a while was edited
  */
 export async function sourceMigrationOf(
@@ -29,14 +33,17 @@ export async function sourceMigrationOf(
   const buildOfLast = stored.builds.get(lastCodeMigration?.build ?? '');
   if (hash === undefined || lastCodeMigration === undefined || buildOfLast === undefined)
     return hash;
+  // There is nothing to compare if `--replace` withdraws the last migration, or if this very text
+  // is frozen already.
   if (isReplaced(lastCodeMigration) || migrations.some((each) => each.hash === hash)) return hash;
   const definitionOf = (build: Build) => load(build, createRequire(order.module)).written;
   const [earlier, present] = await Promise.all(
     [definitionOf(buildOfLast), next].map((each) => normalizedMigrationOf(esbuild, each)),
   );
   if (earlier === present) return lastCodeMigration.hash;
-  // If the last frozen build (`currents`) is a later one and still has a migration, the old
-  // migration was left in the source and then edited.
+  // The code really differs. If the build that was frozen last (`currents`) is later than the one
+  // that brought the old migration, and still has a migration, then the old one was left in the
+  // source and has now been edited. That is refused. Otherwise this is a new migration.
   const laterBuildWithMigration = currents.find(
     (each) => each !== buildOfLast && migrationHashOf(definitionOf(each)),
   );
@@ -46,7 +53,10 @@ export async function sourceMigrationOf(
   );
 }
 
-/** It depends on the release of esbuild, so it is only compared, and never stored. */
+/**
+ * The migration's text without variable names, comments and layout. It depends on the release of
+ * esbuild, so it is only compared, and never stored.
+ */
 async function normalizedMigrationOf(
   esbuild: Esbuild,
   definition: Partial<AnyDefinition>,

@@ -1,5 +1,8 @@
-// The application's use of the hybrid clock. Timers, tickets and peers depend on that clock, so
-// nothing that the application does may move it ahead of the node's time.
+// `node.timestamp()` and `node.mergeTimestamp()`: the application's use of the hybrid logical
+// clock, whose timestamps are a millisecond and a counter. Timers, tickets and peers depend on that
+// clock, so nothing that the application does may move it ahead of the node's time of day
+// (`steady`). To merge a timestamp from the future, the call therefore waits until that time has
+// come.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';
@@ -22,8 +25,9 @@ import {
 /** How far a merged timestamp may be ahead, and so how long the call waits at most. */
 const aheadMsMax = 3_000;
 /**
- * Bounds the busy wait for the next millisecond. This many clock readings take several times a
- * counter value's share of a millisecond.
+ * Bounds the busy wait of `nextTimestamp`. This many clock readings take several times as long as a
+ * millisecond divided by the number of counter values, so the millisecond ends before its counter
+ * does.
  */
 const readingsMax = 64;
 
@@ -49,8 +53,9 @@ export function timeMethods(peers: Peers): TimeMethods {
 }
 
 /**
- * A tight loop could use up the counter of a millisecond, which then carries over into the next
- * one. So the second half of the counter is given out slowly.
+ * A tight loop could use up the counter of a millisecond. The counter would carry over into the
+ * next millisecond, and so move the clock ahead. So in the second half of the counter, each call
+ * busy-waits briefly.
  */
 function nextTimestamp(peers: Peers): Timestamp {
   checkOpen(peers);

@@ -1,10 +1,12 @@
-// Makes arrays and plain objects that take no more heap than a program's literals. An object that
-// gets its properties one by one reserves space for more, and becomes a hash table after about a
-// dozen.
+// A state that is read from a snapshot should take no more heap than it did when the program built
+// it from literals. But in V8, an object that gets its properties one by one reserves space for
+// more, and becomes a hash table after about a dozen. So this file makes arrays and plain objects
+// of the exact size. A shape is a list of keys. Its objects come from `JSON.parse`, with `null` for
+// every value, and the caller then fills in the values.
 
 import type { Protection } from './rows.ts';
 
-/** The function that gives an object each protection. */
+/** For each way in which an object can be locked against changes, the function that does it. */
 export const protectors: Readonly<Record<Protection, (object: object) => unknown>> = {
   frozen: Object.freeze,
   sealed: Object.seal,

@@ -19,6 +19,8 @@ export function agendaOf(replica: Replica): Agenda {
   const { header, timers, splitObstacle, durableBytes } = store;
   const { builds, oldest, newest } = versions;
   const currentVersion = findVersion(versions, header.version);
+  // A new partition has no version yet, and a node may lack the code of the state's version. The
+  // facts below then come from the first version, or with builds (bundled code) from the newest.
   const version = currentVersion ?? (builds === undefined ? versions.all[0] : undefined) ?? newest;
   const { definition } = version;
   const nextTimer = timers.first();
@@ -33,8 +35,9 @@ export function agendaOf(replica: Replica): Agenda {
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
     ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
-    // A node may have the build (bundled code) of the state's version, but lack a later one that
-    // this partition has skipped. So the current version may be below `oldest`.
+    // `oldest` begins the unbroken series of versions that this node has. The node may also have
+    // the build of the state's version, but lack a later one that this partition has skipped. So
+    // the current version may be below `oldest`.
     oldestVersion: Math.min(oldest.number, currentVersion?.number ?? oldest.number),
     newestVersion: versions.newest.number,
     ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),

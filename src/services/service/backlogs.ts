@@ -1,5 +1,8 @@
-// Computes consumer lag, for findings and metrics: how far each named consumer is behind in one
-// replica's journal (its stored events). `header.marks` has the consumers' acknowledged positions.
+// Computes consumer lag, for `kommander explain` and the metrics. A consumer is a named subscriber
+// whose progress the cluster stores. Its backlog says how far it is behind in one replica's journal
+// (its stored events). A position is the number of a record in that journal. `header.marks` is the
+// journal's metadata, with each consumer's acknowledged positions, one for each range of key
+// hashes.
 
 import { isBlocking, journalBoundsOf, lowestPositionOf } from './journal.ts';
 import { type Consumer, consumerIn, isJournalUpgraded } from './journal-watermarks.ts';
@@ -24,7 +27,10 @@ export interface Backlog {
 
 const noLag = { pendingSinceMs: undefined, fullness: 0, isOvertaken: false, isBlocking: false };
 
-/** Failed events outlast their consumer, and are listed under its name. */
+/**
+ * Failed events (dead letters) outlast their consumer, and are listed under its name. Failed
+ * messages are kept under the reserved name `failedName`, which is no consumer.
+ */
 export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
   const { marks } = store.header;
   if (marks.consumers.length === 0 && !isJournalUpgraded(marks)) return [];

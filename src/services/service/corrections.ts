@@ -26,6 +26,7 @@ export function applyRowChanges(
 ): Failure | undefined {
   try {
     if (store.changeRows === undefined) throw new Error('the service has no tables');
+    // The time and the random numbers that the statements may use, which are equal on all replicas.
     const sources = new Context(invocation);
     if (name === importCall) importRows(store, payload, sources);
     else store.changeRows(parseRowChanges(payload), sources);
@@ -46,7 +47,11 @@ export function applyRowChanges(
 }
 
 /**
- * @throws Refused the import's stored progress (its marks) differs from what the batch expects
+ * Applies one batch of an import. The partition stores how many rows of the file it has inserted
+ * (the import's marks). A batch names the marks that it expects and those that it leaves, as in a
+ * compare-and-swap, so it cannot be inserted twice.
+ *
+ * @throws Refused the stored marks differ from what the batch expects
  */
 function importRows(store: ServiceStore, payload: unknown, sources: Sources): void {
   const batch = Object(payload) as { readonly changes: unknown; readonly step: unknown };

@@ -20,6 +20,10 @@ export function checkServiceInvariants(store: CheckedStore): void {
   checkTimers(store);
 }
 
+/**
+ * A position is the number of a record in the journal. `leaps` are the gaps of positions that a
+ * restore or merge has skipped, and `dropped…` are the last positions that were trimmed.
+ */
 function checkMarks(marks: Marks): void {
   const { lastPosition, leaps, droppedEvents, droppedRefusals } = marks;
   assert(isMarks(marks), 'Invariant: a restore would accept the marks');
@@ -32,6 +36,11 @@ function checkMarks(marks: Marks): void {
     assert(value <= lastPosition, 'Invariant: only what was recorded is dropped');
 }
 
+/**
+ * A consumer is a named subscriber. A runner is one of its subscriptions, and a claim is a runner's
+ * lease on the partition. `guarded`, `deliveries` and `taken` exist only in the journal's later
+ * ("upgraded") format, which counts delivery attempts.
+ */
 function checkConsumers(marks: Marks): void {
   for (const [at, { name, claims, guarded, deliveries }] of marks.consumers.entries()) {
     const next = marks.consumers[at + 1];
@@ -46,6 +55,7 @@ function checkConsumers(marks: Marks): void {
   }
 }
 
+/** Recounts the journal's running totals (`tally`). All records of a kind lie above its floor. */
 function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): void {
   const { tally } = journal;
   const counted = new JournalTally();

@@ -44,15 +44,23 @@ export interface JournalCursor {
   readonly range: SpanRange;
   readonly positions: Spans;
   readonly from: Beginning;
+  /** Whether the subscription also gets the records of refused commands. */
   readonly refusals: boolean;
 }
 
 export interface PageRequest extends JournalCursor {
-  /** The random ids of the journals that the cursor has read; a mismatch makes it `foreign`. */
+  /**
+   * Each journal has a random id. Here `Spans` holds no positions, but for each range of hashes the
+   * id of the journal that the cursor has read. A mismatch makes the cursor `foreign`.
+   */
   readonly origins: Spans;
   /** Reads from the positions of this consumer (a cursor that the partition stores) instead. */
   readonly consumer: string | undefined;
-  /** Read-ahead positions, used where they exceed the consumer's. Capped at the last position. */
+  /**
+   * The subscription needs no records up to these positions, for example because it has handled
+   * them but not acknowledged them yet, or is still busy with their keys. They are used where they
+   * exceed the cursor's or consumer's, and are capped at the last position.
+   */
   readonly ahead?: Spans;
   /** Leaves out the records of other keys. Earlier releases ignore it. */
   readonly key?: string;
@@ -63,19 +71,25 @@ export interface PageRequest extends JournalCursor {
 export interface Page {
   /** The positions after which the page begins; 0 outside the range. */
   readonly positions: Spans;
+  /** The journal's random id for each range of hashes, for the subscription's next request. */
   readonly origins: Spans;
-  /** The positions that a restore or merge has skipped. */
+  /** The gaps: the positions that a restore or merge has skipped. */
   readonly leaps: readonly PositionGap[];
   /** Records of the same position are in the same page. */
   readonly records: readonly JournalRecord[];
+  /** The last position that the page covers, including records that it has left out. */
   readonly through: number;
+  /** Whether the page reaches the end of the journal. */
   readonly isLast: boolean;
   /**
-   * The leases of the subscriptions that deliver to the consumer. Undefined unless the consumer has
-   * a position for the whole range, and does more than pin records (`isHold`).
+   * A claim is the lease under which one subscription may deliver this partition's records to the
+   * consumer. Undefined unless the consumer has a position for the whole range, and is a real
+   * consumer: a hold (`isHold`) only keeps records from being dropped.
    */
   readonly claims: readonly DeliveryLease[] | undefined;
+  /** The consumer's unsuccessful attempts: handlers that have failed, and claims that ran out. */
   readonly deliveries?: Deliveries | undefined;
+  /** The service's time, against which claims and the next attempts are due. */
   readonly timeMs: number;
 }
 
@@ -87,6 +101,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   const named = request.consumer === undefined ? undefined : consumerIn(marks, request.consumer);
   const consumer = named?.isHold === false ? named : undefined;
   const positions = restrictedTo(consumer?.positions ?? request.positions, range);
+  // `overlay` combines two `Spans` in place. A hash without a position (0) stays without one.
   if (request.ahead !== undefined)
     overlay(positions, range, request.ahead, (at, to) => {
       return at && Math.max(at, Math.min(to, marks.lastPosition));
@@ -98,18 +113,18 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   const start = isForeign ? 'foreign' : resumePositionsOf(marks, { ...request, positions });
   if (typeof start === 'string') return start;
   const records: JournalRecord[] = [];
-  let [through, count, length, isLast] = [start.lowest, 0, 0, !isProbe];
+  let [through, scannedCount, textLength, isLast] = [start.lowest, 0, 0, !isProbe];
   for (const record of isProbe ? [] : journal.after(start.lowest)) {
-    const isFull = count >= pageLimits.countMax || length >= pageLimits.lengthMax;
+    const isFull = scannedCount >= pageLimits.countMax || textLength >= pageLimits.lengthMax;
     isLast = !isFull || record.position === through;
     if (!isLast) break;
-    [through, count] = [record.position, count + 1];
+    [through, scannedCount] = [record.position, scannedCount + 1];
     if (record.kind !== 'event' && !(record.kind === 'refusal' && refusals)) continue;
     // A retry of a failed record (`again`) goes only to the consumer for which it failed.
     if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
     if (request.key !== undefined && record.key !== request.key) continue;
     records.push(record);
-    length += record.key.length + record.data.length;
+    textLength += record.key.length + record.data.length;
   }
   const hasAllPositions = spansWithin(positions, range).every(({ value }) => value > 0);
   return {
@@ -141,6 +156,7 @@ export function resumePositionsOf(
         spansWithin(given, gap).some(({ value }) => gap.after < value && value < gap.through),
       );
   if (isLost) return 'lost';
+  // The journal is bounded, and drops its oldest records. This is the last dropped position.
   const dropped = restrictedTo(marks.droppedEvents, range);
   if (refusals) overlay(dropped, range, marks.droppedRefusals, Math.max);
   // Hashes without a position begin where `from` says. A position at a gap moves past it.

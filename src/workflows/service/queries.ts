@@ -1,5 +1,10 @@
-// The queries that all versions of the workflow service have. The state is a Map of shards (hash
-// buckets of runs). They read the state of version 1 too.
+// The queries of the built-in service that stores workflow runs (executions of workflows). Its
+// state is a Map of shards (hash buckets of runs). Most queries find one run by its key, and return
+// a view of it. All versions of the service have these queries, so they read the state of version 1
+// too.
+//
+// A run's `stamp` tells it from other runs with the same id, and its `script` is what a worker
+// needs to replay it.
 
 import { query, unchecked } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
@@ -45,6 +50,7 @@ function progressOf(state: Shards, key: string, timeMs: number): Progress | unde
     ...(run.parent && { parent: run.parent.run }),
   }));
   if (kept !== undefined) return kept;
+  // A finished run is dropped after a while, but its id and outcome are remembered for longer.
   const recalled = recalledId(state.get(shardOf(key))?.ids, key, timeMs);
   return recalled && progressOfId(key, recalled.outcome);
 }

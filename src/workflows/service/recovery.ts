@@ -1,13 +1,22 @@
-// What a shard (a hash bucket of workflow runs) does after `kommander recover`. The messages that
-// the recovery's plan lists have run again by then. But the plan cannot list a message whose
-// entries survive only as part of a snapshot, and a lost signal leaves no trace. So every wait that
-// may lack its answer causes a finding until it ends, or until an operator retries its run.
+// After a lost quorum, `kommander recover` rebuilds the cluster from the surviving logs, and the
+// last writes may be lost. A workflow run that waits for a call's answer, a child or a signal could
+// then wait for ever. The recovery lists the lost messages that it finds in the logs, and those run
+// again. But it cannot find a message whose entries survive only as part of a snapshot, and a lost
+// signal leaves no trace.
+//
+// So the command `recovered` then runs in every shard (a hash bucket of runs), and flags each wait
+// that may lack its answer. `kommander explain` reports the run as a problem until that wait ends,
+// or until an administrator retries the run. The command also frees the concurrency slots of lost
+// runs.
 
 import { unpackRun } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
 import { type Entry, isEnd, limits, lineOf, serviceName, shardOf, type Turn } from './state.ts';
 
-/** A run that has a slot (`place`) under a limit of concurrency, or awaits one. */
+/**
+ * A run that has a slot under a limit of concurrency, or awaits one. The code calls such slots
+ * places, and `place` is the key of that limit.
+ */
 export interface Holder {
   readonly place: string;
   readonly run: string;
@@ -21,8 +30,9 @@ export interface Recovered {
 }
 
 /**
- * Records in the workflow's index (`line.doubted`) the waits whose answer may be lost. A wait with
- * a timer is left out, because it ends by itself.
+ * Flags the waits whose answer may be lost. These are all open calls of other services. If this
+ * service may have lost writes itself, they are also all other waits, except those with a timer,
+ * which end by themselves.
  */
 export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
   const { shard } = turn;
@@ -33,9 +43,11 @@ export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
     const run = typeof storedRun === 'string' ? unpackRun(key, storedRun) : storedRun;
     const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
     if (names.length === 0) continue;
-    const line = lineOf(shard, run);
-    line.doubted ??= new Map();
-    line.doubted.set(key, new Set(names));
+    // The shard's counts and indexes for the run's workflow (a `Line`). `doubted` is the index of
+    // the flagged waits.
+    const workflowIndexes = lineOf(shard, run);
+    workflowIndexes.doubted ??= new Map();
+    workflowIndexes.doubted.set(key, new Set(names));
   }
   if (hasLostWrites) askHolders(turn);
 }
@@ -45,9 +57,9 @@ function nameIn({ name }: Entry): string {
 }
 
 /**
- * Asks the runs that hold or await a place to confirm it. A run that the recovery has lost would
- * otherwise never release its place. What one command may send is bounded, so only the first ones
- * are asked.
+ * Asks the runs that hold or await a slot to confirm it, by a message to each run's own shard. A
+ * run that the recovery has lost would otherwise never release its slot. What one command may send
+ * is bounded, so only the first ones are asked.
  */
 function askHolders(turn: Turn): void {
   const places = [...turn.shard.places];
@@ -59,7 +71,10 @@ function askHolders(turn: Turn): void {
     send(turn, { command: 'confirmPlace', subject: holder.run }, holder);
 }
 
-/** Frees a place of which its run knows nothing. */
+/**
+ * Runs in the run's shard. If the run is gone or knows nothing of the slot, has the slot's shard
+ * free it.
+ */
 export function confirmPlace(turn: Turn, holder: Holder): void {
   if (runAt(turn.shard, holder.run)?.place !== holder.place)
     send(turn, { command: 'leave', subject: holder.place }, holder);

@@ -1,10 +1,18 @@
-// Decides whether a signal that the workflow's function may never have seen goes back into the
-// run's queue. Such a signal (a `Loan`, see `loans.ts`) was delivered to a wait that the function
-// did not await, as after a lost `Promise.race`. A callback may still have acted on it. To find
-// out, the function is replayed without the signal. If it then gets just as far, and waits for the
-// signal or ends in the same way, it has not acted on it.
+// A workflow run has a queue of signals, each of which goes to one wait. But the workflow's
+// function may not be awaiting that wait, as with
+// `flow.waitFor('stop').then(() => { isStopped = true; })`, or after the wait has lost a
+// `Promise.race`. Nobody can observe whether the function ever reads `isStopped`, and if it does
+// not, a later wait needs the signal. So the signal is only lent to the wait (a `Loan`, see
+// `loans.ts`).
 //
-// A round is the function's reaction to one outcome. The history entry `unread` requeues a signal.
+// This file decides whether a lent signal goes back into the queue. It replays the function without
+// the signal. If the function then gets just as far, and waits for the signal or ends in the same
+// way, it has not acted on it. The history entry `unread` then requeues the signal.
+//
+// The function gets the outcomes of its steps and waits one at a time, and its reaction to each is
+// a numbered round. A loan's `isLost` says that its wait had lost a race. Its `answer` is set if
+// that losing branch has reacted to the signal by asking for a step or wait: the request was either
+// `declined`, or has `begun`.
 
 import { must } from '../../base/assert.ts';
 import { type Change, noteOf } from '../service/state.ts';
@@ -18,7 +26,7 @@ import { type RequestedTask, signalsOf } from './tasks.ts';
 /** How many signals are requeued at a time, so that their history entries fit into one write. */
 export const returnedCountMax = 16;
 
-/** The history entries `unread` for the signals to requeue. Call it after `advance`. */
+/** The history entries `unread` for the signals to requeue. Call it after `replay.advance()`. */
 export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
   const hasFailed = (replay.isOver && !replay.hasReturned) || replay.records.stop !== undefined;
   if (hasFailed || replay.mismatch() !== undefined) return [];
@@ -27,11 +35,12 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
     const due = replay.waits.loans.due(replay.hasReturned).slice(0, returnedCountMax);
     const [first] = due;
     if (first === undefined) return [];
-    // Try to requeue the later signals with the first, so that they do not overtake it. The answer
-    // `begun` means that the branch which lost the race has started work because of the signal.
+    // Try to requeue the later signals with the first, so that they do not overtake it, and failing
+    // that the first alone. A signal on which work has begun can never be requeued.
     const isFirstOnly = due.length === 1 || due.some(({ answer }) => answer === 'begun');
     for (const loans of isFirstOnly ? [[first]] : [due, [first]])
       if (await getsAsFarWithout(replay, loans)) return notesFor(replay, loans);
+    // The function has acted on the first signal, which therefore stays with its wait.
     replay.waits.loans.forget([first]);
   }
 }
@@ -41,6 +50,7 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
  * there are none, and the run gets stuck instead (`noteUnclear`).
  */
 function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
+  // `nextInput` is set if the function has ended with `flow.continueAsNew`.
   const mayHaveBeenRead = (loan: Loan): boolean =>
     replay.nextInput !== undefined &&
     !loan.isLost &&
@@ -84,7 +94,9 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
   if (answer !== 'begun' && trialReplay.mismatch() !== undefined) return false;
   if (changedInputOf(trialReplay) !== changedInputOf(replay)) return false;
   if (dueRound === undefined) return trialReplay.hasReturned && endsAlike(replay, trialReplay);
-  // These steps may be running, although the history lacks them.
+  // The function has come back for the signal. The tasks that it had asked for before then (`open`
+  // has those without an outcome) may be running, although the history lacks them. So the trial
+  // must ask for them too, and must itself wait for the signal, unless the request was declined.
   const earlierTasks = [...replay.open.values()].filter(
     (requested) => requested.round < dueRound && !(answer === 'begun' && hasLost(requested)),
   );

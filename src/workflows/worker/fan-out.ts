@@ -1,6 +1,6 @@
 // `flow.map`: calls a function for each item, a limited number at a time. It has no entry of its
-// own in the history. The next item begins in answer to an outcome, so a replay begins the same
-// ones.
+// own in the run's history. It needs none, because the next item begins only when an earlier one
+// ends, and a replay delivers the outcomes in their first order. So a replay begins the same items.
 
 /** One call of `flow.map`. */
 export class FanOut<Item, Result> {
@@ -33,7 +33,11 @@ export class FanOut<Item, Result> {
     return this.#results;
   }
 
-  /** Begins one more item, whatever the limit. @returns whether there was one */
+  /**
+   * Begins one more item, whatever the limit. A replay needs that if a deployment has lowered the
+   * concurrency, because the history then has items that the code has not begun yet.
+   * @returns whether there was one
+   */
   tryBegin(): boolean {
     if (!this.#hasNext()) return false;
     void this.#work();

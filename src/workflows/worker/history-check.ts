@@ -1,6 +1,13 @@
-// Compares what a function has asked for with what its history says was done. The answers go into
-// the history, where the service needs them, or into the report of `check`. An undo is the
-// compensation of a step. A round is the function's reaction to one outcome; rounds are numbered.
+// The service that stores workflow runs sees only their histories, not their code. This file
+// answers the questions that need both, from a `Replay`: the workflow's function, run against the
+// history. Which effects would make a retry unsafe? Which results were never used? What was not
+// undone? Has an input changed? The answers go into the history, where the service needs them, or
+// into the report of `workflows.check`.
+//
+// An effect is a step, a call of a service or a child run, and an undo is its compensation.
+// `effects` are those that the function has asked for, and `records` is the history. The function
+// gets one outcome at a time, and its reaction to each is a numbered round. A retry resumes a
+// failed run.
 
 import { isBug, isInDoubt } from '../problems.ts';
 import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
@@ -14,9 +21,10 @@ import { isUnheard } from './traces.ts';
 const sequelsMax = 10;
 
 /**
- * The effects without an undo that the function has begun because of outcomes that a retry would
- * replace. These are called sequels. Nobody can tell a refund from a notification, so all of them
- * count.
+ * A retry runs the failed step again, and so replaces its outcome. That is unsafe if the function
+ * has already acted on that outcome, say with a refund in a `catch`. This lists such sequels: the
+ * effects without an undo that the function has begun since it got an outcome that a retry would
+ * replace. Nobody can tell a refund from a harmless notification, so all of them count.
  */
 export function sequelsOf(replay: Replay): string[] {
   const fromRound = firstReplacedRound(replay);
@@ -35,7 +43,7 @@ function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay)
   if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
   if (mistake !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
   // The function has decided to fail, perhaps because of the result of a step with an undo, which a
-  // retry will run again. From version 3 on, the service sees that by itself.
+  // retry will run again. From its version 3 on, the service sees that by itself.
   const undoableEffects = effects.filter(({ task }) => task.undo !== undefined);
   return Math.min(...undoableEffects.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }
@@ -56,6 +64,7 @@ function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
  */
 export function unusedEffectsOf(replay: Replay, removed: readonly string[] = []): string[] {
   const { records, effects, outcomeRounds } = replay;
+  // The effects whose promises have led only into races that they lost.
   const losers = new Set<string>();
   for (const { task, answer } of effects) if (isUnheard(answer.trace)) losers.add(task.name);
   const unused: string[] = [];
@@ -69,6 +78,8 @@ export function unusedEffectsOf(replay: Replay, removed: readonly string[] = [])
 
 /** A sentence for each effect that should have been undone, and whose undo has not been tried. */
 export function untriedUndosOf({ records }: Replay): string[] {
+  // An account sums up what the history says of one effect. `left` is set for a child that has
+  // failed, was cancelled or was undone.
   return [...accountsOf(records.entries)].flatMap(([name, account]) => {
     if (!account.hasUndo || account.left !== undefined || records.has(undoPrefix + name)) return [];
     const reason = reasonOf(account, false);
@@ -84,7 +95,8 @@ export function changedInputOf({ records, effects }: Replay): string | undefined
   for (const { task } of effects) {
     const { name, kind, wait } = task;
     const sent = records.get(name)?.first;
-    // After a retry, an input may come from a step that has run again.
+    // An entry that a retry has kept (`isOptional`) is exempt: its input may come from a step that
+    // has run again.
     if (wait === undefined || sent?.state !== 'waiting' || sent.isOptional) continue;
     const isSame = sent.target === wait.target && sent.command === wait.command;
     if (isSame && isSameValue(sent.value, wait.value)) continue;

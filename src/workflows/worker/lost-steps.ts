@@ -1,10 +1,18 @@
-// Finds the steps that a run's previous worker may have begun before its lease expired. A step
-// begins without a write, so these steps must be derived from the history and the code. But a call
-// of `flow.hasPassed` (a guard) may have led that worker another way, in two cases. If its code was
-// older and lacked the guarded step, it may have begun what follows that step. And it may have
-// begun a guarded step that now looks passed, only because a parallel branch has an entry. So the
-// function is also replayed with other answers of the guards. Steps that this code cannot reach at
-// all are known only from the lapsed lease.
+// When a worker takes over a workflow run whose lease has expired, it must record which steps the
+// previous worker may have begun, because those "lost" steps may have had an effect. A step begins
+// without a write, so they are derived by replaying the workflow's function against the run's
+// history: they are the steps that are due next.
+//
+// Guards complicate that. A deployment adds a step under the guard `if (!flow.hasPassed(name))`,
+// which skips the step in runs that are already past it. A guard may have led the previous worker
+// another way, in two cases:
+//
+// - Its code was older and lacked the guarded step, so it may have begun what follows that step.
+// - It may have begun a guarded step that now looks passed, only because a parallel branch has an
+//   entry.
+//
+// So the function is also replayed with other answers of the guards. Steps that this code cannot
+// reach at all are known only from the expired lease, which lists the steps that were running.
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
@@ -41,7 +49,8 @@ export async function lostStepsOf(
 }
 
 /**
- * A hash of the option `removed`. It tells two deployments of a workflow apart if one of them has
+ * A hash of the option `removed`, which names the steps that the code has dropped. Each lease has
+ * this "code mark" of its worker. It tells two deployments of a workflow apart if one of them has
  * removed a step.
  */
 export function codeMarkOf({ removed = [] }: Workflow): number {
@@ -50,6 +59,8 @@ export function codeMarkOf({ removed = [] }: Workflow): number {
 
 /**
  * What workers with other code may have begun, beyond the steps that the history notes as lost.
+ * `Losses` has the steps that the expired leases listed, and the code marks of the workers that may
+ * have begun further steps. If such a mark differs from this code's, those steps cannot be named.
  *
  * @returns names; undefined stands for any step
  */

@@ -1,5 +1,10 @@
 // Runs the undos (the compensations of steps, as in a saga) of a run that has failed or was
 // cancelled: one at a time, last first, and each with what the history says was done.
+//
+// The `Replay` is the workflow's function, run against the run's history (`records`). Its `effects`
+// are the steps, calls and children that the function has asked for. This class only chooses the
+// next undo and "opens" it: adds it to the replay's `open` tasks, which the worker then runs like
+// any other. In the history, an undo has the name of its step with `undoPrefix`.
 
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
@@ -38,8 +43,8 @@ export class Undos {
   }
 
   /**
-   * A step whose undo needs a result that only this worker has. Any other worker would run the step
-   * again.
+   * A step whose undo needs a result that only this worker has, because it could not be stored. If
+   * this worker loses the run, any other would run the step again.
    */
   stepAtRisk(): string | undefined {
     const { records, effects } = this.#replay;
@@ -73,6 +78,7 @@ export class Undos {
     }
   }
 
+  /** The effects that have succeeded and have an undo, in the order of their success. */
   #list(): Task[] {
     const { records, effects } = this.#replay;
     this.#lateCount = records.late.size;

@@ -1,7 +1,8 @@
-// Retains the log entries that the continuous backup has not shipped yet, so that any node can
-// continue the backup. A hold pins entries against compaction. The retained bytes are limited.
-// Beyond the limit, or on a full disk, the entries are released, and the backup continues with new
-// snapshots after a gap (a period to which it cannot be restored).
+// The continuous backup copies the logs of all partitions to a directory or bucket. One node, the
+// shipper, does that, but any node may have to take over. So every node keeps the entries that are
+// not shipped yet, by a hold on each of its logs, which pins them against compaction. The held
+// bytes are limited. Beyond the limit, or on a full disk, the entries are released, and the backup
+// continues with new snapshots after a gap (a period to which it cannot be restored).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -17,8 +18,9 @@ import type { Api } from '../state/context.ts';
 import { holdLogAfter } from './local-copies.ts';
 
 /**
- * The most samples of the log's size (marks) for one hold. With fewer, the held bytes would be
- * overestimated.
+ * The bytes under a hold are estimated from samples (`marks`), each of which is an applied index
+ * with the total of the bytes applied up to it. This is the most samples for one hold. With fewer,
+ * the held bytes would be overestimated.
  */
 const samplesMax = 64;
 
@@ -37,6 +39,10 @@ export function retainAllLogs(api: Api, continuous: Continuous): void {
   }
 }
 
+/**
+ * Moves each hold up to what has been shipped, and drops the holds that are no longer needed. If
+ * too many bytes are still held, gives up the largest logs first.
+ */
 export function reviewLogRetention(api: Api, continuous: Continuous): void {
   const { holds, logs, settings } = continuous;
   const shippedIndexes = new Map(
@@ -46,9 +52,11 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
   retainAllLogs(api, continuous);
   for (const [partition, hold] of holds) {
     const { id } = partition;
-    // `logs` is the shipper's last report. It has an index for each partition in the backup's map.
+    // `logs` is the shipper's last report. For each partition in the backup's partition map, it has
+    // the index up to which the backup no longer needs the log.
     const index = shippedIndexes.get(id);
-    // The backup has got past the merge or removal of this partition.
+    // A partition that was merged or removed (`isRetired`) is held until the backup has got past
+    // that change. The backup's map then lacks the partition, although its id has been given out.
     const isGoneFromBackup = index === undefined && id < (logs?.nextPartitionId ?? 0);
     if (isRetired(api.cluster.map, id) ? isGoneFromBackup : !hasReplica(partition)) {
       hold.held?.release();

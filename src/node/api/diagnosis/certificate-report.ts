@@ -1,6 +1,10 @@
-// Collects, for diagnosis, the state of the TLS certificates of a node's peer port and HTTP port. A
-// node cannot know whom its peers trust, so each node fetches the certificates that its peers would
-// present next, and validates them against its own files.
+// Collects, for `kommander explain`, the state of the TLS certificates of a node's peer port
+// (`nodes`) and HTTP port. A bad certificate breaks only new connections, so it may go unnoticed
+// while the old ones are open. A node cannot know whom its peers trust, so each node fetches the
+// certificates that its peers would present next, and validates them against its own files.
+//
+// A `Topic` is an RPC between nodes. An "end" is an expiry: `end` is the first in a port's own
+// chain, and `othersEnd` the first among the CAs that have signed the certificates of others.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';

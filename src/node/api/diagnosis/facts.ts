@@ -1,5 +1,6 @@
-// The input of the diagnosis rules (`*-rules.ts`), and helpers that several of them share. The
-// rules are pure functions of these facts.
+// `kommander explain` collects reports from the nodes (the `Facts`), and runs rules on them
+// (`*-rules.ts`). A rule is a pure function that returns findings: problems, each with its evidence
+// and the next step. This file declares the facts, and has helpers that several rules share.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
@@ -18,6 +19,7 @@ import type {
 } from '../../shared/index.ts';
 import type { BackupFacts } from '../state/backup.ts';
 
+/** Why a member has given no report. */
 export type Absence = NonNullable<NodeOverview['absence']>;
 
 /** A problem of one replica's database or state. `store-rules.ts` has the values of `kind`. */
@@ -87,7 +89,10 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
-  /** The peers whose event loop an announced migration blocks, each with its `busyText`. */
+  /**
+   * The peers that have announced that a migration blocks their event loop, each with a text that
+   * says so.
+   */
   readonly busy?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];

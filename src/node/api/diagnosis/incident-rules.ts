@@ -1,5 +1,7 @@
-// The rules for slow queries, commands and migrations, and for the bugs of queries. Each query,
-// command or migration has a finding of its own.
+// Turns incidents into findings, the problems that `kommander explain` reports. An incident is a
+// slow query, command or migration, or a bug in a query. Each query, command or migration gets one
+// finding, which describes the worst report of any node. To "hold" a node is to block its event
+// loop: `heldMs` is the longest such block, and `elapsedMs` the whole duration.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';

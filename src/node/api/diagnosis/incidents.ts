@@ -1,6 +1,8 @@
-// Logs the slow queries, commands and migrations that the machines of this node report, and the
-// bugs of their queries. It remembers the last incident of each query, command or migration, by its
-// name, for peers that ask.
+// Logs the incidents that the state machines of this node report: slow queries, commands and
+// migrations, and the bugs of queries. It remembers the last incident of each query, command or
+// migration, by its name, so that `kommander explain` can report it, on this node or on a peer.
+// `heldMs` is the longest time for which the work has blocked the event loop. `unmovable` says why
+// a slow query could not be moved to a child process.
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';

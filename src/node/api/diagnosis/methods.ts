@@ -1,4 +1,7 @@
-// `explain`, `overview` and `report` of a node.
+// The methods by which a node says what is wrong. Each collects reports (the `Facts`), and runs the
+// rules of `rules.ts` on them, which give findings: problems, each with its evidence and the next
+// step. `explain` asks all members, about the cluster or one partition. `overview` adds a row for
+// each node, partition and service. `report` uses only what this node knows.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
@@ -59,8 +62,10 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
     async overview() {
       const facts = await collect();
       const versions = versionsById(facts);
-      // A refused node has only the map with which the cluster was formed.
+      // A node that its peers refuse has only the partition map with which the cluster was formed.
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
+      // A finding shows a limited number of partition ids, but every row must point to its
+      // findings. So the rows are made from the full lists.
       const findings = uncappedFindingsOf(facts);
       const findingIndexesOf = findingIndexesById(findings);
       const rows = serviceRows(facts);

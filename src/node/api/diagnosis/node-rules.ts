@@ -1,4 +1,5 @@
-// The rules for what a node knows about itself: its state, disk and event loop.
+// Turns what a node reports about itself (its state, disk and event loop) into findings: the
+// problems that `kommander explain` shows, each with its evidence and the next step.
 
 import { isNearlyFull, thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, listed, sizeText } from '../../../base/wording.ts';

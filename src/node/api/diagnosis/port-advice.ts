@@ -1,5 +1,6 @@
-// The next step of a finding often recommends CLI commands, most of which reach a node only through
-// its HTTP port. A node without such a port adds a sentence that says so.
+// A finding is a problem that `explain` reports. Its next step often recommends CLI commands, most
+// of which reach a node only through its HTTP port. A node without such a port adds a sentence that
+// says so.
 
 import type { Explanation, Finding, FindingCause, KommanderNode } from '../../shared/index.ts';
 

@@ -1,5 +1,7 @@
-// Collects the facts of one replica for diagnosis. Collecting them only reads, so a replica that
-// sleeps stays asleep.
+// Makes the report of one replica, from which `kommander explain` derives what is wrong: its Raft
+// state, what it has been waiting for, which followers are behind, and what keeps its log from
+// being compacted. This only reads, so an idle replica that sleeps (has stopped its heartbeats)
+// stays asleep.
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -66,6 +68,10 @@ function namesOf(api: Api, replicas: readonly ReplicaId[]): NodeId[] {
   return names.every((name) => name !== undefined) ? names.sort() : nodesOf(api.peers, replicas);
 }
 
+/**
+ * How long the replica has waited for a leader, a commit, its state machine or a follower, as
+ * `history.ts` has measured it. The longer of the present wait and the one before it counts.
+ */
 function delayMs(api: Api, partition: Partition, awaited: Awaited): number {
   const delay = api.history.delays.get(partition.id)?.get(awaited);
   return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
@@ -119,9 +125,10 @@ function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
 
 function isLogLong({ settings }: Api, partition: Partition): boolean {
   const { raft, checkpoints, storage, retention } = partition;
-  // Counts the entries since the last checkpoint, plus older ones that something keeps from
-  // compaction (`heldEntries`). Entries that are kept on purpose do not count: the option
-  // `trailingEntries`, and those that are cheaper to send than a snapshot.
+  // A checkpoint allows the log below it to be compacted. So this counts the entries since the last
+  // checkpoint, plus older ones that something keeps from compaction (`heldEntries`). Entries that
+  // are kept on purpose do not count: the option `trailingEntries`, and those that are kept because
+  // a follower gets them more cheaply than a snapshot (`cheaperEntries`).
   const cheaperEntries = retention.trailingIndex - retention.allowedIndex;
   const heldEntries =
     checkpoints.index - raft.log.compactedIndex - settings.trailingEntries - cheaperEntries;

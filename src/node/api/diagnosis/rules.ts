@@ -1,5 +1,7 @@
-// Runs all diagnosis rules on the collected facts, and returns their findings: first the root
-// causes on the nodes, then what follows from them for the partitions.
+// Runs all rules of `kommander explain` on the reports of the nodes (the `Facts`), and returns
+// their findings: problems, each with its evidence and the next step. The root causes on the nodes
+// come first, then what follows from them for the partitions. `own` is the report of the node that
+// was asked.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
@@ -50,6 +52,8 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...clockFindings(facts),
   ]);
   if (own.state !== 'running') return roots;
+  // A peer's missing report needs no finding of its own if there is one about the contact with that
+  // peer, or with this node.
   const isExplained = (peer: NodeId): boolean =>
     contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);
   return ordered([

@@ -1,9 +1,14 @@
-// The services in the overview of a cluster, from the reports of their replicas.
+// Makes one row for each service in `node.overview()`, by adding up what the replicas of its
+// partitions have reported: versions, size, timers, and the lag of each consumer (a named
+// subscriber of events). A consumer's `parts` are its backlogs in the single partitions. A build is
+// the bundled code of a version. Version 0 means that a partition has no version yet, or that it is
+// unknown.
 
 import type { MachineVersions, ServiceOverview } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { consumersIn, consumerTroubleOf, delayMsOf, latestReports } from './service-rules.ts';
 
+/** The troubles of a consumer: it has lost unread events, has commands refused, or lags. */
 const worstFirst = ['overtaken', 'blocking', 'stuck'] as const;
 
 export function serviceRows({
@@ -18,19 +23,19 @@ export function serviceRows({
       const { machine, versions: groups, progress } = machineVersions;
       const builds = buildRows(machineVersions);
       const reports = byMachine.get(machine) ?? [];
-      const startedGroups = groups.filter(({ version }) => version > 0);
-      const startedCount = sum(startedGroups, ({ partitionIds }) => partitionIds.length);
+      const groupsWithVersion = groups.filter(({ version }) => version > 0);
+      const withVersionCount = sum(groupsWithVersion, ({ partitionIds }) => partitionIds.length);
       const firstDueMs = reports.reduce(
         (first, { dueMs = Infinity }) => Math.min(first, dueMs),
         Infinity,
       );
       return {
         machine,
-        versions: startedGroups.map(({ version }) => version),
+        versions: groupsWithVersion.map(({ version }) => version),
         ...(builds.length > 0 && { builds }),
         ...(progress && { progress }),
         partitionCount: sum(groups, ({ partitionIds }) => partitionIds.length),
-        unreportedCount: Math.max(0, startedCount - reports.length),
+        unreportedCount: Math.max(0, withVersionCount - reports.length),
         stateBytes: sum(reports, ({ stateBytes = 0 }) => stateBytes),
         timers: {
           count: sum(reports, ({ timerCount }) => timerCount),

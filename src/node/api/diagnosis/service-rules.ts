@@ -1,5 +1,7 @@
-// Diagnosis rules for services: consumers that do not keep up, events that have failed permanently,
-// and timers that have thrown.
+// Turns the reports of services into findings, the problems that `kommander explain` shows:
+// consumers that do not keep up, events that have failed permanently, and timers that have thrown.
+// Each partition keeps its events in a journal of limited size. A consumer is a named subscriber
+// whose progress the cluster stores, and a `Backlog` says how far it is behind in one journal.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few } from '../../../base/wording.ts';

@@ -1,5 +1,7 @@
-// Diagnosis rules for the states of replicas: memory that runs out, replicas that differ, and bugs
-// of the state machine.
+// Makes the findings (the problems that `kommander explain` shows) about the states of replicas:
+// memory that runs out, replicas that differ, and bugs of the state machine. Replicas are compared
+// by digests, the hashes of their states at one log index. A `Verdict` is the result of such a
+// comparison.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import { durationText, few, listed, sizeText } from '../../../base/wording.ts';

@@ -1,5 +1,6 @@
-// Diagnosis rules for upgrades of services: a node cannot serve with its build (its bundle of the
-// service's code), or obstacles keep partitions from switching (migrating) to the newest version.
+// Makes the findings (the problems that `kommander explain` shows) about upgrades of services: a
+// node cannot serve with its build (its bundle of the service's code), or obstacles keep partitions
+// from switching (migrating) to the newest version.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, MachineVersions, VersionObstacle } from '../../shared/index.ts';

@@ -49,6 +49,8 @@ export function tickHealing(api: Api): void {
   const { replicas, healings, rebuilding } = api;
   if (api.node.state !== 'running') return;
   for (const partition of [...replicasWithStoreTrouble(api), ...replicasInDoubt(api)]) {
+    // A replica that cannot apply entries hands over its leadership. If its store is unusable and
+    // there is no other voter, it stops.
     attendUnusable(replicas, partition);
     if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
       continue;
@@ -64,6 +66,7 @@ export function tickHealing(api: Api): void {
     if (healing.count >= healingLimits.attemptsMax || nowMs(api) < healing.dueMs) continue;
     if (!isDamaged(partition) && healing.replacedCount >= healingLimits.replacedMax) continue;
     const sources = sourcesOf(api, partition);
+    // Each attempt tries the next source.
     const from = sources[healing.count % sources.length];
     if (from !== undefined) void heal(api, partition, { from, healing });
   }
@@ -110,6 +113,7 @@ async function heal(
   // A state that is too large for one attempt gets more time in the next.
   const timeoutMs = attempt * rebuildMsMax;
   try {
+    // `prepare` runs when the peer's copy is stored, just before the state is replaced.
     const prepare = isDamaged(partition)
       ? undefined
       : () => saveDivergedState(api, partition, from);
@@ -153,6 +157,7 @@ async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise
 async function saveDivergedState(api: Api, partition: Partition, from: NodeId): Promise<void> {
   const { replicas } = api;
   await checkNotDiverged(replicas, partition, [from]);
+  // Compares the latest outcomes of commands with the peers.
   await exchangeNow(replicas);
   if (!trustedSources(replicas, partition).includes(from))
     throw notRebuiltError(partition, `the state on "${from}" may lack what a caller was given`);

@@ -1,7 +1,10 @@
-// Tells an event subscription which key hashes may have new journal records. To "ring" a range is
-// to mark its hashes as due for a read. Like the change feed of a log, this does not poll: it waits
-// for the next entry of each partition, at a peer if this node's replica lags or this node has
-// none.
+// A subscription reads a service's events from the journals (the stored lists of events) of all its
+// partitions. `Alarms` tells it which partition to read next. Partitions split and merge, so this
+// is tracked by ranges of key hashes. To "ring" a range is to mark it as due for a read. The
+// subscription takes a due range with `next` and reads it. Having read all, it calls `ringAfter`.
+//
+// Like the change feed of a log, this does not poll: it waits for the next log entry of each
+// partition, at a peer if this node's replica lags or this node has none.
 
 import { setMaxListeners } from 'node:events';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -26,6 +29,7 @@ export class Alarms {
   readonly #closing = new AbortController();
   /** A number for each range of hashes: 1 if it must be read, otherwise 0. */
   readonly #due: Spans;
+  /** The partitions whose next entry is being waited for. */
   readonly #watched = new Set<PartitionId>();
   readonly #timers = new Map<PartitionId, Timer>();
   #failure: { readonly error: unknown } | undefined;
@@ -107,6 +111,7 @@ export class Alarms {
       if (!needsRead) this.#failure ??= { error };
     }
     this.#watched.delete(partitionId);
+    // Keeps the next read from using a local replica that has not applied this entry yet.
     journals.noteIndex(partitionId, index);
     this.ring(range);
   }

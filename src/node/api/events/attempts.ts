@@ -1,6 +1,11 @@
-// The retry rules of `consume`: which delivery attempt of a journal record this is, which records
-// form a batch, and when a record has failed permanently. Records are delivered under a claim, a
-// lease on the partition.
+// `consume` runs a handler for each record (event or refusal) in the journals of a service. This
+// file has its retry rules: which attempt at a record this is, which records form a batch, and when
+// a record has failed permanently.
+//
+// A record's position is its number in the journal. Progress is kept for each key hash, so a record
+// that fails holds up only its own hash. Records are taken under a claim, a lease on the partition.
+// An attempt is used up in two ways, both of which the partition stores in `deliveries`: the
+// handler throws (a failure), or the claim expires, as when the process has died (a loss).
 
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
@@ -17,6 +22,7 @@ import type { ReadPage } from './subscription.ts';
  */
 const suspectLostCount = 2;
 
+/** A record to deliver, with the hash of its key. */
 export interface Task {
   readonly record: JournalRecord;
   readonly hash: number;
@@ -29,8 +35,8 @@ export interface HandlerAttempt extends Task {
   readonly failedCount: number;
   readonly isSuspect: boolean;
   /**
-   * A claim has also run out when this record was the only one taken, so no other record can be
-   * the cause. Whether its handler had begun by then is unknown.
+   * The record is a suspect, and a claim has also run out when it was the only one taken, so no
+   * other record can be the cause. Whether its handler had begun by then is unknown.
    */
   readonly isFatal: boolean;
 }
@@ -60,7 +66,8 @@ export function batchOf(tasks: readonly Task[], page: ReadPage, timeMs: number):
 function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): HandlerAttempt {
   const { position } = record;
   const failure = deliveries?.failures.find((it) => it.hash === hash && it.position === position);
-  // A loss is a claim that has expired. It covers a range of hashes and of positions.
+  // A loss covers the records that were taken: a range of hashes, and the positions above `after`
+  // up to `through`.
   const losses = (deliveries?.losses ?? []).filter(
     (it) =>
       it.fromHash <= hash && hash < it.endHash && it.after < position && position <= it.through,

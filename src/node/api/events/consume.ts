@@ -1,6 +1,11 @@
-// `consume`: runs a handler for the records of a named consumer, with one assignment
-// (`assignment.ts`) for each partition that has records. Like the worker of a queue, it continues
-// after the cluster was unavailable.
+// `consume`: runs a handler for the events of a service, on behalf of a consumer (a named
+// subscriber whose progress the cluster stores). Like the worker of a queue, it continues after the
+// cluster was unavailable.
+//
+// The main loop waits until `alarms` "rings" a partition, which means that it may have new events.
+// It then starts an assignment (`assignment.ts`): a task that claims (leases) that partition,
+// handles its events, and ends when none are left. All assignments share one pool, which limits how
+// many handlers run at a time.
 
 import { errorText } from '../../../base/error-text.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -22,7 +27,7 @@ const logPauseMs = 10_000;
 export interface ConsumerContext extends ConsumeSettings {
   readonly access: ServiceAccess;
   readonly handler: (item: object) => unknown;
-  /** Gives a name that no other subscription or assignment has. */
+  /** Gives a unique name to a runner: a subscription or assignment, as the holder of a claim. */
   readonly newRunner: () => string;
 }
 
@@ -81,6 +86,7 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
       const range = await alarms.next(stopping);
       const key = `${range.partitionId} ${range.rangeVersion}`;
       const existing = pool.assignments.get(key);
+      // The partition has an assignment already, which is told to read again.
       if (existing !== undefined) {
         existing.isRung = true;
         wake(existing);
@@ -93,6 +99,8 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
         .then(() => {
           pool.assignments.delete(key);
           runs.delete(run);
+          // The partition is looked at again if it was rung since the assignment's last read, or if
+          // the assignment has claimed it.
           if (assignment.isRung || assignment.hasClaimed) alarms.ring(range);
         });
       runs.add(run);

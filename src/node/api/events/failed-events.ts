@@ -1,5 +1,7 @@
 // Lists, retries and removes a consumer's dead letters: the events for which all delivery attempts
-// have failed.
+// have failed. Each is a record in the journal (the stored events) of its key's partition, so all
+// partitions are asked. `journals.forEach` visits a range again if a split or merge has changed it
+// meanwhile, and the answers for ranges that are no longer current are left out.
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import type { Failed, FailedRequest } from '../../../services/service/deliveries.ts';

@@ -1,6 +1,8 @@
-// Limits the concurrency of one `consume`. The pool has slots ("places"), each of which lets one
-// call of the handler run. Its assignments share them. An assignment is the work on one partition
-// under one claim (a lease on delivering that partition's records).
+// `consume` runs a handler for the records (events and refusals) of all partitions of a service.
+// The work on one partition is an assignment, which holds a claim: a lease on delivering that
+// partition's records. This file limits how many handlers all assignments run at a time. It is a
+// semaphore with a first-in, first-out queue: the pool has `concurrency` slots (in fields also
+// `place`), and each call of the handler needs one.
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import type { FailureReport } from '../../../services/service/deliveries.ts';
@@ -23,8 +25,8 @@ export interface HandlerPool extends WorkSettings {
   /** The places that are reserved or in use. Invariant: at most `concurrency`. */
   usedCount: number;
   /**
-   * Only one suspect (a possible poison record, see `attempts.ts`) runs at a time, so that a crash
-   * which it causes does not use up an attempt of another suspect.
+   * A suspect is a record whose handler may be what kills the process (`attempts.ts`). Only one
+   * runs at a time, so that a crash which it causes does not use up an attempt of another suspect.
    */
   hasSuspect: boolean;
 }
@@ -32,8 +34,12 @@ export interface HandlerPool extends WorkSettings {
 export interface Assignment {
   readonly pool: HandlerPool;
   readonly range: MachineRange;
+  /** The unique name under which the assignment holds its claim. */
   readonly runner: string;
-  /** Invariant: every record up to these positions is handled, or not for this consumer. */
+  /**
+   * A position in the journal for each range of key hashes. Invariant: every record up to these
+   * positions is handled, or not for this consumer.
+   */
   readonly done: Spans;
   /** The record that is being handled, by its hash. */
   readonly running: Map<number, PositionRange>;

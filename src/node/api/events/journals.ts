@@ -1,7 +1,11 @@
-// Reads and writes the event journals of a service's partitions for one subscription. An answer
-// counts only if no split or merge has changed the partition's key range during the call, according
-// to this node's partition map. Writes are consumer "steps": log entries that open a consumer,
-// claim a partition or acknowledge records. Transient errors are retried until the timeout.
+// Each partition of a service stores its events in a journal, together with the progress of each
+// consumer (named subscriber). `Journals` makes the calls of one subscription to those partitions.
+// Reads are built-in queries. Writes are consumer "steps": log entries that open a consumer, claim
+// (lease) a partition or acknowledge records. Transient errors are retried until the timeout.
+//
+// A `MachineRange` is a partition with its range of key hashes and the version of that range. An
+// answer counts only if no split or merge has changed the range during the call, according to this
+// node's partition map.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SpanRange } from '../../../base/hash-spans.ts';
@@ -46,6 +50,7 @@ export class Journals {
    */
   async forEach(range: SpanRange, visit: (part: MachineRange) => Promise<unknown>): Promise<void> {
     const { keys } = this.access;
+    // Waits until the service's partitions have been created.
     await keys.whenPlaced(this.#limits);
     const visited = new Set<string>();
     const nameOf = (part: MachineRange): string => `${part.partitionId} ${part.rangeVersion}`;
@@ -89,7 +94,8 @@ export class Journals {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
     await this.patiently(async (limits) => {
-      // A version with `apply` alone would treat the entry as a command that it cannot decode.
+      // If the partition still runs a version that is a plain `apply` function, that would treat
+      // the entry as a command that it cannot decode.
       await this.#awaitVersionWithEvents(range, limits);
       const { partitionId, index, result } = await route.replicate(callType, data, limits);
       this.noteIndex(partitionId, index);
@@ -99,8 +105,8 @@ export class Journals {
 
   /**
    * Writes the progress of a runner (one subscriber of a consumer) to all partitions that have
-   * hashes of `range`. After an abort it still makes one attempt, so that no claim (lease on a
-   * partition) is left behind.
+   * hashes of `range`. After an abort it still makes one attempt, so that the runner's claim is not
+   * left behind.
    */
   async report(range: SpanRange, step: ConsumerStep): Promise<void> {
     try {

@@ -1,6 +1,10 @@
-// Streams the journal's records to a subscription. With the option `consumer` or `hold`, the
-// subscription does its own reads. Any other subscription, whether of all keys or of one, shares
-// its reads with others (`shared-reads.ts`). For those, this file supplies the "steps": a generator
+// Implements `subscribe`: streams the records (events and refusals) in the journals of a service's
+// partitions, page by page. The cursor has a position (a record's number) for each range of key
+// hashes, and `alarms` tells which partition may have new records.
+//
+// With the option `consumer` or `hold`, the partitions store the subscription's progress, and it
+// does its own reads (`turnItems`). Any other subscription shares its reads with those that stand
+// at the same position (`shared-reads.ts`). For those, this file supplies the `Steps`: a generator
 // of pages, each with the position (`place`) after it. `unbound` marks the key hashes that start at
 // the oldest record and have not been read yet.
 
@@ -38,6 +42,7 @@ export async function* itemsOf(
   const scopedAccess = key === undefined ? access : narrowedToKey(access, key);
   const subscription = subscriptionOf(scopedAccess, settings, runner);
   const { alarms } = subscription;
+  // A shared reader may outlive this subscriber, so it reads with a subscription of its own.
   const steps: Steps = (place, signal, onWait) => {
     const sharedSettings = {
       ...settings,
@@ -112,6 +117,7 @@ async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step,
     for (;;) {
       const range = await nextRange(subscription);
       const page = await readPage(subscription, range, 'records');
+      // At the journal's end, read again after the partition's next entry; otherwise at once.
       if (page?.isLast) alarms.ringAfter(range, page.index);
       else alarms.ring(range);
       if (page !== undefined) yield consumePage(subscription, page);
@@ -122,9 +128,13 @@ async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step,
 }
 
 /**
- * Reads the pages for a subscription of one key, and does so only after a command of that key. In
- * between, the cursor advances with the partition's watch (`watches.ts`), so the records of other
- * keys are never read, and the journal may drop them.
+ * Reads the pages for a subscription of one key. Reading after every entry would mostly find the
+ * records of other keys. So this registers with the partition's watch (`watches.ts`), which follows
+ * the keys of all commands, and calls `onChange` once, when this key may have changed. Each pass of
+ * the loop registers, reads to the journal's end, and waits for that call.
+ *
+ * The watch also knows the position up to which it has seen all commands, and the cursor advances
+ * to it. So the records of other keys are never read, and the journal may drop them.
  */
 async function* pagesOfOneKey(
   subscription: Subscription,

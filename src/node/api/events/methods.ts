@@ -1,5 +1,11 @@
 // The methods of a node for events. They need only an `Owner` (a service's interface to its node),
 // and so work in the node's thread and, with the option `worker`, in the application's.
+//
+// Each partition stores its events in a journal, and `Journals` makes the calls to all partitions.
+// A consumer is a named subscriber whose progress the cluster stores, and a runner is the unique
+// name of one subscription. An event whose handler has failed permanently stays in the journal as a
+// dead letter, until it is "settled": retried or removed. Failed messages between services are kept
+// in the same way, under the reserved consumer name `failedName`.
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
@@ -41,6 +47,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       if (typeof id !== 'string') throw badArgument('id', id);
       const journals = journalsOf(machine, options);
       const isMessage = isRetried && consumer === failedName;
+      // A message is not retried while its schema would still convert a value a second time.
       const check = isMessage ? checkRetry.bind(undefined, journals.access) : undefined;
       return await settleFailed(journals, { consumer, id, isRetried, check });
     };

@@ -1,6 +1,11 @@
-// Lets the subscriptions of a node that are at the same position ("place") in the journal share one
-// read of each page. A subscriber that falls behind continues alone, and shares reads again when it
-// reaches the position of others.
+// Many subscriptions on one node may follow the same events, and each would read every page of the
+// journal (a partition's stored events) itself. This file lets those that stand at the same
+// position (`place`) share one read of each page.
+//
+// A `SharedReader` is registered under the name of its position, and moves to the next name with
+// every page. For each page, a subscriber looks up the reader at its own position, or creates one.
+// So a subscriber that falls behind continues alone, and shares reads again when it reaches the
+// position of others.
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -63,17 +68,18 @@ export async function* sharedItems(
   try {
     for (;;) {
       const existingReader = readers.get(place.name);
-      const reading = existingReader ?? new SharedReader(readers, place, steps);
-      // A reader that nobody was waiting for may hold an error whose cause is long gone.
+      const nextReader = existingReader ?? new SharedReader(readers, place, steps);
+      // A reader that nobody was waiting for may hold an error whose cause is long gone. A reader
+      // that fails is unregistered, so the subscriber then tries again with another one.
       const mayHaveStaleError =
         existingReader !== undefined && existingReader !== currentReader && !existingReader.isAsked;
-      reading.hold();
+      nextReader.hold();
       currentReader?.release();
-      currentReader = reading;
+      currentReader = nextReader;
       let step: Step;
       try {
         isWaiting = true;
-        step = await reading.next(signal);
+        step = await nextReader.next(signal);
       } catch (error) {
         if (mayHaveStaleError && !signal?.aborted) continue;
         throw error;

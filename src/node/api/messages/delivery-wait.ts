@@ -1,6 +1,8 @@
-// Lets a caller wait until the messages of its command have run. The node asks the leader of the
+// A command may send messages, which are commands for other keys or services. The option
+// `waitForMessages` lets its caller wait until they have run. The node asks the leader of the
 // partition that has the command's key, because that leader relays the messages and gets their
 // answers. After a failover, a split or a merge, it asks whichever node then leads that key.
+// `awaitMessages` is the caller's side of that RPC, and `messagesTopic` the leader's.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError, UntypedKommanderError } from '../../../base/errors.ts';
@@ -31,6 +33,7 @@ export async function awaitMessages(
   options: WaitOptions,
 ): Promise<void> {
   const { replicas, peers, settings, cluster } = api;
+  // Each service has its own block of `hashEnd` key hashes (a space) in the partition map.
   const space = (machine && spaceOfName(settings, cluster.map, machine)) || 0;
   const hash = space * hashEnd + hashOfKey(key, cluster.map.keyRouting);
   const overallLimits = limitsOf(replicas, options);
@@ -38,6 +41,7 @@ export async function awaitMessages(
   try {
     await retry(peers, overallLimits, policy, () => {
       const partitionId = partitionOfHash(cluster.map.ranges, hash);
+      // The leader waits only this long, and is then asked again.
       const timeoutMs = Math.ceil(settings.electionMs / 2);
       const rangeVersion = routedVersion(replicas, partitionId);
       // If the key has moved, the command's index means nothing in its new partition. The highest
@@ -88,7 +92,8 @@ export const messagesTopic: Topic<DeliveryRequest, void, Api> = {
     if (relay === undefined) throw partitionMoved(partitionId);
     await waited<true>(limits, (wait) => {
       relay.waits.add(wait, { key, index: partition.applying.lastApplied });
-      // The relay reads the journal, and so finds out whether the messages have already run.
+      // The relay is the leader's state for delivering messages. It reads the unsent ones from the
+      // partition's state, and ends the wait if none of this key is left.
       void readOutbox(api, relay);
     });
   },

@@ -1,5 +1,7 @@
-// The metrics whose values machines report of themselves (`services/health.ts`). They cover the
-// replicas on this node, as of the last call of `watchServices`.
+// The rows of the table of metrics whose values come from the services themselves. A replica's
+// function `health` returns gauges, each as `[name, value, ...labelValues]` (`services/health.ts`).
+// A row combines the gauges of its name over the replicas on this node, as they were when
+// `watchServices` last asked for them.
 
 import type { Gauge } from '../../../services/health.ts';
 import { serviceReports } from '../diagnosis/service-report.ts';

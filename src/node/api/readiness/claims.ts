@@ -1,8 +1,11 @@
-// Finds, for the readiness check, the partitions that count on this node's vote although the node
-// does not know it. Each partition that may do so has an entry in `readiness.claims`, with `isOwed`
-// set if it does. There are two causes: after a readmission (its return with an empty disk) a node
-// has no log at all, and a node can be made a voter before it has a log. Only the other replicas
-// know, so this node asks for their reports. Asking wakes no partition.
+// A node must not report that it is ready while a partition counts on a vote that it cannot give.
+// The node may not know that it is a voter, for two reasons: after a readmission (its return with
+// an empty disk) it has no log at all, and a node can be made a voter before it has a log. Only the
+// other replicas know, so this file asks for their reports. Asking wakes no sleeping partition.
+//
+// A claim (in `readiness.claims`) is a partition for which this question is open. The answer goes
+// into its `isOwed`. `isFromStart` says that the node had no replica when it started; otherwise it
+// has begun to get one since.
 
 import { assert } from '../../../base/assert.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
@@ -71,8 +74,9 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     const best = bestReplica(reports.get(id) ?? []);
     const isFromLeader = best !== undefined && best.leader === best.nodeId;
     if (claim === undefined || (waitsForSilent && !isFromLeader)) continue;
-    // A learner that has caught up meanwhile hears of its promotion a moment after its leader. Such
-    // a learner must not become unready for that moment.
+    // A leader knows that it has promoted a learner a moment before the learner does. If the
+    // learner has caught up, it must not become unready for that moment. So a claim that arose
+    // after the start becomes owed only while the replica is still being received.
     const mayBeOwed = claim.isFromStart || claim.isOwed === true || isReceivingReplica(api, id);
     // A partition whose replicas are all unavailable must not take this node out of service.
     claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);

@@ -2,6 +2,11 @@
 // all nodes are ready, one may stop. So a node is not ready while a quorum would wait for it, and
 // it stays ready while only its peers are in trouble. Anybody may read the reasons, so they name no
 // address and no error.
+//
+// `catch-up-triggers.ts` tracks what the node has yet to finish, and `reviewReadiness` brings that
+// up to date: the replicas that are catching up (`catchUps`), the partitions that count on a vote
+// which this node cannot give yet (they are "owed"), and whether all peers have reached this node
+// since its start (`isFound`).
 
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
@@ -32,7 +37,7 @@ export function unreadyReasons(api: Api): string[] {
   const partitions = partitionIdsOf(api.cluster.map).flatMap(
     (id) => replicas.partitions.get(id) ?? [],
   );
-  // The partitions that count, or may count, on a vote that this node cannot give yet.
+  // These include the partitions that have not yet told whether they count on this node.
   const owedIds = owedPartitionIds(api);
   const memberProblem = membershipProblem(api, owedIds.length > 0 || partitions.some(hasReplica));
   const buildProblems = buildReasons(api);
@@ -143,8 +148,8 @@ function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
     return 'the node is leaving the cluster';
   if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
-  // While the partition map is still at its initial version, this node is a spare, and its peers
-  // may run a release that cannot serve keys for it.
+  // A node without replicas serves its clients through its peers. But while the partition map is
+  // still at its initial version, those may run a release that cannot serve keys for it.
   if (map.version === 0) return 'the node has no replicas';
   return 2 * (connectedIds(api.peers).length + 1) > roster.members.length
     ? undefined

@@ -1,6 +1,9 @@
 // Prepares calls to a service that runs builds (bundles of its code, which the cluster numbers as
 // versions). A call is made for the one version in which its partition was last seen. If the
 // partition switches to another version first, the call changes nothing, and is retried.
+//
+// Each version has its own schema, which validates and may convert the call's input. So the input
+// is parsed by the schema of the version that is to run the call.
 
 import { hash } from 'node:crypto';
 import { isKommanderError } from '../../../base/errors.ts';

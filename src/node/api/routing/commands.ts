@@ -1,5 +1,11 @@
-// Calls a command of a service. Whatever its options, a call goes straight to the writes of its
-// partition. Only one that has to wait for something goes through `waiting-commands.ts`.
+// Calls a command of a service, as in `node.service(wallet).deposit(input)`. The command's schema
+// parses the input, the key in that input chooses the partition, and the encoded call is written to
+// its log. A `Method` is one command, with `access` to its service on this node.
+//
+// Most calls take the fast path (`direct.write`), straight to the pending writes of their
+// partition. The slow path (`writeWhenReady` in `waiting-commands.ts`) is for a call that has to
+// wait for something, such as its partition's version, for one with `retry: false`, and for a node
+// in another thread.
 
 import { passGuards } from '../../../base/command-guards.ts';
 import { isThenable, onRejection } from '../../../base/thenables.ts';
@@ -24,7 +30,7 @@ import {
 } from './service-access.ts';
 import { writeWhenReady } from './waiting-commands.ts';
 
-/** The function by which a handle calls a command. */
+/** The function that the result of `node.service` has for this command. */
 export function commandCaller(
   method: Method,
 ): (rawInput: unknown, options?: CallOptions) => Promise<unknown> {
@@ -35,6 +41,7 @@ export function commandCaller(
     } catch (error) {
       return Promise.reject(asError(error));
     }
+    // Undefined if the metrics do not time this call.
     const startMs = method.counter.begin();
     const resultHandler = startMs === undefined ? untimedHandler : resultHandlerOf(method, startMs);
     try {
@@ -72,7 +79,8 @@ export function writeParsed(
   const { access, operation } = method;
   const { direct } = access.owner;
   const key = validKey(operation, input);
-  // "Drawn": the schema may have generated the key, so a retry could get another (`drawn-keys.ts`).
+  // A key is "drawn" if the schema may have generated it, say as a random default. A retry with the
+  // same idempotency key could then get another key, and so another partition (`drawn-keys.ts`).
   const isDrawn =
     typeof options.idempotencyKey === 'string' && !isGivenKey(operation, rawInput, key);
   const mustWait = isDrawn || options.waitForMessages !== undefined || options.retry === false;
@@ -92,8 +100,10 @@ export function writeParsed(
   const time =
     options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
   const writing = direct.write(to, data, writeOptions, undefined).then((commit) => {
-    // If the partition has switched to another build meanwhile, the command has changed nothing.
-    // Forget the cached version (`reached`), and retry on the slow path.
+    // The service runs builds (frozen bundles of its code), so the call was made for one version
+    // only. If the partition has switched to another meanwhile, it has refused the command
+    // (`isOvertaken`), which has changed nothing. Forget the cached version (`reached`), and retry
+    // on the slow path.
     if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
     access.reached.delete(to.partitionId);
     return writeWhenReady(

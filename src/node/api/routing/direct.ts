@@ -1,6 +1,8 @@
 // The fast path of a service's calls, for a node in the caller's thread. A command joins the
-// pending batch of writes for its partition, and a query runs on this node's replica, without
-// encoding its answer. Each call has one promise.
+// pending batch of writes for its partition. A query runs on this node's replica, without encoding
+// its answer; if that replica cannot answer, the query falls back to the ordinary way (`send`),
+// which encodes and routes it. To keep calls cheap, results are passed on by callbacks, so that
+// each call needs only one promise.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { callType } from '../../../services/service/formats.ts';
@@ -24,6 +26,7 @@ export interface Direct {
   /**
    * Writes the entry of a command exactly once. `data` must never change.
    * @param options of a write with `retry`; undefined for the defaults
+   * @param ending converts the commit into the caller's result
    * @throws as `replicate`
    */
   write(
@@ -55,6 +58,7 @@ export function directOf(api: Api): Direct {
   const { replicas } = api;
   return {
     write(to, data, options, ending) {
+      // The probe counts the write for the metrics, and may time and trace it.
       const probe = writeProbe(api);
       try {
         const write = libraryWrite(replicas, callType, data, options);
@@ -77,6 +81,7 @@ export function directOf(api: Api): Direct {
   };
 }
 
+/** Gets the outcome of a query from the local replica, and falls back to `send` if need be. */
 class DirectCaller implements QueryCaller {
   declare readonly query: DirectRead;
   declare private readonly api: Api;
@@ -97,8 +102,10 @@ class DirectCaller implements QueryCaller {
     const { options, reply, send } = this.query;
     const isMisrouted = isKommanderError(error) && retryWhenMisrouted.mayRetry(error, false);
     const isInTime = nowMs(api) < read.deadlineMs;
-    // Without an error, the query is to be sent the ordinary way. If it has no time limit of its
-    // own, the time that it ran here does not count, so it gets its full timeout again.
+    // The query is sent the ordinary way if the replica has declined it (no error), or if another
+    // node or partition may answer it (`isMisrouted`). It gets the rest of its timeout. But if the
+    // timeout covers only the wait for the cluster, and the query's own work is unlimited, that
+    // work may have used up the time. The query then gets its full timeout again.
     if (!isInTime && read.work?.timeoutMs === Infinity && (error === undefined || isMisrouted))
       reply.follow(send(options));
     else if (error === undefined || (isMisrouted && isInTime))

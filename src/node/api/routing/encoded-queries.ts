@@ -1,4 +1,6 @@
-// Sends a query of a service as bytes, which reach a replica in any thread or on any node.
+// Sends a query of a service as bytes, which reach a replica in any thread or on any node. A
+// `Route` leads to the partition that owns a key, and a `Call` has the query's name, its input, and
+// the versions of the service for which it was made.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -20,8 +22,10 @@ interface Reply {
 }
 
 /**
- * Sends a query to the partition at the end of a route. The caller's identity is sent only with a
- * query that is known to read it, so that replicas of earlier releases can answer all others.
+ * Sends a query to the partition at the end of a route. A query may read the identity of its caller
+ * (`context.caller`), but replicas of earlier releases do not understand a request that has it. So
+ * the query is first sent without it. If the replica answers that the query needs it, the query is
+ * sent again with it, and is remembered in `personalQueries` for later calls.
  */
 export async function sendEncodedQuery(
   access: ServiceAccess,
@@ -84,6 +88,7 @@ export async function versionAt(
   const options = { ...reading, timeoutMs, signal } as ReadOptions;
   const { partitionId, answer } = await sendEncodedQuery(access, route, call, options);
   const version = answer[1] as number;
+  // Caches the version for later calls, unless it is later than this node knows.
   if (version <= lastNumberOf(access.versions)) access.reached.set(partitionId, version);
   return { partitionId, version };
 }

@@ -2,6 +2,11 @@
 // (migrated) to the node's newest version of that service, unless something blocks that switch.
 // Each partition is waited for once: after that its calls go ahead, in whichever version it has, so
 // a rolling deployment does not slow them down.
+//
+// A service with builds (code bundled by `kommander freeze`, which the cluster numbers as versions)
+// waits in `hasWaited`. One whose versions are numbered in its source uses `isHeld` and
+// `afterWait`. An `EarlyCall` names the waiting call and the version that its partition is to
+// leave.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Versions } from '../../../services/service/versions.ts';

@@ -1,5 +1,10 @@
-// The keys of one machine: which partitions own them, and the routes to them. The partitions of a
-// named machine are created ("placed") after the node has opened, so its first calls wait for them.
+// Routes the keys of one state machine to the partitions that own them. A node may run several
+// machines, each under its name in the option `machines`. They share one partition map, in which
+// each has its own block of 2³² hashes, its hash space. `MachineKeys` hides that offset from its
+// callers.
+//
+// The partitions of a named machine are created ("placed") after the node has opened. Until then it
+// has no hash space, and its calls wait.
 
 import { KommanderError } from '../../../base/errors.ts';
 import {
@@ -22,6 +27,7 @@ import { nameOfMachine, spaceOfName } from '../../shared/index.ts';
 import type { Destination } from '../state/sessions.ts';
 import { CallTime } from './call-time.ts';
 
+/** A partition with its key hashes. A split or merge gives the range a new version. */
 export interface MachineRange extends HashRange {
   readonly rangeVersion: number;
 }
@@ -33,7 +39,7 @@ export interface MachineKeys {
    * definition.
    */
   readonly frozen?: AnyDefinition | undefined;
-  /** Undefined if the machine's partitions exist. */
+  /** Waits until the machine's partitions exist; undefined if they already do. */
   whenPlaced(options?: WaitOptions): Promise<void> | undefined;
   /** Makes a call as soon as the partitions exist, with what is then left of its timeout. */
   oncePlaced<Options extends WaitOptions | undefined, Result>(

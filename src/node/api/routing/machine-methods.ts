@@ -1,5 +1,8 @@
-// The methods of a node that take a machine in place of a partition's id, or beside a key. They are
-// the same for a node in this thread and for one in a worker thread.
+// The methods of a node that take a state machine in place of a partition's id, or beside a key, as
+// in `node.splitPartition(wallet)` or `node.route(key, wallet)`. Each finds the machine's
+// partitions (`MachineKeys`), and waits for them if they are not created yet (`oncePlaced`).
+// Without a machine, it calls the plain form of the method. They are the same for a node in this
+// thread and for one in a worker thread.
 
 import { must } from '../../../base/assert.ts';
 import { partitionRefused } from '../../../cluster/map-commands.ts';
@@ -32,6 +35,7 @@ export function machineMethods(
   settings: NodeSettings,
   plain: PlainMethods,
 ): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
+  // The caller may have a copy of the machine, from another evaluation of its module.
   const resolveMachine = <Machine>(machine: Machine): Machine =>
     registeredMachine(ownerOf(), machine);
   const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(resolveMachine(machine));
@@ -39,7 +43,9 @@ export function machineMethods(
     if (typeof requestedMachine !== 'function') return plain.route(key);
     const machine = resolveMachine(requestedMachine);
     if (!('definition' in machine)) return keysOf(machine).route(key);
-    // Without a name, the partition that owns the key tells whether it runs the machine.
+    // A machine that is not in the option `machines` has no name, and so no key ranges of its own.
+    // Its key is routed as usual, and the partition that owns the key tells whether it runs the
+    // machine.
     const isUnnamed =
       settings.machines.size === 0 ||
       (settings.stateMachine !== undefined && nameOfMachine(settings, machine) === undefined);

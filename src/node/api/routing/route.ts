@@ -1,5 +1,8 @@
-// Writes and reads by key. Every attempt looks up the owner again, and goes to this node's replica
-// or, without one, to the leader.
+// Implements `node.route(key)`: writes and reads by key. The key's owner is the partition whose
+// range has the key's hash, which a split or merge may change at any time. So every attempt looks
+// up the owner again, and names the version of its range (`routedVersion`). If that is out of date,
+// the attempt fails with PARTITION_MOVED and is retried. An attempt goes to this node's replica
+// ("here") or, without one, to the leader ("there").
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
@@ -96,6 +99,8 @@ function replicate(api: Api, hash: number, given: WriteArguments): Promise<Route
     const partitionId = partitionOfHash(api.cluster.map.ranges, hash);
     checkRoom(replicas, partitionOf(replicas, partitionId), write);
     write.trace = probe.trace;
+    // A write with a session takes effect once, and may be batched. Any other write first sends the
+    // pending batch, to keep the order.
     if (write.once !== undefined) return writeOnce(api, write, { partitionId, hash }, probe);
     flushPendingWrites(api, partitionId);
     return writePlain(api, write, hash, probe);

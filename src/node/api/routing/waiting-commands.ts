@@ -1,7 +1,13 @@
-// Writes a command that waits for something: for the partitions of its service, for a key in the
-// partition that its retries will reach too (`drawn-keys.ts`), for the version of its
-// partition, or afterwards for its messages. Commands without `retry`, and all commands for a node
-// in another thread, come this way too.
+// The slow path of a service's commands (`commands.ts` has the fast one). A command waits here for
+// whichever of these it needs, in this order:
+//
+// 1. The partitions of its service have been created (`whenPlaced`).
+// 2. Its key is in the partition that its retries will reach too. This matters if the schema
+//    generates ("draws") the key, say as a random default (`drawn-keys.ts`).
+// 3. Its partition is in a version of the service that accepts it.
+// 4. After the write, with `waitForMessages`, the messages that it has sent have run.
+//
+// Commands without `retry`, and all commands for a node in another thread, come this way too.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
@@ -93,7 +99,12 @@ async function writeDrawn(
   }
 }
 
-/** Retries the call whenever the partition has switched to another build before applying it. */
+/**
+ * With builds (frozen bundles of the service's code), a call is made for one version only, and a
+ * partition that has switched to another meanwhile refuses it (`isOvertaken`). This then forgets
+ * the cached version and retries. The refusal is cached under the call's idempotency key, so the
+ * retry uses a key that is derived from it (`afterRefusal`).
+ */
 async function writeRouted(method: Method, first: Pending<CallOptions>): Promise<RoutedCommit> {
   const { access } = method;
   if (access.versions.builds === undefined) return await writeInVersion(method, first);
@@ -108,7 +119,11 @@ async function writeRouted(method: Method, first: Pending<CallOptions>): Promise
   }
 }
 
-/** Waits for the partition's version, if the call depends on it. */
+/**
+ * Writes the command. If the newest schema's input may not fit the partition's version (`isSettled`
+ * is false), first asks for that version. During a deployment, `firstCalls` may also delay the
+ * write until the partition has switched.
+ */
 async function writeInVersion(
   method: Method,
   pending: Pending<CallOptions>,

@@ -1,9 +1,12 @@
-// The state of a node for its own backups, and for those of peers that lack a replica which this
-// node has. Terms (docs/internals/backups.md): the destination is the directory or bucket of a
-// continuous backup, and the shipper is the node that writes to it. A cut is a recovery point. The
-// "memory" is not RAM, but the metadata about that backup which every node keeps on disk; a `Stamp`
-// is the logical time that orders its changes. A `Mark` identifies the last record written to a
-// destination. To hold a copy or log is to pin it against deletion.
+// Declares what a node keeps for backups (docs/internals/backups.md). There are two parts:
+//
+// - A backup needs a copy (a snapshot or a log) of every partition. A node that lacks a replica
+//   fetches the copy from a peer, which "holds" it meanwhile: pins it against deletion.
+// - The continuous backup. One node, the shipper, writes the logs as a series of records to the
+//   destination, a directory or bucket. Any node may have to take over, so each keeps on its disk
+//   some metadata about the backup (the "memory", `Remembered`): the cuts (recovery points) that
+//   are not in a record yet, and a `Mark`, which identifies the last record of a destination. A
+//   `Stamp` is the logical time that orders the changes of that metadata.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
@@ -135,7 +138,10 @@ export interface LoadedBackup {
 export interface Continuous extends LoadedBackup {
   /** Defined while this node leads partition 0. */
   shipper: Shipper | undefined;
-  /** Invariant: its cuts are later than its `storedStamp`. */
+  /**
+   * Invariant: its cuts are later than its `storedStamp`, up to which all cuts are in a record or
+   * were given up.
+   */
   remembered: Remembered;
   /**
    * What this node's disk has of `remembered`, or is about to have. It may lack cuts, or still have

@@ -1,6 +1,10 @@
-// What the leader of a partition knows of the messages (commands sent by other commands) that it
-// relays to their partitions. None of it is needed for safety: a new leader, or a new map, begins
-// with an empty relay.
+// A command may send messages, which are commands for other keys or services. They are stored in
+// the sender's journal, a replicated list in which each has a position, as in a transactional
+// outbox. The partition's leader reads them from there, validates their inputs, and sends them in
+// batches to the receiving partitions. Then it appends a `forget` entry, which deletes them.
+//
+// A `Relay` is what the leader keeps in memory for that. None of it is needed for safety: a new
+// leader, or a new partition map, begins with an empty relay.
 
 import type { SpanRange } from '../../../base/hash-spans.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
@@ -14,6 +18,7 @@ export interface Relay {
   readonly partition: Partition;
   readonly term: Term;
   readonly map: PartitionMap;
+  /** The number of the sending service's block of key hashes in the partition map. */
   readonly space: number;
   readonly range: SpanRange;
   /** The sender's name, and the bytes of its messages, as of the last read. */
@@ -27,7 +32,10 @@ export interface Relay {
   readIndex: LogIndex;
   /** One read of the journal runs at a time; `again` asks for another one after it. */
   reading: 'idle' | 'busy' | 'again' | 'failed';
-  /** The messages that are not settled, by the key that has sent them, each in order. */
+  /**
+   * The messages that are not settled, by the key that has sent them, each in order. A message is
+   * settled when it has been received or, if it is in `answered`, when it has left the journal.
+   */
   readonly unsettled: Map<string, Set<Relayed>>;
   /**
    * The unsettled messages that have failed, and whose answers (the messages that tell their
@@ -40,7 +48,9 @@ export interface Relay {
   readonly recipients: Map<PartitionId, Recipient>;
   /** The messages that their recipients have received, and that are still in the journal. */
   readonly delivered: Delivered[];
+  /** A `forget` entry is being written. */
   isForgetting: boolean;
+  /** The callers who wait until their messages have run (`waitForMessages`). */
   readonly waits: Waits<true, WantedMessages>;
 }
 
@@ -57,6 +67,7 @@ export interface Recipient {
   readonly partitionId: PartitionId;
   readonly space: number;
   readonly range: SpanRange;
+  /** The newest version of the receiving service that this node has. */
   readonly lastVersion: number;
   /** The receiver is known to have reached this version. */
   version: number;
@@ -64,7 +75,10 @@ export interface Recipient {
   early: Relayed | undefined;
   /** Ascending by position. */
   readonly queue: Set<Relayed>;
-  /** For each of the sender's hashes that waits, the position of its first waiting message. */
+  /**
+   * A message that cannot run yet holds back the later ones from the same key hash. This has, for
+   * each such hash, the position of its first waiting message.
+   */
   readonly held: Map<number, number>;
   isBusy: boolean;
   /** Nothing is sent until `retryTick`, when the held messages are tried again too. */

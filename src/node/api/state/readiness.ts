@@ -1,4 +1,7 @@
-// What a node keeps in order to tell whether it is ready (`readiness/verdict.ts`).
+// What a node keeps in order to tell whether it is ready (`readiness/verdict.ts`). When all nodes
+// are ready, one may be stopped. So a node is not ready while one of its replicas is catching up,
+// while a partition counts on a vote that it cannot give yet, or while its peers have not reached
+// it. A leader's "position" is its commit index.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -33,8 +36,8 @@ export interface PendingVoter {
 /** @owner api/readiness */
 export interface Readiness {
   /**
-   * Somebody has asked whether the node is ready. Until then, only a readmitted node sends messages
-   * to find the answer.
+   * Somebody has asked whether the node is ready. Until then, only a readmitted node (one that has
+   * come back with an empty disk) sends messages to find the answer.
    */
   isAsked: boolean;
   /** The partitions seen since the start; undefined once the node has caught up with all. */

@@ -18,6 +18,7 @@ import type { ReplicaReport } from './restart.ts';
 
 export interface UpgradeReport {
   readonly version: string;
+  /** Whether the cluster has used sessions or tickets, which rules out releases without them. */
   readonly hasLedger: boolean;
   /** A split or merge has not ended on this node. */
   readonly isChanging: boolean;

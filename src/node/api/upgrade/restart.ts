@@ -39,6 +39,11 @@ type Members = ReadonlyMap<ReplicaId, Member>;
 
 const namedPartitionsMax = 16;
 
+/**
+ * Whether this member may stop. In each partition (`Group`) where it votes, the other voters that
+ * are current must be able to elect a leader. If they can do so only together with members whose
+ * state is merely assumed, the stop still counts as safe, and those are listed as `unverified`.
+ */
 export function judgeRestart(
   { replicaId }: Member,
   members: Members,
@@ -75,8 +80,8 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
 }
 
 /**
- * Whether one of these members reaches a majority of the voters. They may all be current only
- * through the node that is about to stop.
+ * Whether one of these members reaches a majority of the voters. Being current is not enough: they
+ * may all get their entries from the node that is about to stop, and not reach each other.
  */
 function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   const cannotReach = (one: Member, other: Member): boolean =>

@@ -29,8 +29,9 @@ import type { Api } from '../state/context.ts';
 const obstaclesMax = 32;
 
 /**
- * Reports the machines that this node has. A machine defined with only `apply` is left out if it
- * has no later version, or only one that is switched to on demand.
+ * Reports the machines that this node has. One that is a plain `apply` function (`isPlain`) is left
+ * out if it has no later version, or only one to which a partition switches when a call needs it
+ * (`isOnDemand`).
  *
  * @param partitionId undefined: all partitions
  * @param limits the caller's; the members get half of the remaining time
@@ -64,13 +65,14 @@ export async function machineVersions(
     const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
     const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
-    const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
-    if (isPlain && isSettled) return [];
+    const hasNoSwitchAhead = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
+    if (isPlain && hasNoSwitchAhead) return [];
     const isBuiltIn = partitions.every(({ versioning }) => versioning?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
 }
 
+/** The build of each version that a restart of a replica, or a restore, may still need. */
 function buildsOf(
   { cluster: { map } }: Api,
   partitionId: PartitionId,
@@ -82,6 +84,7 @@ function buildsOf(
   );
 }
 
+/** How many replicas must make a dry run, how many have passed it, and which migrations run. */
 function progressOf(
   memberFacts: Survey,
   ids: readonly PartitionId[],
@@ -108,6 +111,7 @@ function versionsOf(
   machine: string,
   ids: readonly PartitionId[],
 ): MachineVersions {
+  // `planSwitch` gives a partition's present version, and the obstacles to its switch.
   const plans = ids.map((partitionId) => ({
     partitionId,
     ...planSwitch(memberFacts, partitionId),

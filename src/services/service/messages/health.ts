@@ -1,5 +1,6 @@
-// What a replica reports of its unsent and its failed messages, for findings and metrics. A message
-// is a command that another command has sent; both kinds are records of the partition's journal.
+// Reports a replica's unsent and failed messages, as findings (the problems that
+// `kommander explain` shows) and as metrics. A message is a command that another command has sent.
+// Unsent and failed ones are records of the partition's journal, which serves as its outbox.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
@@ -23,6 +24,8 @@ export function withMessageHealth(
   if (store.header.messages === undefined) return health;
   const { messageCount, failedCounts } = store.journal.tally;
   const failedCount = failedCounts.get(failedName) ?? 0;
+  // The latest message that came at the end of very many, each sent by the one before: perhaps a
+  // loop.
   const { longChain } = instance;
   const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
   if (messageCount + failedCount === 0 && !isLooping) return health;

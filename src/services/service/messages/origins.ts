@@ -1,8 +1,11 @@
-// Remembers, for each unsent message of a replica, the parsed input of the command that sent it.
-// `conversions.ts` needs that input to notice a message that passes a converted value on. The
-// journal, which stores the unsent messages, cannot hold the input, because replicas of earlier
-// releases must store the same bytes. So it is taken from the entries as they are applied, and a
-// message from a snapshot has no origin.
+// A command's schema may convert its input, say from euros to cents. If the command passes that
+// value on in a message (a command for another key or service), the receiver's schema may convert
+// it again. To notice that, `conversions.ts` needs the input of the sending command: the message's
+// origin. This file remembers it for each unsent message of a replica.
+//
+// The journal, which stores the unsent messages under their positions, cannot hold the input,
+// because replicas of earlier releases must store the same bytes. So it is taken from the entries
+// as they are applied, and a message from a snapshot has no origin.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { decodeCall, decodeValue, inputAt } from '../formats.ts';

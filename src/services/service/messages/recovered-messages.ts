@@ -1,7 +1,11 @@
-// Applies what `kommander recover` has appended to a log: messages that their senders have already
-// deleted as delivered, but whose delivery this partition may have lost. The deduplication
-// watermarks of `../message-watermarks.ts` tell which ones it has really lost. Those are kept as
-// failed messages, because only an operator knows what was done about them meanwhile.
+// After a lost quorum, `kommander recover` rebuilds the cluster from the surviving logs, and each
+// partition may have lost a different amount. So a sender may have deleted a message (a command for
+// another key or service) as delivered, while its receiver has lost the delivery. The recovery
+// appends such messages to the receiver's log, and this file applies that entry.
+//
+// The deduplication watermarks of `../message-watermarks.ts` tell which messages the partition has
+// really lost. Those are not run, but kept as failed messages (dead letters), because only an
+// administrator knows what was done about them meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
@@ -25,6 +29,7 @@ const lostFault: Fault = { code: lostInRecovery, details: undefined, text: undef
 export function applyRecovery(arrival: Arrival, versions: Versions, step: RecoveryStep): undefined {
   const { store, version, entry } = arrival;
   const commandName = afterRecoveryOf(versions.newest.definition);
+  // Only the later format of the journal, the partition's list of records, has failed messages.
   if (step.messages.length > 0) upgradeMarks(store.header.marks);
   for (const [at, lostMessage] of step.messages.entries()) {
     store.header.messages ??= noMessageMarks();
@@ -33,7 +38,8 @@ export function applyRecovery(arrival: Arrival, versions: Versions, step: Recove
     const canRunNow = commandName !== undefined && canRunUnparsed(arrival, lostMessage);
     const fault = canRunNow ? runMessage(arrival, { ...message, tag: undefined }, at) : lostFault;
     // Half of the space for failed messages stays free, or later messages would have to wait. The
-    // recovery's plan lists the messages that are left out.
+    // messages that are left out are still listed in the plan that `kommander recover` shows the
+    // administrator.
     const hasRoom = store.journal.tally.bytes.failed < journalBoundsOf(version).bytesMax / 2;
     if (fault !== undefined && hasRoom) keep(arrival, lostMessage, message, fault);
   }
@@ -46,8 +52,9 @@ function afterRecoveryOf(definition: AnyDefinition): string | undefined {
 }
 
 /**
- * Schemas run only when a message is relayed, so a message that needs a schema cannot run here. It
- * is kept as failed, for an operator to retry.
+ * A command's input schema runs on the leader that sends the message, never while an entry is
+ * applied. So a message that needs a schema cannot run here. It is kept as failed, for an
+ * administrator to retry.
  */
 function canRunUnparsed(
   { version }: Arrival,
