@@ -1,8 +1,12 @@
-// Takes a consistent cut (a recovery point: a committed index for each partition) at every
-// interval, even while the backup store is down, and queues the cuts until the shipper (the node
-// that writes the backup) has written them. The nodes also keep the queued cuts on their disks
-// (`origin.memory`), so the time of an outage can be restored afterwards, even if another shipper
-// takes over.
+// Takes the recovery points of a continuous backup, and queues them until they are written. A
+// recovery point is called a cut: a committed index for each partition. The shipper (the node that
+// writes the backup) makes an attempt to take one at every interval. If nothing was committed since
+// the last cut, the attempt adds no cut, and only notes that the last one is still current.
+//
+// Cuts are taken even while the backup store is down. `origin` is the cluster, and `origin.memory`
+// is what its nodes keep about the backup on their own disks. It has a copy of the queued cuts,
+// each identified by a `stamp`. So the time of an outage can be restored afterwards, even if
+// another shipper takes over.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
@@ -12,13 +16,16 @@ import type { Origin } from './origin.ts';
 /** A cut in the queue of a shipper. */
 export interface TakenCut extends KeptCut {
   /**
-   * The `attemptCount` of the last attempt to take a cut that found the cluster still at this one;
-   * 0 if another shipper took the cut.
+   * The number (`attemptCount`) of the last attempt that took this cut or found it still current; 0
+   * if another shipper took the cut.
    */
   seenNumber: number;
   /** When that attempt began, on the monotonic clock. */
   seenMs: number | undefined;
-  /** When the cluster was last seen at the cut before this one, as a wall-clock time, if known. */
+  /**
+   * The wall-clock time at which the previous cut was last found current, if known. The writes that
+   * this cut adds were committed after that time.
+   */
   sinceMs: number | undefined;
 }
 
@@ -57,10 +64,11 @@ export async function takeNextCut(
     Object.assign(known, attempt);
     return undefined;
   }
-  const { length } = origin.memory.cuts();
+  const { length: formerCutCount } = origin.memory.cuts();
   cuts.known = { ...origin.memory.keep(cut), ...attempt, sinceMs };
   cuts.waiting.push(cuts.known);
-  if (origin.memory.cuts().length <= length) dropForgotten(origin, cuts);
+  // If the list in `origin.memory` has not grown with this cut, it has evicted others.
+  if (origin.memory.cuts().length <= formerCutCount) dropForgotten(origin, cuts);
   return cuts.known;
 }
 

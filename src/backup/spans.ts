@@ -27,7 +27,11 @@ interface Joining {
   readonly intervalMs: number;
 }
 
-/** Adds a cut to the last span, or begins a span if a write has waited too long for the cut. */
+/**
+ * Adds a cut to the last span, or begins a span if a write has waited too long for the cut. A
+ * span's last cut has the time `throughMs`. That cut also restores the idle time after it, so a
+ * span that ends is extended (`untilMs`) up to the first write that it lacks.
+ */
 export function spansWithCut(
   spans: readonly Span[],
   { sequence, timeMs }: CutPosition,
@@ -39,7 +43,8 @@ export function spansWithCut(
   if (last === undefined || !isJoined || timeMs < last.throughMs)
     return [...spans, next].slice(-spansMax);
   const untilMs = Math.max(last.throughMs, changedMs);
-  // `gapMsMin` includes the default interval of one second.
+  // With the default interval of one second, a write may wait `gapMsMin` for its cut. A longer
+  // interval adds its excess to that.
   const waitMsMax = gapMsMin + intervalMs - 1_000;
   if (timeMs - untilMs <= waitMsMax) return spans.with(-1, { ...last, ...end });
   return [...spans.with(-1, { ...last, untilMs }), next].slice(-spansMax);

@@ -79,7 +79,10 @@ export async function runMaintenance(
   }
 }
 
-/** Deletes the cuts older than `keep` at once, although records still list them. Never rejects. */
+/**
+ * For a store that keeps refusing writes, and so may be full: deletes at once the objects that only
+ * cuts older than the retention period need, although records still list those cuts. Never rejects.
+ */
 export function freeSpace(chain: Chain): Promise<void> {
   const objects = withFewAttempts(chain);
   const free = async ({ head }: Chain): Promise<void> => {

@@ -104,6 +104,8 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
  * piece is left to the periodic checks (`verification.ts`).
  */
 async function awaitReadable(baseObjects: Objects, base: Base): Promise<void> {
+  // A failed read counts as damage only if the newest backup record can be read meanwhile. Without
+  // that record's name, it counts as an outage.
   const objects = { ...baseObjects, newestName: () => undefined };
   await unlessDamaged(getObject(objects, pieceName(base, 0), pieceCodec));
 }
@@ -113,7 +115,8 @@ async function uploadPieces(
   base: Base,
   copy: HeldBase,
 ): Promise<Pick<Base, 'pieceCount' | 'byteLength'>> {
-  // The copy of a log keeps that log from being compacted, so it must not wait out an outage.
+  // A partition without snapshots is copied as its log, which cannot be compacted until the copy is
+  // freed. So such an upload fails at once instead of retrying through an outage of the store.
   const objects =
     base.content.kind === 'log' ? { ...baseObjects, mayRepeat: () => false } : baseObjects;
   let pieceCount = 0;

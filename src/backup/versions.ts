@@ -2,6 +2,10 @@
 // restore replays the log from a base (a full copy of a partition), and so needs the version of the
 // service that the base has. After a service is upgraded, the node that writes the backup renews
 // the bases. Until then it tells the cluster which versions the cuts (recovery points) still need.
+//
+// The backup (`chain`) is a series of numbered records. The newest is the `head`, whose `spans`
+// list the cuts that can be restored. Each record names a layout: the object that lists its bases.
+// `origin.memory` is what the nodes store about the backup on their own disks.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';

@@ -1,6 +1,12 @@
 // The part of the partition map that says which build each version of a service is, and the two
 // commands that change it; pure functions (docs/internals/builds.md). A build is a service's
 // bundled code. A service is identified by `space`, the number of its hash space.
+//
+// Each service has a history: its versions with their builds, and the migrations that have run. The
+// command `numberBuild` adds the next version to it. The command `cancelTimers` records an
+// administrator's request that the switch (upgrade) to some build cancels the timers of one of the
+// service's commands. That request waits in `cancelling`, until a new version lists it in
+// `cancelled`.
 
 import { type Codec, flag, list, optional, record, text, whole } from '../base/codec.ts';
 import {
@@ -89,33 +95,40 @@ export function nextBuilds(
   return { numberedCount: numberedCount + Number(isNumbering), histories: [...histories, next] };
 }
 
+/**
+ * Adds the proposed version. The proposal names the last version that its sender knew, and is
+ * refused if the history has grown since. So of two builds that compete for a number, only one gets
+ * it.
+ */
 function withNumberedBuild(
   history: BuildHistory,
-  { after, version: proposed, migrations: changed }: BuildProposal,
+  { after: lastKnownNumber, version: proposed, migrations: changed }: BuildProposal,
 ): BuildHistory | string | undefined {
   const known = history.versions.find(({ number }) => number === proposed.number);
   if (known?.build === proposed.build && known.cancelled.join() === proposed.cancelled.join())
     return undefined;
   const last = history.versions.at(-1);
-  if (after !== (last?.number ?? 0) || (last !== undefined && proposed.number !== after + 1))
+  if (lastKnownNumber !== (last?.number ?? 0) || (last !== undefined && proposed.number !== lastKnownNumber + 1))
     return `another build has become version ${last?.number ?? 0} meanwhile`;
   // A changed migration keeps its position, because a `Map` keeps the order of first insertion.
-  const all = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
-  if (all.size !== proposed.migrationCount || proposed.since > proposed.number)
+  const migrationsByName = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
+  if (migrationsByName.size !== proposed.migrationCount || proposed.since > proposed.number)
     return `version ${proposed.number} does not fit the versions before it`;
+  // Old versions are dropped, except the last `keptMax`, and those that a partition may still run:
+  // `since` is a lower bound on the partitions' versions.
   const keptFrom = Math.min(proposed.since, proposed.number - historyLimits.keptMax + 1);
   const versions = [...history.versions.filter(({ number }) => number >= keptFrom), proposed];
   if (versions.length > historyLimits.versionsMax)
     return `a partition is ${versions.length} versions behind; let it switch first`;
-  if (all.size > historyLimits.migrationsMax)
+  if (migrationsByName.size > historyLimits.migrationsMax)
     return `a service can have ${historyLimits.migrationsMax} migrations`;
-  // Since the proposal was made, an operator may have asked to cancel the timers of another
+  // Since the proposal was made, an administrator may have asked to cancel the timers of another
   // command. That request must stay pending.
   const { build, commands: wanted = [] } = history.cancelling ?? {};
   const hasPendingCancellation =
     build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
-  const kept = hasPendingCancellation || proposed.isFirst ? history.cancelling : undefined;
-  return { ...history, versions, migrations: [...all.values()], cancelling: kept };
+  const pendingCancellation = hasPendingCancellation || proposed.isFirst ? history.cancelling : undefined;
+  return { ...history, versions, migrations: [...migrationsByName.values()], cancelling: pendingCancellation };
 }
 
 function withCancelledTimers(

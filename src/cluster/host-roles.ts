@@ -1,6 +1,9 @@
-// The roles of nodes that share a host; pure functions. Only one of these siblings votes in
-// partition 0, the system partition. The others are its learners, and have the role of their host
-// in all other partitions.
+// Decides the roles of nodes that share a host (siblings); pure functions. Siblings fail together,
+// so only one of them votes in partition 0, the system partition, and the others are its learners.
+//
+// A node also has a role in the cluster (`PlacedNode.role`), which says whether it may be chosen as
+// a voter of the other partitions. That is normally its role in partition 0. But all nodes of a
+// host count as voters of the cluster if one of them votes in partition 0.
 
 import type { NodeId } from '../ports/node-id.ts';
 import { keptVotersMin, type Site, siblingsOf } from './hosts.ts';
@@ -25,7 +28,9 @@ export function withHostRoles(nodes: readonly PlacedNode[], voters: readonly Sit
  * learner if its host already has a voter. A voter that leaves passes its vote to another node on
  * its host.
  *
- * @param nodes with their roles before the change
+ * @param nodes with their roles in the cluster before the change
+ * @param voters the present voters of partition 0
+ * @param wanted the new roles in the cluster, for the nodes that change
  * @throws MEMBERSHIP_REFUSED a learner is wanted on a host that keeps its vote
  */
 export function systemRoles(
@@ -37,27 +42,28 @@ export function systemRoles(
   for (const node of nodes) {
     const role = wanted.get(node.nodeId);
     const siblings = role === undefined ? [] : siblingsOf(node, nodes);
-    const voting = siblings.filter((each) => (wanted.get(each.nodeId) ?? each.role) === 'voter');
-    if (voting.length === 0) continue;
+    const votingSiblings = siblings.filter((each) => (wanted.get(each.nodeId) ?? each.role) === 'voter');
+    if (votingSiblings.length === 0) continue;
     if (role === 'learner') {
       throw membersRefused(
         0,
-        `${node.nodeId} cannot be a learner, because it shares its host with the voting nodes ${voting.map(({ nodeId }) => nodeId).join(', ')}; make all of them learners`,
+        `${node.nodeId} cannot be a learner, because it shares its host with the voting nodes ${votingSiblings.map(({ nodeId }) => nodeId).join(', ')}; make all of them learners`,
       );
     }
     const isVoter = voters.includes(node.nodeId);
-    const hostVotes = voting.some(({ nodeId }) => voters.includes(nodeId));
+    const hasSiblingVote = votingSiblings.some(({ nodeId }) => voters.includes(nodeId));
     if (role === 'voter' && !isVoter) {
-      const isFirst = !hostVotes && !siblings.some(({ nodeId }) => isChosen(nodeId, node.nodeId));
-      if (!isFirst) roles.set(node.nodeId, 'learner');
-    } else if (role === 'none' && isVoter && !hostVotes) {
-      const isNamed = voting.some(({ nodeId }) => roles.get(nodeId) === 'voter');
-      const successor = isNamed ? undefined : voting.find(isAvailable);
+      const getsVote = !hasSiblingVote && !siblings.some(({ nodeId }) => isChosen(nodeId, node.nodeId));
+      if (!getsVote) roles.set(node.nodeId, 'learner');
+    } else if (role === 'none' && isVoter && !hasSiblingVote) {
+      const hasSuccessor = votingSiblings.some(({ nodeId }) => roles.get(nodeId) === 'voter');
+      const successor = hasSuccessor ? undefined : votingSiblings.find(isAvailable);
       if (successor !== undefined) roles.set(successor.nodeId, 'voter');
     }
   }
   return roles;
 
+  /** Of several new voters on one host, the one with the lowest id gets the vote. */
   function isChosen(sibling: NodeId, nodeId: NodeId): boolean {
     return sibling < nodeId && roles.get(sibling) === 'voter';
   }

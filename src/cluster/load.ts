@@ -1,6 +1,10 @@
-// Turns noisy measurements into verdicts that seldom change: how hot a partition is, and whether a
-// node is slow. A partition's heat is its load as a small whole number, with hysteresis. Pure
-// functions. The unit of time is the election timeout.
+// Tells the balancer how busy each partition is, and which nodes are slow; pure functions. The
+// measurements are noisy, and a balancer that followed them directly would keep moving replicas. So
+// both answers have hysteresis. The unit of time is the election timeout.
+//
+// A partition's heat is its load in multiples of the mean load, rounded to a whole number. Heat 0
+// is called quiet. A node counts as slow once its delays were far above those of the others in
+// several samples in a row, and then stays so for a period called its probation.
 
 import type { NodeId } from '../ports/node-id.ts';
 
@@ -18,13 +22,16 @@ const bytesPerWrite = 4_096;
 const unitLoadMin = 20;
 /** The factor by which the load must differ from the heat before the heat changes. */
 const heatBand = 1.8;
-/** A partition becomes quiet below the first load, and stays quiet up to the second. */
+/**
+ * In multiples of the mean load: heat 1 falls to 0 only below the first value, and heat 0 rises
+ * only above the second.
+ */
 const quietBand = { below: 0.25, above: 0.6 } as const;
 
 /** The moving average after a sample that covers `elections`. */
-export function averaged(before: Rates | undefined, sample: Rates, elections: number): Rates {
+export function averaged(before: Rates | undefined, sample: Rates, sampleElections: number): Rates {
   if (before === undefined) return sample;
-  const share = elections / (elections + averagedElections);
+  const share = sampleElections / (sampleElections + averagedElections);
   return {
     writes: before.writes + share * (sample.writes - before.writes),
     bytes: before.bytes + share * (sample.bytes - before.bytes),
@@ -93,8 +100,9 @@ export function lagOf(
 }
 
 /**
- * The health after one more sample. A node may be slow only while it leads, so each relapse doubles
- * its probation.
+ * The health after one more sample. Some nodes are slow only while they lead. Such a node recovers
+ * when the balancer takes its leaderships away, and relapses when it gets them back. So each
+ * relapse doubles the probation, unless the node was healthy for `probationMax` in between.
  */
 export function nextHealth(health: Health, isLagging: boolean, now: number): Health {
   const { strikesMax, probationMin, probationMax } = healthLimits;

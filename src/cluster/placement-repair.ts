@@ -1,6 +1,11 @@
 // Finds the next change that brings one partition closer to its placement (the replication factor,
 // labels, and spread over hosts and zones), and explains a placement that cannot be met; pure
 // functions.
+//
+// `node.role` is a node's role in the cluster, not in this partition. The partition's voters are
+// chosen among the voters of the cluster, and a learner of the cluster is a learner of every
+// partition whose labels it has, unless its host already has a replica. Siblings are nodes on the
+// same host.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { Move } from './balance-layout.ts';
@@ -23,28 +28,34 @@ import {
 
 export type Repair = Pick<Move, 'from' | 'to' | 'roles' | 'reason'>;
 
-/** Adds, removes or replaces one voter. */
+/**
+ * Adds one voter (`to`), removes one (`from`), or both, to come closer to `bestVoters`. Undefined
+ * if there is nothing to do, or if the change would leave the partition without a reachable
+ * majority, or take away its last voter that may campaign.
+ */
 export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | undefined {
   const present = votersOf(all.nodes, partition);
   const best = bestVoters(all, partition);
   const to = best.find((node) => !present.includes(node) && isAvailable(node));
-  const grown = to === undefined ? present : [...present, to];
-  const surplus = grown.length > best.length ? present.filter((node) => !best.includes(node)) : [];
+  const withNewVoter = to === undefined ? present : [...present, to];
+  const surplus = withNewVoter.length > best.length ? present.filter((node) => !best.includes(node)) : [];
   const siblings = to === undefined ? [] : siblingsOf(to, present);
+  // A new voter replaces a voter on its own host, if there is one. Among the candidates,
+  // unreachable nodes go first, and then those that vote in the most partitions.
   const from = lowestRanked(siblings.length > 0 ? siblings : surplus, (node) => [
     Number(node.state !== 'unreachable'),
     -(all.votes.get(node.nodeId) ?? 0),
   ]);
-  const after = grown.filter((node) => node !== from);
-  if ((from ?? to) === undefined || !hasReachableMajority(after)) return undefined;
-  if (canElect(present) && !canElect(after)) return undefined;
+  const nextVoters = withNewVoter.filter((node) => node !== from);
+  if ((from ?? to) === undefined || !hasReachableMajority(nextVoters)) return undefined;
+  if (canElect(present) && !canElect(nextVoters)) return undefined;
   const roles = new Map<NodeId, MemberRole>();
   if (to !== undefined) roles.set(to.nodeId, 'voter');
   if (from !== undefined)
     roles.set(from.nodeId, lacksLearner(all.nodes, from, partition) ? 'learner' : 'none');
   let reason = `the number of its voters is ${present.length} and should be ${best.length}`;
   if (from !== undefined && to !== undefined) {
-    const places = siblingsOf(from, after).length > 0 ? 'hosts' : 'zones';
+    const places = siblingsOf(from, nextVoters).length > 0 ? 'hosts' : 'zones';
     reason = canElect(present) ? `its voters can be spread better over the ${places}` : noCampaign;
   }
   return {

@@ -50,7 +50,10 @@ export interface Served extends Attached {
   readonly observer: Observer;
   /** Fires when the port begins to close. Answers that last long must end then. */
   readonly closing: AbortSignal;
-  /** How many waits each request has. A request is known by its signal. @see whileWaiting */
+  /**
+   * The requests that are waiting in `whileWaiting`, which limits their number. The key is a
+   * request's signal, and the value counts its waits.
+   */
   readonly waits: Map<AbortSignal, number>;
   /** How many SQL statements of operators are running. Absent until the first. */
   statementCount?: number;
@@ -85,8 +88,9 @@ export type HttpContext = RouteContext<Caller>;
 
 export type HttpRoute<State = Served> = (NodeRoute<State> | ServerRoute) & {
   /**
-   * Absent: the route is for tokens with full access alone. Web pages of the allowed origins may
-   * use the routes for `key-holders`.
+   * Which restricted tokens may use the route. Absent: it is for tokens with full access alone. Web
+   * pages of the allowed origins may use the routes for `key-holders`, the tokens that are limited
+   * to prefixes of keys.
    */
   readonly openTo?: Audience;
   /** Pages of the allowed origins may use the route, although it is not for `key-holders` alone. */
@@ -122,8 +126,8 @@ export interface BatchOperations {
 /** Runs the operations of one group in one batch. */
 export interface BatchRunner {
   /**
-   * The operation gets no signal, because an abort listener would cost more than a read does. The
-   * node's time-out ends it.
+   * Runs one operation. It gets no abort signal, because an abort listener would cost more than a
+   * read does. The node's time-out ends it.
    */
   run(fields: Fields, part: BatchPart): Promise<OperationOutcome>;
   /** The leaders of the partitions that have answered since the last call. */

@@ -1,7 +1,7 @@
 // Tracks the endpoints at which peers are reached. Every node announces its endpoint with the time
 // of its start, and passes on the announcements of the others; the newest announcement counts.
-//
-// Any fixed order of the sources of an address would sometimes prefer an outdated one.
+// Announcements also come from the roster (the committed membership). Their age decides, and not
+// their source, because any fixed order of the sources would sometimes prefer an outdated address.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Endpoint, MemberAddress, NodeId, Transport } from '../../ports/transport.ts';

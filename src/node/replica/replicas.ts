@@ -79,8 +79,10 @@ export function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
 }
 
 /**
- * The hash space of a partition. Undefined for a partition without keys, and for one that is not in
- * the map of a cluster without named machines.
+ * The number of a partition's hash space (the keys of one state machine), and so of its machine.
+ * For a partition that the map does not list, it is the number that this node has stored. Undefined
+ * for a partition without keys, and for one that is not in the map of a cluster without named
+ * machines.
  */
 export function spaceHere(replicas: Replicas, partitionId: PartitionId): number | undefined {
   return spaceOf(replicas.cluster.map, partitionId) ?? replicas.ranges.spaces.get(partitionId);

@@ -4,6 +4,10 @@ import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 
+/**
+ * `forming`: the node waits for its cluster. `refused`: the cluster knows it by another data
+ * directory, and it waits to be readmitted.
+ */
 export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
 
 /** One run of a node, from its start to its end. @owner wiring */

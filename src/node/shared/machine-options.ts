@@ -2,7 +2,8 @@
 // options and the partition map.
 //
 // Each state machine has a numbered hash space, the range of key hashes that its partitions divide.
-// `map.machines[space]` is the machine's name.
+// `map.machines[space]` is the machine's name. Space 0 is that of the option `stateMachine`, and
+// has no name unless the same machine is also given in `machines`.
 
 import { nodeIdRule } from '../../base/endpoint.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';

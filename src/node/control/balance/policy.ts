@@ -1,6 +1,8 @@
-// Decides whether balancing is enabled, and brings the options of the nodes into the
-// partition map. A cluster that asks for nothing commits nothing, so that earlier releases can
-// still read its data.
+// Copies the balancer's settings from the options of the nodes into the partition map, where they
+// hold for the whole cluster. The settings are the policy (the replication factor, and whether
+// balancing is enabled) and the sites (each node's zone and labels). An option only fills in a part
+// of the policy that the map lacks. If nothing asks for balancing, nothing is committed, so that
+// earlier releases can still read the cluster's data.
 
 import type { Site } from '../../../cluster/hosts.ts';
 import type { PartitionMap, Policy } from '../../../cluster/partition-map.ts';
@@ -10,7 +12,8 @@ import type { Control } from '../state/context.ts';
 
 /**
  * The policy of the map, completed by the options of this node. `isBalancing` is undefined if
- * nothing asks for it.
+ * nothing asks for balancing: no option, no replication factor, and no partition with a factor or
+ * labels of its own.
  */
 export function policyOf({ settings, cluster: { map } }: Control): Policy {
   const replicationFactor =
@@ -38,6 +41,8 @@ export async function commitDefaults({ control, limits }: Operation): Promise<vo
   const { map } = control.cluster;
   const hasOptions =
     (settings.balance ?? settings.host) !== undefined || settings.replicationFactor > 0;
+  // Without such options, only the map itself can ask for balancing. The leader of partition 0 sees
+  // to that.
   if (!hasOptions && !leadsSystem(control)) return;
   const policy = policyOf(control);
   if (!isSamePolicy(policy, map.policy))

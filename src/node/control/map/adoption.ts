@@ -1,5 +1,6 @@
-// Adopts newer versions of the partition map. Like the membership, the map comes
-// from partition 0 or from a peer. A node opens every partition of the map, with or without a
+// Makes a newer version of the partition map this node's own: stores it, opens the partitions that
+// are new, and tells the parts of the node that depend on the map. Like the membership, the map
+// comes from partition 0 or from a peer. A node opens every partition of the map, with or without a
 // replica, and stores the new partitions in one batch with the map.
 
 import { encode } from '../../../base/codec.ts';
@@ -31,10 +32,13 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   if (version <= control.cluster.map.version) return;
   const formerMap = control.cluster.map;
   control.cluster.map = map;
-  noteHandovers(control, map);
+  keepMapsBeforeHandover(control, map);
   storeMeta(replicas, metaKeys.map, encode(mapCodec, map));
+  // Remembers to which state machine the partitions belonged that have left the map.
   reviewSpaces(replicas, formerMap);
+  // Starts the replicas that have waited for the map to name their state machine.
   if (formerMap.machines[0] !== map.machines[0]) startNamed(replicas);
+  // Tells the services which of their builds (bundles of code) have got version numbers.
   if (map.builds !== undefined) reviewBuilds(replicas, formerMap);
   scheduleTurn(replicas);
   for (const { partitionId, origin } of map.entries.values()) {
@@ -53,15 +57,23 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     )
       campaignEagerly(replicas, partition);
   }
+  // Marks the partitions that have left the map, so that their data is deleted later.
   noteRetired(replicas);
-  // Nodes without a replica of partition 0 should not route by the old map for long.
+  // The leader of partition 0 announces the new version, so that nodes without a replica of that
+  // partition do not route by the old map for long.
   if (leadsSystem(control)) broadcastGossip(control);
+  // Callers that wait to retry may succeed with the new map.
   endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   control.events.emit('partitionsChanged', { version });
 }
 
-function noteHandovers({ mapWork: { beforeHandover } }: Control, map: PartitionMap): void {
+/**
+ * For each running split or merge, keeps the last map in which the range had its former owner: the
+ * owner changes when the phase `applying` ends. A backup uses that map for its recovery points
+ * while the change pauses writes.
+ */
+function keepMapsBeforeHandover({ mapWork: { beforeHandover } }: Control, map: PartitionMap): void {
   for (const version of beforeHandover.keys())
     if (changeAt(map, version) === undefined) beforeHandover.delete(version);
   for (const { version, phase } of map.changes)

@@ -1,7 +1,8 @@
-// Before a merge, decides which members the source (the partition that gives up its range) gets, so
-// that the replicas of the target have the source's state. Other changes of the members may be
-// under way in both partitions. So the source loses a voter only for a new one, and keeps its
-// learners.
+// Plans the alignment, the first phase of a merge. In a merge, one partition (the target) absorbs
+// another (the source). Each replica of the target takes the source's state from its own node, so
+// the source's replicas are first moved to the nodes of the target. Other changes of the members
+// may be under way in both partitions. So the source loses a voter only for a new one, and keeps
+// its learners.
 
 import { siblingIds } from '../../../cluster/hosts.ts';
 import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
@@ -42,25 +43,29 @@ interface Sides {
 }
 
 function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, MemberRole> {
+  // `lastingMembers` counts a voter that is being readmitted (has returned with an empty disk) as a
+  // voter, although it is a learner until it has caught up.
   const targetMembers = lastingMembers(target);
   const sourceVoters = lastingMembers(source).voters;
   // No leader gives a role to a node that leaves.
   const voters = targetMembers.voters.filter((nodeId) => !isLeaving(control, nodeId));
   const learners = targetMembers.learners.filter((nodeId) => !isLeaving(control, nodeId));
-  const newCount = voters.filter((nodeId) => !sourceVoters.includes(nodeId)).length;
+  const newVoterCount = voters.filter((nodeId) => !sourceVoters.includes(nodeId)).length;
   const surplusVoters = sourceVoters.filter(
     (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(control.cluster.roster, nodeId)),
   );
   const isUsable = (nodeId: NodeId): boolean =>
     isCallable(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
-  // A voter on the host of a new one has to go.
+  // One surplus voter is removed for each new voter, those with the lowest priority first. A voter
+  // that shares its host with a voter of the target has to go. Next are those that are unreachable,
+  // leaving or being readmitted.
   const stayPriority = (nodeId: NodeId): number =>
     siblingIds(control.cluster.map.sites, nodeId, voters).length > 0
       ? -1
       : Number(isUsable(nodeId));
   const replaced = surplusVoters
     .toSorted((one, other) => stayPriority(other) - stayPriority(one))
-    .slice(Math.max(0, surplusVoters.length - newCount));
+    .slice(Math.max(0, surplusVoters.length - newVoterCount));
   const roles = new Map<NodeId, MemberRole>(replaced.map((nodeId) => [nodeId, 'none']));
   for (const nodeId of learners)
     if (!sourceVoters.includes(nodeId) || roles.has(nodeId)) roles.set(nodeId, 'learner');

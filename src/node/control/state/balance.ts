@@ -1,5 +1,9 @@
 // What a node keeps for balancing. None of it is stored: a new leader of partition 0 begins with
 // what the nodes report. Times without a unit are in election timeouts, on the monotonic clock.
+//
+// That leader runs the balancer. In each round it asks all nodes for counters that only grow. A
+// sample is the period between two readings, whose difference gives a partition's write rate, or a
+// node's delays.
 
 import type { MoveKind } from '../../../cluster/balance-layout.ts';
 import type { Health, Rates } from '../../../cluster/load.ts';
@@ -8,7 +12,10 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId, Term } from '../../../raft/types.ts';
 import type { BalanceStep } from '../../shared/index.ts';
 
-/** Sums since the start of a node. */
+/**
+ * Sums since the start of a node, from which the mean delays of its event loop (how late its ticks
+ * were) and of its disk (how long its syncs took) follow.
+ */
 export interface Meters {
   readonly startId: string;
   readonly tickCount: number;

@@ -1,5 +1,7 @@
-// Handles the verdict of a comparison of replicas' states, which groups the nodes by equal digests.
-// A replica remembers an agreement, and reports a difference until a later comparison of the same
+// Handles the result of a check whether the replicas of a partition have diverged. Each replica
+// computes a digest of its state at one log index. The leader then sends them all the verdict: the
+// nodes, in groups with equal digests. One group means agreement, and several mean a difference. A
+// replica remembers an agreement, and reports a difference until a later comparison of the same
 // nodes finds none.
 
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';

@@ -1,5 +1,6 @@
 // Routes calls around a replica that lags: decides which calls the leader serves instead, and which
-// index the calls that stay here must wait for. `surveys.ts` decides whether a replica lags.
+// index the calls that stay here must wait for. `surveys.ts` decides whether a replica lags: it
+// does if it has not applied what a peer had applied an election timeout earlier.
 
 import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/index.ts';
@@ -23,7 +24,10 @@ export function cannotStore(replicas: Replicas): boolean {
   return busySinceMs !== undefined && nowMs(replicas) - busySinceMs >= replicas.settings.electionMs;
 }
 
-/** Whether the leader would answer sooner than this replica. */
+/**
+ * Whether the leader would answer sooner than this replica: the replica lags, or cannot answer at
+ * all, because its state must be restored (`isUnusable`) or may have diverged (`isInDoubt`).
+ */
 export function defersToLeader(replicas: Replicas, partition: Partition): boolean {
   if (isUnusable(partition) || isInDoubt(partition)) return mayAskLeader(replicas, partition);
   // A replica still counts as lagging for a check or two after it has caught up.
@@ -102,7 +106,9 @@ export function noteServedByPeer(replicas: Replicas, partition: Partition, index
   if (hasReplica(partition)) watch(replicas, partition);
 }
 
-/** The index that a bounded read must see even if it asks no other node. */
+/**
+ * The index that a bounded read (one with `maxStalenessMs`) must see even if it asks no other node.
+ */
 export function readFloor({ applying, lag }: Partition): LogIndex {
   return Math.max(applying.lastApplied, lag.shownIndex, lag.missedIndex ?? 0);
 }

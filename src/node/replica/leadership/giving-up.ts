@@ -1,5 +1,6 @@
 // Gives up the leadership when this node's disk has failed or is full, although its heartbeats
-// still arrive (hazard 26). `stalls.ts` deals with a leader that is slow or does not get through.
+// still arrive (hazard 26 in docs/internals/hazards.md). `stalls.ts` deals with a leader that is
+// slow or does not get through.
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';

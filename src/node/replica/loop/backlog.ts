@@ -1,8 +1,13 @@
 // Decides when committed entries are applied. Sockets send, and the store syncs, only after a turn
-// of the main loop, so applying at once would keep the other nodes waiting for this node's state
-// machine. So entries may wait in two ways: a follower's partition is `held` until the running disk
-// write ends, and a large batch is postponed for a few turns. When the time budget for applying is
-// spent, timers and I/O get a turn before any partition continues.
+// (one pass) of the main loop has ended. If the turn applied its entries first, the other nodes
+// would have to wait for this node's state machine. So the partitions that have entries to apply
+// (`toApply`) may wait, in three ways:
+//
+// - A follower on which no caller waits is moved to `backlog.held` until the running disk write
+//   ends.
+// - A large batch is postponed for a few turns.
+// - When the time budget for applying is spent (`budget.pause` is set), timers and I/O get a turn
+//   before any partition continues.
 
 import { Role } from '../../../raft/types.ts';
 import { runApplier } from '../apply/applier.ts';

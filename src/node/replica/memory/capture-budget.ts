@@ -1,7 +1,8 @@
-// Lets a state machine capture (quickly copy) its state, so that entries need not wait for its
-// snapshot or digest. A capture needs more than the headroom that is reserved for the machine
-// (`spareHeapBytes`), so it gets only memory that is free beyond that. Without that memory, entries
-// wait.
+// Gives a state machine the memory to capture its state. Commands change a state in place, so none
+// can be applied while a snapshot or digest reads it. A capture is a quick copy that is read
+// instead, so that entries wait only for the copying. It needs more than the headroom that is
+// reserved for the machine (`spareHeapBytes`), so it gets only memory that is free beyond that.
+// Without that memory, entries wait for the whole snapshot or digest.
 
 import { memoryShares } from '../../../base/thresholds.ts';
 import type { CapturePurpose, StateMachine } from '../../../ports/state-machine.ts';
@@ -21,7 +22,8 @@ export async function captureState(
   purpose: CapturePurpose,
 ): Promise<() => void> {
   const { memory } = replicas;
-  // The other half is for captures that begin meanwhile.
+  // Half of the free memory is reserved while the machine copies; the other half is for captures
+  // that begin meanwhile. Afterwards only the size that the machine last reported stays counted.
   const budgetBytes = Math.floor(freeBytes(replicas) / 2);
   const yieldToEventLoop = periodicYielder(replicas);
   let heldBytes = 0;
@@ -43,8 +45,8 @@ export async function captureState(
 }
 
 /**
- * The memory available for captures. None during a start: no caller waits then, and the states
- * still need the memory.
+ * The memory available for captures, which may fill each limit up to the share `capturing`. None
+ * during a start: no caller waits then, and the states still need the memory.
  */
 function freeBytes({ memory, settings, node }: Replicas): number {
   const { process, spareHeapBytes } = memory.status;

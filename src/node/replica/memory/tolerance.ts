@@ -1,7 +1,12 @@
-// Decides at which memory fullness (use as a share of what a limit allows) writes are refused. A
-// refusal helps only if the writes are what fills memory, but the application's own data counts
-// towards fullness too. So unless the application has asked for the memory guard, a node tolerates
-// a high but steady level if its states have not caused that level, or if it has started with it.
+// Decides at which memory fullness a node refuses writes. Fullness is the use of the heap or of
+// resident memory, scaled so that 1 is where writes are normally refused, such as at 80 % of the
+// heap's limit.
+//
+// A refusal helps only if the writes fill the memory, by growing the states of the state machines.
+// But the application's own data counts towards fullness too. So the node keeps a steady level: the
+// fullness with which it has started, or that was reached while the states were small. If that
+// level is high, the threshold is raised above 1. This tolerance is off if the application has
+// asked for the memory guard, by `memoryGuard: true`, `memoryBytesMax` or a gauge of its own.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryStatus } from '../../shared/index.ts';
@@ -32,8 +37,10 @@ export function refusalThreshold(
   const threshold = isGuardRequested(replicas)
     ? 1
     : toleratedThreshold(replicas, figures, limit, fullness);
+  // Hysteresis: a node that refuses writes accepts them again only somewhat below the threshold.
   if (isShortOfMemory(status))
     return threshold === 1 ? fullnessMarks.relieved : threshold - slack / 2;
+  // During a snapshot the heap's use can only be estimated, so the threshold is a little higher.
   return phase === 'snapshotting' && limit === 'heap'
     ? threshold * fullnessMarks.fullInSnapshot
     : threshold;
@@ -64,6 +71,9 @@ function toleratedThreshold(
   const [, limitBytes = 0] = usesOf(figures)[limit] ?? [];
   const isSmall = figures.stateBytes + figures.spareHeapBytes < smallShare * limitBytes;
   let level = memory.steadyLevels[limit];
+  // The level follows the fullness during the start, and while there is room. With small states it
+  // also follows the fullness across 1. Once above 1, it rises further only if every machine
+  // reports that its state cannot be what fills memory (`areStatesTiny`).
   if (level === undefined || node.isReplaying || fullness < fullnessMarks.relieved)
     level = fullness;
   else if (isSmall && fullness > level && fullness >= 1 && (level < 1 || areStatesTiny(replicas)))

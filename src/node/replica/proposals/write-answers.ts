@@ -1,10 +1,15 @@
-// Answers the callers of committed writes. If the round trip to the quorum is long, they are
-// answered in portions (small batches, one after the other), so that their next writes are
-// pipelined. Callers that are answered together write again together. Their writes then move as one
-// batch through callers, leader, network and follower, with no overlap, so each write takes a round
-// trip plus the work for all of them. With portions, the writes of one are sent while the next is
-// answered, and the portions stay staggered from then on. On a short network, larger batches are
-// worth more, and everybody is answered at once.
+// Answers the callers of committed writes, in a way that pipelines their next writes if the round
+// trip to the quorum is long.
+//
+// Callers that are answered together write again together. Their writes then move as one batch
+// through callers, leader, network and follower, with no overlap, so each write takes a round trip
+// plus the work for all of them. To avoid that, the callers are answered in portions: small
+// batches, one after the other. The writes of one portion are sent while the next is answered, and
+// the portions stay staggered from then on. On a short network, larger batches are worth more, and
+// everybody is answered at once.
+//
+// `answers.portionWrites` is the size of a portion, `leftWrites` is the room left in the current
+// one, and `held` has the answers that wait for a later one.
 
 import type { CommitResult, Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -80,7 +85,8 @@ function endPortion(replicas: Replicas): void {
     answers.portionAtMs = undefined;
     return;
   }
-  // A turn appends their writes first, and the sockets send them in the round after that.
+  // The next portion waits for two rounds of the event loop: in the first, the node appends the new
+  // writes of this portion's callers, and in the second, the sockets send them.
   replicas.settings.clock.defer(() => replicas.settings.clock.defer(() => nextPortion(replicas)));
 }
 

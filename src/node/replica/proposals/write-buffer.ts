@@ -1,7 +1,12 @@
-// Holds the data of writes until they are appended. The data is copied once, into a block that is
-// laid out like a run: the encoded form in which consecutive entries are stored and sent. A block
-// that the writes of one batch have filled becomes their run. Otherwise the data is copied a second
-// time.
+// Holds the data of writes until they are appended, and tries to copy it only once. The log stores
+// and sends consecutive entries in an encoded form called a run: a header, and then one record for
+// each entry, which ends with the entry's data.
+//
+// `copiedPayload` copies the data of successive writes into a shared block, and leaves room for the
+// run's header and for the start of each record. When the writes are appended, `layOutStaged` fills
+// in that room, so the block itself becomes their run. That works only for writes that lie side by
+// side from the block's beginning, and fill at least half of it. The data of all others is copied a
+// second time, into a new run.
 
 import { layOutRun, recordBytes, runHeaderBytes } from '../../../ports/run.ts';
 import type { ProposedEntry } from '../../../raft/types.ts';
@@ -15,6 +20,7 @@ let blockUsed = 0;
 /** Creates a payload with a copy of `data`, which the caller may change afterwards. */
 export function copiedPayload(type: Uint8Array, data: Uint8Array): OutgoingPayload {
   const bytes = recordBytes(payloadHeadBytes(type) + data.length);
+  // A large write gets a block of its own.
   if (bytes > blockBytes / 4) {
     const end = runHeaderBytes + bytes;
     return staged(type, data, new Uint8Array(end), end);

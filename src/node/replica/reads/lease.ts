@@ -47,7 +47,7 @@ function presentLease(replicas: Replicas, { raft, reads }: Partition): Lease {
     term,
     confState,
     since: momentOf(replicas.settings.clock),
-    // A sole voter needs no promise.
+    // Without promises the duration is 0, unless the leader alone is a quorum: then it is infinite.
     durationMs: quorumIndex(confState, (id) => (id === raft.id ? Infinity : 0)),
     askedAtMs: -Infinity,
   };
@@ -61,7 +61,9 @@ function renew(replicas: Replicas, partition: Partition, lease: Lease): void {
   lease.askedAtMs = since.monotonicMs;
   // The leader itself votes for nobody before it steps down.
   const promised = new Map([[partition.raft.id, Infinity]]);
-  const count = (voter: ReplicaId, promisedMs: number): void => {
+  // The lease lasts for the longest time that a quorum has promised, counted from before the
+  // requests were sent. `quorumIndex` finds that value, as it does for match indexes.
+  const countPromise = (voter: ReplicaId, promisedMs: number): void => {
     promised.set(voter, Math.min(promisedMs, promiseMsMax));
     const durationMs = quorumIndex(lease.confState, (id) => promised.get(id) ?? 0);
     const isLater = since.monotonicMs + durationMs > lease.since.monotonicMs + lease.durationMs;
@@ -76,7 +78,7 @@ function renew(replicas: Replicas, partition: Partition, lease: Lease): void {
       continue;
     const request = { partitionId: partition.id, term: lease.term, voter };
     callPeer(replicas.peers, peer, { topic: promiseTopic, request, limits }).then(
-      (promisedMs) => count(voter, promisedMs),
+      (promisedMs) => countPromise(voter, promisedMs),
       (error: unknown) => {
         // A voter that does not answer has promised nothing.
         if (!isKommanderError(error)) replicas.loop.stopPartition(partition, error);

@@ -1,6 +1,10 @@
 // A voter's side of a lease (dissertation 6.4.1): when its leader asks, the voter promises to help
 // elect nobody for a while. The promise is kept outside the core and in milliseconds, so nothing
 // that shortens an election timeout can break it.
+//
+// A promise must also outlast a restart. So a node refuses to promise until it has stored the
+// length of its promises. After every start, it behaves as if it had just made a promise of that
+// length (`inheritedUntilMs`).
 
 import { record, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -31,7 +35,7 @@ export const promiseTopic: Topic<PromiseRequest, number, Replicas> = {
   name: 'lease-promise',
   request: record<PromiseRequest>({ partitionId: whole, term: whole, voter: whole }),
   response: whole,
-  // A promise that nobody hears of just runs out.
+  // The request counts as having no effect, because a promise that nobody hears of just runs out.
   isReadOnly: true,
   answer(replicas, { partitionId, term, voter }, from) {
     const partition = replicas.partitions.get(partitionId);

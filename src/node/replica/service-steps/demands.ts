@@ -1,8 +1,12 @@
-// Lets a caller demand a version of a built-in machine. A partition usually switches to the newest
-// version that all members can run. But a later version of a built-in machine rules out a return to
-// an earlier release, so it is gated: it comes only when a caller needs that very version. The
-// demand has a peer RPC (topic) of its own, because earlier releases must still be able to read the
-// request in which the leader asks the members for their versions.
+// Lets a caller ask for a later version of a built-in machine: one whose code comes with Kommander,
+// such as that of the recipes. A partition usually switches to the newest version that all members
+// can run. But a built-in version above `ungatedVersionMax` rules out a downgrade to an earlier
+// release. So such a version is gated: the leader switches to it only while a caller needs that
+// very version. The caller's node tells all members so by a demand, which expires after two
+// election timeouts.
+//
+// The demand has a peer RPC (topic) of its own, because earlier releases must still be able to read
+// the request in which the leader asks the members for their versions.
 
 import { nothing, record, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -34,7 +38,10 @@ export function isGated({ partitions }: Replicas, { partitionId, version }: Dema
   );
 }
 
-/** Only an administrator can remove these obstacles, so clients do not retry after this error. */
+/**
+ * The error for a call that needs a gated version which some members block. Only an administrator
+ * can remove these obstacles, so clients do not retry after this error.
+ */
 export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderError {
   const why = few(obstacles.map(({ message }) => message)).join('. ');
   return new KommanderError(

@@ -2,6 +2,10 @@
 // machine's `agenda()` says that a timer is due. The step names no timer: each replica fires those
 // that are due at the entry's time and removes them. So a step that is lost or repeated does no
 // harm, and a new leader needs nothing but its state.
+//
+// `serviceSteps` has three collections of the partitions that this node leads. Those in `changed`
+// must be asked for their agenda again. `pending` has the last agenda of those that have timers.
+// Those in `busy` are being asked, or have a step under way.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';
@@ -17,7 +21,11 @@ import { tickMigrations } from './running-migrations.ts';
 import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
 
-/** Called when a replica has applied entries, among them the first entry of each leader. */
+/**
+ * Called when a replica has applied entries, among them the first entry of each leader. Only a
+ * service with a name can send messages, which the layer above must then relay
+ * (`onServiceApplied`).
+ */
 export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
   if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
   serviceSteps.changed.add(partition);
@@ -28,6 +36,7 @@ export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition:
 export function tickServiceSteps(replicas: Replicas): void {
   const { changed, pending, busy } = replicas.serviceSteps;
   if (replicas.node.state !== 'running') return;
+  // First the other periodic work for services: their migrations, versions and builds.
   tickMigrations(replicas);
   tickSwitches(replicas);
   tickHolds(replicas);
@@ -58,8 +67,10 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       const agenda = await partition.machine?.agenda?.();
       if (agenda === undefined) return;
       noteVersion(replicas, partition, agenda);
-      // The entries may have been applied before the node ran.
+      // There may be messages to relay from entries that were applied before the node ran.
       if (agenda.hasName === true) replicas.owner.onServiceApplied(partition);
+      // The agenda also shows whether the partition should switch to a later version, and whether
+      // its journal (the events kept for subscribers) should get the later format.
       reviewSwitch(replicas, partition);
       if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
@@ -77,6 +88,10 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
   }
 }
 
+/**
+ * A time before `correctedBeforeMs` shows that the leader's clock was set back, so `dueMs` is too
+ * late. A step is then due too, because the state learns of the correction only from a new entry.
+ */
 function isDue({ dueMs, correctedBeforeMs }: Agenda, timeMs: number): boolean {
   return dueMs !== undefined && (dueMs <= timeMs || timeMs < correctedBeforeMs);
 }

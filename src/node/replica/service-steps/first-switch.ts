@@ -2,6 +2,11 @@
 // state. That switch rules out a return to the earlier code for the whole machine, so it waits
 // until the migration has passed its dry run on all of the machine's partitions. These rules are
 // pure, like those of `versions/switch-plan.ts`.
+//
+// The input is a survey: what each member has reported (its `facts`) about its code and its replica
+// of each partition. `planSwitch` sums that up for one partition: `plan.version` is the latest
+// version that a replica has reached, or 0 for none, and `plan.newestVersion` is the newest that
+// any node has the code of.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -42,13 +47,16 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
   let isSurveyComplete = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
   const highestVersion = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
+  // If some partition has the version already, this switch is not the first.
   if (highestVersion >= version) return { isAllowed: true, due: [], obstacles: [] };
   for (const [partitionId, plan] of plans) {
-    // A partition that has missed the last switch must not keep the others from a rollback. Only a
-    // service with builds (bundled code) has an `offer`.
+    // With builds (bundled code), a rollback is a switch to a new version too. A partition that has
+    // missed the last switch is left out, so that it does not keep the others from a rollback. Only
+    // a service with builds has an `offer`.
     const hasBuilds = survey.members.some(({ facts }) => facts?.get(partitionId)?.offer);
     if (hasBuilds && plan.version > 0 && plan.version < highestVersion) continue;
-    // The option `stateMachine` may give each partition another definition.
+    // The option `stateMachine` may give each partition another definition, so this one may not
+    // have `version` at all.
     if (plan.newestVersion > 0 && plan.newestVersion < version) continue;
     const replicasWithCode = survey.members.flatMap(({ nodeId, facts }) => {
       const { replica, newestVersion = 0 } = facts?.get(partitionId) ?? {};
@@ -74,8 +82,9 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
 }
 
 /**
- * The latest version that a new partition may begin with: that of the others, while they wait for
- * their first switch to `version`.
+ * The latest version that a new partition may begin with. While the other partitions wait for their
+ * first switch to `version`, it is their version, or the oldest whose code every member still has
+ * if that is later.
  */
 export function versionToBegin(survey: MachineSurvey, version: number): number {
   const highestVersion = survey.partitionIds

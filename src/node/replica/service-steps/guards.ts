@@ -1,6 +1,10 @@
 // Checks the versions of a service before a membership change or merge, which could otherwise stop
 // replicas: a node must have the code of a partition that it gets, and a merge migrates the side
 // with the earlier version.
+//
+// Both checks begin with a survey of all members. Each reports (in its `facts`) the oldest and
+// newest version that it has the code of, and about its replica. `planSwitch(…).version` is the
+// latest version that a replica of a partition has reached, or 0 for none.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
@@ -48,6 +52,7 @@ function missingCodeReason(
     const memberFacts = facts?.get(partitionId);
     const { oldestVersion = 0, newestVersion = 0 } = memberFacts ?? {};
     if (newestVersion === 0 || from === 0 || !nodeIds.includes(nodeId)) continue;
+    // Only a service with builds (bundled code) has an `offer`.
     if (memberFacts?.offer !== undefined && oldestVersion > from)
       return `"${nodeId}" lacks ${lackText(memberFacts, from)}`;
     if (newestVersion < to)
@@ -59,7 +64,9 @@ function missingCodeReason(
 }
 
 /**
- * If two partitions have different versions, tries the migration that their merge would make.
+ * If two partitions have different versions, checks that their merge can migrate the earlier one:
+ * the target's replicas must have the code of both versions, and each replica of the earlier
+ * partition must pass a dry run of the migration.
  * @throws PARTITION_REFUSED, PARTITION_BUSY, ABORTED
  */
 export async function checkMergeVersions(
@@ -68,7 +75,7 @@ export async function checkMergeVersions(
   limits: WaitLimits,
 ): Promise<void> {
   if (!hasVersions(replicas, targetId)) return;
-  const isTried = await poll(replicas.peers, limits, async () => {
+  const hasPassed = await poll(replicas.peers, limits, async () => {
     const versionSurvey = await surveyVersions(replicas, [targetId, sourceId]);
     const targetVersion = planSwitch(versionSurvey, targetId).version;
     const sourceVersion = planSwitch(versionSurvey, sourceId).version;
@@ -87,6 +94,7 @@ export async function checkMergeVersions(
     for (const nodeId of replicaNodesOf(partitionId)) {
       const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
       if (await callPeer(replicas.peers, nodeId, call).catch(falseIfUnavailable)) continue;
+      // The dry run has not passed. Refuse if the survey shows its failure, and else poll again.
       const facts = versionSurvey.members
         .find((each) => each.nodeId === nodeId)
         ?.facts?.get(partitionId);
@@ -97,7 +105,7 @@ export async function checkMergeVersions(
     }
     return true;
   });
-  if (!isTried)
+  if (!hasPassed)
     throw partitionBusy(targetId, 'the migration for the merge is still in its dry run');
 }
 

@@ -11,9 +11,9 @@ import { lastDryRunOf, tryMigration } from './dry-runs.ts';
 import { mayFallSilent } from './migration-cost.ts';
 
 /**
- * Whether the outcome of the migration may depend on the state. There is no last dry run if it
- * would block so long that the node must hand over its leadership, because every successor would
- * have to repeat it.
+ * Whether the switch needs a last dry run: it does if the migration may pass on one state and fail
+ * on another. The exception is a dry run that may block the node for long (`mayFallSilent`). The
+ * leader would have to hand its leadership over before it, and so would every successor.
  */
 export function needsLastDryRun(
   replicas: Replicas,
@@ -39,6 +39,7 @@ export async function passesLastDryRun(
 ): Promise<boolean> {
   const { versioning, raft } = partition;
   if (versioning === undefined) return false;
+  // The leader appends no write while `heldInTerm` is its present term.
   const hold = (): void => {
     versioning.heldInTerm = raft.currentTerm;
   };

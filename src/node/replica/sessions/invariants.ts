@@ -1,6 +1,8 @@
-// The invariants of a session table. The simulator checks them after every step, with those of the
-// node in `../invariants.ts`. These checks visit every receipt (cached response). The cheap ones
-// are also asserted in production, by the code that changes the session table.
+// The invariants of a session table, by which a partition deduplicates retried writes and keeps its
+// tickets (prepared writes that wait for a commit or rollback). The simulator checks them after
+// every step, with those of the node in `../invariants.ts`. These checks visit every receipt
+// (cached response). The cheap ones are also asserted in production, by the code that changes the
+// session table.
 
 import { assert } from '../../../base/assert.ts';
 import { ownerOf, type SessionTable } from '../state/sessions.ts';
@@ -11,6 +13,8 @@ export function checkSessionTableInvariants(sessionTable: SessionTable): void {
   checkReceipts(sessionTable);
   checkTickets(sessionTable);
   checkClaims(sessionTable);
+  // `index` is how far the table has followed the log. Placeholders are empty entries that reserve
+  // indexes for the commands of a later entry. `marks` record when the replica reached which index.
   const { placeholders, index, marks } = sessionTable;
   assert(
     placeholders.throughIndex <= index,

@@ -1,5 +1,7 @@
 // Remembers the entry at which a replica has failed, or in which its process has ended. That record
-// is called a stop. An operator can skip only such an entry, so a mistyped name costs no write.
+// is called a stop. An administrator can have such an entry skipped (`kommander wal skip`), so that
+// the replica gets past it. No other entry can be skipped, so a mistyped entry name cannot discard
+// a good write.
 
 import { encode } from '../../../base/codec.ts';
 import { type KommanderError, UntypedKommanderError } from '../../../base/errors.ts';
@@ -30,6 +32,7 @@ export function loadStops(replicas: Replicas, stored: readonly Stop[]): void {
   for (const note of readNotes(settings.evidenceDirectory)) {
     const { partitionId } = note;
     removeNote(settings.evidenceDirectory, partitionId);
+    // A stop that the administrator has asked to skip must not be overwritten.
     if (skips.stops.get(partitionId)?.isSkipWanted === true) continue;
     keepStop(replicas, note);
     const reason = `the last run ended while it applied an entry, and may have hung in ${stopText(note)}`;
@@ -45,7 +48,7 @@ export function stoppedAt(
   stop: Stop,
   error: KommanderError,
 ): KommanderError {
-  // A skip does not help against a damaged store, or against code that the node lacks.
+  // A skip does not help against a damaged store (`trouble`), or against code that the node lacks.
   const lacksCode = missingVersionOf(error) !== undefined && stop.switchTo === undefined;
   if (partition.trouble !== undefined || lacksCode) return error;
   keepStop(replicas, stop);
@@ -81,6 +84,7 @@ function storeStops(replicas: Replicas): void {
   scheduleTurn(replicas);
 }
 
+/** A stop with `fromIndex` is known only to lie within a batch, so it names no entry. */
 function nameOf(stop: Stop): { readonly entry?: string } {
   return stop.fromIndex === undefined ? { entry: entryName(stop) } : {};
 }

@@ -44,6 +44,7 @@ export function noteReceiver(
   replicas.checkpoints.receiving.add(partition);
 }
 
+/** The snapshot at `index`, if this node is the one that sends it to the peer. */
 function sentSnapshot(
   { snapshots: { sends, serves } }: Replicas,
   partition: Partition,
@@ -77,6 +78,7 @@ export function reviewReceivers(replicas: Replicas, partition: Partition): void 
     const elections = (replicas.node.tickCount - heardAtTick) / replicas.settings.electionTicks;
     if (elections >= reminderLimits.snapshotElections) releaseSnapshot(replicas, partition, peer);
     const isSilent = elections >= reminderLimits.logElections;
+    // Without this receiver, the log could be compacted up to `allowedIndex`.
     const keptBytes = bytesAt(partition, retention.allowedIndex) - bytesAt(partition, index);
     if (isSilent || keptBytes > freeBytes || hasInstalled(replicas, partition, { peer, index }))
       forgetReceiver(replicas, partition, peer);

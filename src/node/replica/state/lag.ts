@@ -1,5 +1,7 @@
 // What a partition and a node keep in order to tell whether their replicas lag (`lag/surveys.ts`).
-// A survey asks the peers for their applied indexes, and ends with a verdict on each replica.
+// Once per election timeout, the node looks for replicas that are behind. If there are any, a
+// survey asks the peers for their applied indexes. An election timeout later comes the verdict: a
+// replica lags if it has still not reached the highest of those indexes.
 
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 
@@ -11,7 +13,7 @@ export interface Lag {
   heardIndex: LogIndex;
   /** What was known to be committed when the last survey began. */
   expectedIndex: LogIndex;
-  /** `lastApplied` at that time. */
+  /** `lastApplied` at that time. A lagging replica that is still there at the verdict is stuck. */
   surveyedIndex: LogIndex;
   /**
    * The last entry whose effect a caller of this node has got from a peer. Local reads wait for

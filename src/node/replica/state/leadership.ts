@@ -1,4 +1,7 @@
-// The state that a partition keeps for its leader.
+// What a replica knows about its partition's leader, and what a leader keeps in order to detect
+// that it has stalled. A leader that has waited an election timeout for its disk, or for a commit,
+// asks its voters for their `Condition`. It steps down if a quorum of them is doing better
+// (`leadership/stalls.ts`).
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Term } from '../../../raft/types.ts';
@@ -32,7 +35,7 @@ export interface Condition {
   /** The node's present election timeout, which reflects its own stalls. */
   readonly timeoutMs: number;
   readonly isDiskFull: boolean;
-  /** Entries of the caller are on their way to this node. */
+  /** Entries of the leader that asks are on their way to this node. */
   readonly isReceiving: boolean;
   /** The last time that the node's own entries did not reach its peers, if that was recent. */
   readonly unreached: Unreached | undefined;

@@ -1,4 +1,6 @@
-// What a node knows of its own memory, and of the peers that are short of memory.
+// What a node knows of its own memory, and of the peers that are short of memory. The node measures
+// its memory with a gauge, and refuses writes when it is too full. Fullness is the use of a limit,
+// scaled so that 1 is where writes are normally refused. "States" are those of the state machines.
 
 import type { MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
 import type { MemoryUse } from '../../../ports/state-machine.ts';
@@ -7,7 +9,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
 import type { Partition } from './partition.ts';
 
-/** A node for whose sake writes are refused. */
+/** A node that is short of memory, so that writes to the partitions it holds are refused. */
 export interface Shortage {
   readonly limit: MemoryLimit;
   readonly limitBytes: number;

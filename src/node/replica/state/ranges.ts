@@ -20,12 +20,14 @@ export interface Ranging {
   copying: Promise<unknown> | undefined;
   /**
    * As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`.
+   * Up to there, its log may hold a split or merge, which would change the keys that it owns.
    */
   fenceTerm: Term;
   fenceIndex: LogIndex;
   /**
-   * The last append that this replica could not take yet, with the end of its log at that time and
-   * the tick since which it has waited there.
+   * The last append that this replica could not take yet, for example because it still lacks the
+   * source's state (`ranges/message-filter.ts`). With it are the end of the log at that time, and
+   * the tick since which the replica has waited there.
    */
   held:
     | {
@@ -93,8 +95,8 @@ export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): Node
 }
 
 /**
- * Resets the range of a split's target after an operator has skipped the split. After a restart,
- * that target has no state, and must not be read.
+ * Resets the range of a split's target after an administrator has skipped the split. After a
+ * restart, that target has no state, and must not be read.
  */
 export function closeForReads({ ranging }: { readonly ranging: Ranging }): void {
   noteRange(ranging, firstRangeState, ranging.sinceIndex);

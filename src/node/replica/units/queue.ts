@@ -1,5 +1,6 @@
 // The queue of a partition's applier: its units of work are committed entries, and the tasks
-// between them, such as taking or restoring a snapshot.
+// between them, such as taking or restoring a snapshot. The entries of each `Ready` of the Raft
+// core are followed by a unit `done`, which tells the core that they are applied.
 
 import { assert } from '../../../base/assert.ts';
 import type { StorageApply } from '../../../raft/ready.ts';
@@ -72,8 +73,9 @@ export function dropUnits({ applying }: Partition): void {
 }
 
 /**
- * Takes the entries that are queued behind `first` too, so that an asynchronous machine catches up
- * with one call.
+ * Returns `firstEntries` together with the ordinary entries that are queued directly behind them,
+ * so that an asynchronous machine catches up with one call. Those entries leave the queue, and the
+ * `done` units between them stay.
  */
 export function withBacklog(
   { applying: { units } }: Partition,
@@ -94,8 +96,9 @@ export function withBacklog(
 }
 
 /**
- * Notes the index (as the application knows it, see `gaps.ts`) that the state machine has reached
- * by entries, a snapshot, a split or a merge, or has found in its own store.
+ * Notes the index that the state machine has reached by entries, a snapshot, a split or a merge, or
+ * has found in its own store. It is the index as the application knows it, which in a restored
+ * cluster may differ from that in the stored log (`gaps.ts`).
  */
 export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
   applying.machineIndex = index;

@@ -1,7 +1,10 @@
-// The stages of a partition's applier, and the transitions between them. The applier waits for one
-// thing at a time: an asynchronous unit of its queue, the work of a pause at some index
-// (`../pauses.ts`), or a hold. A hold is a pause that begins at once, at whichever index the
-// replica stands.
+// The transitions between the stages of a partition's applier, which gives committed entries to the
+// state machine. `ApplierStage` describes each stage. The applier is `ready`, or waits for exactly
+// one thing:
+//
+// - `applying`: an asynchronous unit of work from its queue.
+// - `paused`: work that had to run at a certain log index (`../pauses.ts`).
+// - A hold (`HoldReason`): a wait that begins at once, at whichever index the replica stands.
 
 import { assert } from '../../../base/assert.ts';
 import { stopPartition } from '../failure.ts';

@@ -2,6 +2,9 @@
 // (docs/internals/builds.md). A partition switches only to the build that all members were deployed
 // with. A member "offers" the build that it was deployed with, and the cluster numbers builds as
 // versions. These rules are pure, like those of `switch-plan.ts`.
+//
+// A `party` is a member, and its `facts` are what it has reported about its code, if it has
+// answered. `leading` is the member that offers the newest build, not the Raft leader.
 
 import type { OfferedBuild } from '../../../ports/builds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -77,8 +80,11 @@ export function firstBuildOf(
   const { offer: leadingOffer, newestVersion = 0 } = leading.facts ?? {};
   const isAgreed = parties.every((party) => buildObstacleOf(party, leading) === undefined);
   if (isAgreed && newestVersion <= allowed) return newestVersion;
-  // A new cluster hears its members within a moment, and must not begin with old code meanwhile.
+  // Some member's release is not known yet. A new cluster hears its members within a moment, and
+  // must not begin with old code meanwhile.
   if (parties.some(({ buildGate }) => buildGate === 'unheard')) return 0;
+  // Fall back to the last numbered build, if the members agree on which it is, and none lacks its
+  // code. Without one, the build that all offer is used even if it is above `allowed`.
   const hasLastBuild = ({ facts: { offer } = { newestVersion: 0 } }: Offering): boolean =>
     offer === undefined ||
     (offer.lastBuild === leadingOffer?.lastBuild && offer.lackedBuild !== offer.lastBuild);

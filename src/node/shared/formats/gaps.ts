@@ -2,6 +2,9 @@
 // means two entries. Raft and the stores need consecutive indexes, so the entries from before a gap
 // are stored directly below the first new entry. The application still sees them under their
 // original indexes (docs/internals/storage.md#the-gap).
+//
+// For example, if the old log ended at 100 and the gap is 101 … 1000, the old entries 1 … 100 are
+// stored at 901 … 1000. New entries begin at 1001, and their stored and original indexes are equal.
 
 import { createHash } from 'node:crypto';
 import { type Codec, list, record, whole } from '../../../base/codec.ts';
@@ -24,7 +27,10 @@ export const noGaps: Gaps = [];
  * More entries than a partition can have lost. The built-in recipes recognise a gap by this length.
  */
 const gapLengthMin = 2 ** 40;
-/** A gap's length varies by up to this much, which keeps clusters of the same origin apart. */
+/**
+ * A gap's length varies by up to this much, so that two clusters that are restored from the same
+ * data are unlikely to use the same indexes.
+ */
 const spreadEnd = 2 ** 44;
 /** No gap ends above this index, which takes about 500 restores of restored clusters. */
 const gapEndMax = 2 ** 52;

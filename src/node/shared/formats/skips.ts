@@ -1,7 +1,7 @@
-// Lets an operator skip a log entry that crashes the replicas. Defines the stored stops (entries at
-// which a replica has failed) and skips (entries that an operator has decided to skip), and
-// rewrites a skipped entry. Stored logs never change: whoever reads committed entries passes them
-// through `withoutSkipped` (docs/internals/state-machines.md#skipped-entries).
+// Lets an administrator skip a log entry that crashes the replicas. Defines the stored stops
+// (entries at which a replica has failed) and skips (entries that an administrator has decided to
+// skip), and rewrites a skipped entry. Stored logs never change: whoever reads committed entries
+// passes them through `withoutSkipped` (docs/internals/state-machines.md#skipped-entries).
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import {
@@ -49,8 +49,10 @@ export const skipsMax = 1_024;
 export interface NamedEntry {
   readonly partitionId: PartitionId;
   /**
-   * The index as the application knows it (`gaps.ts`). A command of a session has an index of its
-   * own.
+   * The index as the application knows it, which in a restored cluster may differ from that in the
+   * stored log (`gaps.ts`). The commands of a session (a deduplicated write) share one entry, but
+   * each has its own index: three commands in the entry at 12 count as 10, 11 and 12, and the log
+   * has empty placeholders at 10 and 11.
    */
   readonly index: LogIndex;
   readonly term: Term;
@@ -60,7 +62,7 @@ export interface NamedEntry {
   readonly merge?: { readonly sourceId: PartitionId; readonly version: number } | undefined;
   /** The version of the machine that the entry switches to. */
   readonly switchTo?: number | undefined;
-  /** Describes the entry to an operator, such as `the command "pay"`. */
+  /** Describes the entry to an administrator, such as `the command "pay"`. */
   readonly what: string;
 }
 
@@ -69,8 +71,8 @@ export interface Stop extends NamedEntry {
   /** Present if any entry of a batch from here to `index` may be at fault. */
   readonly fromIndex?: LogIndex | undefined;
   /**
-   * Set by the operator. The next start turns the stop into a skip, unless the replica has applied
-   * the entry.
+   * Set by the administrator. The next start turns the stop into a skip, unless the replica has
+   * applied the entry.
    */
   readonly isSkipWanted: boolean;
 }
@@ -111,12 +113,12 @@ export function storedSkips(meta: ReadonlyMap<string, Uint8Array>): {
   }));
 }
 
-/** What an operator types: `PARTITION:INDEX:TERM`, and for a timer also its number. */
+/** What an administrator types: `PARTITION:INDEX:TERM`, and for a timer also its number. */
 export function entryName({ partitionId, index, term, timer }: NamedEntry): string {
   return [partitionId, index, term, ...(timer === undefined ? [] : [timer])].join(':');
 }
 
-/** Describes the entry at which a replica failed, and says what the operator can do. */
+/** Describes the entry at which a replica failed, and says what the administrator can do. */
 export function stopText(stop: Stop): string {
   const { partitionId, fromIndex, index, what } = stop;
   if (fromIndex !== undefined)
@@ -139,7 +141,7 @@ export function withoutSkipped(
   entries: readonly Entry[],
 ): readonly Entry[] {
   const firstIndex = originalIndex(gaps, entries[0]?.index ?? 0);
-  // The index of a command may be that of a placeholder before these entries.
+  // A skipped command of these entries may count under an index up to `commandsMax` before them.
   const relevantSkips = skips?.filter(({ index }) => index > firstIndex - commandsMax) ?? [];
   const terms = new Set(relevantSkips.map(({ term }) => term));
   if (terms.size === 0) return entries;

@@ -85,6 +85,7 @@ function meterOf({ meters }: Metering, machine: string, operationName: string): 
 
 const refusalCodes: readonly string[] = ['COMMAND_REFUSED', 'REQUEST_REFUSED', 'INVALID_ARGUMENT'];
 
+/** `details.stoppedBy` is set if the node has ended a query at one of its limits. */
 function outcomeOf({ code, details }: Fault): OutcomeLabel {
   if (code === 'COMMAND_FAILED') return details.bug === undefined ? 'refused' : 'bug';
   if (details.bug !== undefined) return 'bug';

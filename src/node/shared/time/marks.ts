@@ -1,12 +1,16 @@
-// A mark is a time watermark that a node stores with every write to its log store. Marks never go
-// back, even across restarts: they distinguish an older copy of a data directory from the newest
-// one, and request ids start above them.
+// Keeps a stored high-water mark of a node's time. The node writes a mark (under the key
+// `clockFloor`) with every write to its log store. Marks never go back, even across restarts: they
+// distinguish an older copy of a data directory from the newest one, and request ids start above
+// them.
 //
-// A mark is normally the present timestamp. In two cases the store also keeps a second, lower
-// timestamp (`clockSetBack`), from which the next start resumes its clock. One is after a wrong
-// clock has set the timestamps back, until they have caught up with the marks. The other is while
-// no peer has confirmed the clock with which the node has started: the next start must not mistake
-// that clock's time for one that the log has reached.
+// A mark is normally the present timestamp, and the next start resumes its clock above the last
+// mark. In two cases that would be wrong, so the store also keeps a second, lower timestamp
+// (`clockSetBack`), from which the clock resumes instead:
+//
+// - The clock was ahead, and its correction has set the timestamps back. The marks cannot follow,
+//   so they lead the clock (`leadingMark`) until the timestamps have caught up with them.
+// - No peer has yet confirmed the clock with which the node has started. That clock may be far
+//   ahead, and the next start must not mistake its time for one that the log has reached.
 
 import type { Clock, HybridClock, Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs, timestampWallMs } from '../../../time/timestamp.ts';
@@ -66,6 +70,7 @@ export function storedTime(
   return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined, highest };
 }
 
+/** Where the marks continue after a start; undefined if they can follow the clock. */
 export function startingMark(clock: Clock, { leadingMark }: StoredTime): LeadingMark | undefined {
   if (leadingMark === undefined || timestampWallMs(leadingMark) < clock.wallMs()) return undefined;
   return { mark: leadingMark + restartMarks, sinceMs: clock.monotonicMs() };

@@ -1,5 +1,7 @@
-// What a leader keeps in order to send appends at once only to a quorum, and to hold them back for
-// the other followers and send them in batches (`ticks/batching.ts`).
+// The state for `ticks/batching.ts`. A busy leader sends each append at once only to the quickest
+// followers that make a quorum with it. For the other followers it holds the entries back, and
+// flushes them as a batch from time to time, so that they sync once for many writes. The heartbeats
+// that confirm a round of reads are held back in the same way.
 
 import type { Timer } from '../../../../ports/clock.ts';
 import type {
@@ -32,14 +34,14 @@ export interface Batching {
   /** Whether appends are being held. Invariant: if not, `appends` is empty. */
   isOn: boolean;
   /**
-   * The end of the last batch (a flush of the held entries to all followers): entries up to this
-   * index are never held.
+   * The last index and the time of the last batch. Entries up to this index are due at all
+   * followers, and are never held.
    */
   dueIndex: LogIndex;
   dueAtMs: number;
   /** How long that batch took to commit; undefined until it has. */
   dueTookMs: number | undefined;
-  /** The commit index at the end of that batch, which followers keep until the next batch. */
+  /** The commit index when that batch was sent, which followers keep until the next batch. */
   dueCommitIndex: LogIndex;
   /** Appends since then. */
   appendCount: number;

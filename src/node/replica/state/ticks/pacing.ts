@@ -1,5 +1,7 @@
-// What a leader keeps in order to leave out redundant heartbeats and commit notices, which are
-// appends without entries (`ticks/pacing.ts`).
+// What a leader keeps in order to leave out redundant heartbeats and commit notices
+// (`ticks/pacing.ts`). A commit notice is an append without entries, which only tells a follower
+// the commit index. While appends follow each other closely (a streak), the next one is likely to
+// carry that index anyway, so the notice is held back.
 
 import type { AppendEntries, LogIndex, Term } from '../../../../raft/types.ts';
 

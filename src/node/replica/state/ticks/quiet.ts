@@ -1,6 +1,8 @@
 // What a node keeps so that idle partitions need no ticks and no heartbeats
 // (docs/internals/raft.md#sleeping-partitions). Such a partition sleeps. One node-to-node
-// heartbeat, the pulse, replaces the heartbeats of all sleeping partitions.
+// heartbeat, the pulse, replaces the heartbeats of all sleeping partitions. Pulses also carry
+// numbered notices that a replica has fallen asleep or woken, each of which is repeated until the
+// peer confirms it.
 
 import type { Timestamp } from '../../../../ports/clock.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
