@@ -1,6 +1,11 @@
-// Parses what makes a write safe to retry: the header `Idempotency-Key`
-// (draft-ietf-httpapi-idempotency-key-header), and our additions to it, a sequence and an age. The
-// node does the rest.
+// Parses what makes an HTTP write safe to retry. The node remembers the result of a write for
+// `sessionMs` under its header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and
+// gives that result to a retry. We add two things to the draft:
+//
+// - A sequence lets one key serve many writes, made one at a time. A higher number is a new write,
+//   and the same number is a retry.
+// - An age is the time since the client's first attempt. A retry is refused if that attempt may be
+//   forgotten, because the write could otherwise take effect twice.
 
 import { createHash } from 'node:crypto';
 import { clientKeyPrefix } from '../base/client-keys.ts';
@@ -80,15 +85,20 @@ export function idempotentWriteOptions(
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
-  // A key that our client has generated is no older than its call, so it is still remembered. A key
-  // that the application has chosen may have been about to expire when the call began, so its age
-  // counts.
+  // A key may expire while its call is under way, so the node is told when the call began
+  // (`_beganMs`). A key that the application has chosen may have been used long ago, and have been
+  // about to expire when the call began. For such a key, the time that the client has spent counts
+  // too. A key that our client has generated is no older than its call, so the check above shows
+  // that it is still remembered.
   const waitedMs = idempotencyKey.startsWith(clientKeyPrefix) ? 0 : (ageMs ?? 0);
   const _beganMs = (node.clock ?? systemClock).monotonicMs() - waitedMs;
   return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs };
 }
 
-/** The options of a caller's write to `key`, with the idempotency key that the store knows. */
+/**
+ * The options of a caller's write to `key`. The idempotency key is scoped to the caller's id or
+ * prefix of keys, so that callers cannot get each other's cached results.
+ */
 export function scopedOptions(caller: Caller, key: string, options: WriteOptions): WriteOptions {
   const { idempotencyKey } = options;
   if (idempotencyKey === undefined || caller === fullCaller) return options;

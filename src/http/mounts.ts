@@ -1,6 +1,7 @@
-// Joins the groups of routes of one port in one router. The port listens before its node is open,
-// so each group gets its state only when the node is attached. This file also answers the requests
-// that come before that, or after the port has begun to close.
+// Builds the router of an HTTP port from its groups of routes. A group is a module of the API, such
+// as the routes of services or of administration, and has a state of its own. The port listens
+// before its node is open, so each group gets its state only when the node is attached. This file
+// also answers the requests that come before that, or after the port has begun to close.
 
 import { setMaxListeners } from 'node:events';
 import { assert } from '../base/assert.ts';
@@ -21,6 +22,7 @@ import type {
 import { operatorRoutes } from './operators/routes.ts';
 import { serviceRoutes } from './services/group.ts';
 
+/** A group of routes on this port, with the state that its routes get. */
 interface Mount<Given> {
   readonly group: RouteGroup<unknown, Given>;
   /** Absent until there is a node. */

@@ -1,6 +1,10 @@
-// Parses the file of bearer tokens. Any 16 or more printable characters are a token, so a
-// line such as `"…"` or `TOKEN=…` may be in use exactly as it is written: it stays valid, and gets
-// a warning. No message contains a token.
+// Parses the file of bearer tokens. A line has a token, and after it optional limits: `read-only`,
+// or key prefixes such as `read=app/` and `write=app/`. It may also name the holder with `id=`.
+//
+// Any 16 or more printable characters are a token. So a line that looks like a mistake, such as
+// `"…"` or `TOKEN=…`, may be in use exactly as it is written. Such a doubtful line stays valid and
+// gets a warning, and the token that was probably meant is accepted too. No message contains a
+// token.
 
 import { aCallerId, isCallerId } from '../base/caller-id.ts';
 import type { KommanderError } from '../base/errors.ts';

@@ -1,6 +1,11 @@
-// Stores an operator's decision to skip an entry in the store of a stopped node. Only an entry on
-// which that node has failed (a `Stop`) can be skipped. At its next start, the node carries out the
-// decision and tells the other replicas.
+// If a state machine fails at a committed entry, its replica stops there, and does so again at
+// every start. An administrator can then decide to skip that entry. This file writes the decision
+// into the log store while the node is not running. At its next start, the node carries it out and
+// tells the other replicas.
+//
+// Only an entry on which that node has failed can be skipped. The record of such a failure is a
+// `Stop`. It is in the store's metadata or, if the process was killed while it applied the entry,
+// in a small file (a note) in `evidenceDirectory`.
 
 import { join } from 'node:path';
 import { encode } from '../base/codec.ts';
@@ -98,6 +103,7 @@ export function stopsIn(
 }
 
 function chosenStop(stops: readonly Stop[], entry: string): Stop {
+  // A stop with `fromIndex` names only a batch, of which any entry may be at fault.
   const stop = stops.find((each) => each.fromIndex === undefined && entryName(each) === entry);
   if (stop === undefined) {
     const [other] = stops.filter((each) => entry.startsWith(`${each.partitionId}:`)).concat(stops);

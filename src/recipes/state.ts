@@ -1,5 +1,7 @@
 // The replicated state of all recipes of a partition, and its limits. Field names are part of
-// snapshots, and the limits decide commands: replicas of different versions must agree on both.
+// snapshots, and the limits decide whether a command succeeds, so replicas of different releases
+// must agree on both. "Version" means that of the recipes' state machine (`node/machine.ts`). An
+// item is a job of a queue.
 
 import { KommanderError } from './library.ts';
 import type { StoredSchedule } from './schedule-state.ts';
@@ -52,11 +54,13 @@ export interface State {
   /** Absent until the first schedule. */
   schedules?: Map<string, StoredSchedule>;
   /**
-   * `era` and `skips` are absent until the first restore or recovery (`node/lost-values.ts`), as in
-   * the states of earlier releases. `era` is the last epoch seen; snapshots store that name.
+   * A restore or recovery skips log indexes. The counters then jump, so that no lost token, id or
+   * revision is issued again (`node/lost-values.ts`). To notice that, `era` is the last epoch
+   * (block of 2^40 log indexes) that was seen; snapshots store it under that name. `era` and
+   * `skips` are absent until the first jump, as in the states of earlier releases.
    */
   era?: number;
-  /** Ascending, one per epoch: no change has a revision in `after + 1 … through`. */
+  /** Ascending, one per jump: no change has a revision in `after + 1 … through`. */
   skips?: readonly { readonly after: number; readonly through: number }[];
 }
 

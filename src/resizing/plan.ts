@@ -1,7 +1,10 @@
-// Decides when a partition is split automatically, and which ones are merged; pure functions. One
-// margin gives hysteresis: each part of a split has at least a quarter of the limit, and a merged
-// partition less than that. So neither undoes the other, and one hot or huge key is never split in
-// vain.
+// Decides when a partition is split automatically, and which ones are merged; pure functions. A
+// partition is split when its size or its rate of writes exceeds a limit. It is measured again and
+// again, and a period is the time between two measurements.
+//
+// One margin keeps splits and merges from undoing each other: each part of a split must have at
+// least a quarter of the limit, and a merged partition must have less than that. The same rule
+// prevents a useless split of a partition whose load or size is nearly all in one key.
 
 import type { PartitionInfo } from '../node/shared/api/map.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -95,6 +98,8 @@ export function medianHash(
   const hashes = samples.toSorted((one, other) => one - other);
   const middle = hashes[hashes.length >>> 1];
   if (middle === undefined) return undefined;
+  // The samples at the median cannot be divided, so they join the side that has fewer. The other
+  // side alone must then be large enough.
   const belowCount = hashes.indexOf(middle);
   const aboveCount = hashes.length - 1 - hashes.lastIndexOf(middle);
   const smallerPart = (amount * Math.max(belowCount, aboveCount)) / hashes.length;
@@ -109,6 +114,7 @@ export function planMerges(
   limits: ResizeLimits,
 ): PlannedMerge[] {
   const { splitBytes, splitWritesPerSecond, partitionsMin } = limits;
+  // Two neighbours are merged only if the sums of their peaks are below both of these.
   const bytesEnd = splitBytes === undefined ? smallBytes : splitBytes / margin;
   const rateEnd =
     splitWritesPerSecond === undefined ? calmWritesPerSecond : splitWritesPerSecond / margin;

@@ -36,8 +36,10 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
     const [partition] = node.status({ fromPartition: id, limit: 1 }).partitions;
     if (partition?.partitionId !== id || !partition.hasReplica) return undefined;
     const { role, log, stateBytes: bytes = 0, lastApplied } = partition;
-    // A state in memory is measured when it is encoded, and may have grown or been split since. A
-    // checkpoint has it measured again.
+    // A state in memory is measured only when it is encoded, so the leader takes a checkpoint to
+    // get a new size. It does so in two cases. A size above the limit may date from before a split,
+    // and is not reported until it is confirmed. Or the log has grown by more than a quarter of the
+    // limit (`margin`), so the state may have grown too.
     const isSizeStale = bytes > splitBytes && measuredVersions.get(id) !== rangeVersion;
     if (role === 'leader' && (isSizeStale || margin * log.bytesSinceCheckpoint > splitBytes)) {
       const measuring = node.checkpoint(id, { signal });
@@ -50,9 +52,9 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
   return {
     name,
     sizeOf,
-    // While the load is spread over many keys, all ranges have about the same width. One that has
-    // become much narrower has a few large or busy keys, and further splits would leave them
-    // together.
+    // Gives the hash at which to split, or the reason not to. While the load is spread over many
+    // keys, all ranges have about the same width. One that has shrunk to a quarter of the widest
+    // has a few large or busy keys, and further splits would leave them together.
     splitterOf:
       ({ range: { fromHash = 0, endHash = 0 } = {} }) =>
       () => {

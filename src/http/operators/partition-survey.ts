@@ -49,6 +49,7 @@ export async function surveyMembers(
     state === 'running' ? idsToAsk : [],
     signal,
     async (id, limits) => {
+      // A dry run (`plan`) of an empty change: it changes nothing, and returns the members.
       const plan = await node.setMembers({}, { ...limits, plan: true, partitions: [id] });
       return plan.partitions[0];
     },

@@ -26,8 +26,10 @@ export function runCommand(
   waitForMessages: boolean | undefined,
 ): Promise<RoutedCommit> {
   const { caller, given, input, key } = authorized;
-  // If the input's schema generates a new key (a "draw"), the call is authorized again for that
-  // key.
+  // A schema may generate the command's key, for example as a random default. With an idempotency
+  // key, the node may run that schema again, so that all retries reach the same partition
+  // (`drawn-keys.ts`). Each run is a "draw". If the chosen draw has another key than the authorized
+  // one, the call is authorized again.
   const method: AuthorizedCall['method'] = {
     ...authorized.method,
     checkDraw: (draw) => checkAuthorized({ ...authorized, input: draw.input, key: draw.key }),
@@ -95,8 +97,8 @@ export function answerText(answer: unknown, pack: (value: unknown) => string): s
 }
 
 /**
- * A string on success, which is the encoded result of the command; otherwise its error. Only a
- * refusal has its details as `cause`.
+ * Returns a command's result as an encoded string, or its error as an object. Only a refusal
+ * (`context.refuse`) has its details as `cause`.
  */
 export function encodeCommandOutcome(
   outcome: unknown,

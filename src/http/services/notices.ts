@@ -1,6 +1,10 @@
-// Encodes notices: the server-sent events of live queries and subscriptions. The answer of a live
-// query is encoded once for all its viewers, and one that is far too large is refused before it is
-// serialized.
+// Encodes notices: the server-sent events of live queries and subscriptions. A live query sends its
+// whole answer again whenever that changes. Clients that follow the same query can get the same
+// answer object from the node (a `SharedAnswer`), which is encoded only once for all of them. An
+// answer that is far too large is refused before it is serialized.
+//
+// There are two encodings: "packed" (`packValue`) for our client, which also keeps values that JSON
+// lacks, and plain JSON.
 
 import { hash } from 'node:crypto';
 import { isJson } from '../../base/json-flaws.ts';
@@ -21,8 +25,9 @@ const digestedCharsMin = 1_024;
 /** From this length on, an answer is turned into bytes once, which all streams share. */
 const sharedCharsMin = 16_384;
 /**
- * A value that is not plain JSON is encoded with each repeated part only once. It is assumed to
- * shrink by at most this factor.
+ * `packValue` writes each repeated part of a value only once, unless the value is plain JSON. So
+ * the text may be shorter than `charsLeftAfter` counts. It is assumed to be shorter by at most this
+ * factor.
  */
 const repetitionsMax = 4;
 
@@ -47,6 +52,8 @@ export class Encodings {
     let clientDigest = after;
     return (answer) => {
       const { json, digest } = this.#packed.get(answer) ?? this.#pack(answer);
+      // A client that has reconnected may have the first answer already, and then gets only the
+      // digest.
       const isKnown = digest !== '' && digest === clientDigest;
       clientDigest = undefined;
       if (isKnown) return [noticeText({ id, cursor: digest })];

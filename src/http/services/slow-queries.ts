@@ -34,8 +34,10 @@ async function settlesSoon({ clock }: ServedServices, promise: Promise<unknown>)
 }
 
 /**
- * Whether a query that has no answer yet is running, and not just waiting for a quorum. It counts
- * as running if a later read succeeds. Otherwise, the client should ask another node.
+ * Whether a query that has no answer yet is running, and not just waiting for a quorum. Keep-alives
+ * are right only in the first case; in the second, the client should ask another node. The test is
+ * a cheap read of the query's partitions (`versionAt`). It begins later than the query, so if it
+ * succeeds, the query counts as running.
  */
 export async function isRunning(
   { method, key }: AuthorizedCall,

@@ -1,8 +1,12 @@
-// The WebSockets of one HTTP port: who gets one, what it may carry, and when all of them end. The
-// guard checks each request on a socket as it does over HTTP. But a proxy or middleware in front of
-// the node sees only the upgrade. So wherever such a layer may be what keeps callers out, a socket
-// carries only one event stream (mode `streams`). Otherwise it carries any request of a client
-// (mode `calls`).
+// The WebSockets of one HTTP port: who gets one, what it may carry, and when all of them end. A
+// client sends ordinary requests over its socket, and the port's access check (the guard) treats
+// each as it does over HTTP. But a proxy or middleware in front of the node sees only the upgrade,
+// so a socket could bypass the checks of such a layer. A socket therefore has one of two modes:
+//
+// - `streams`, wherever such a layer may be what keeps callers out. The socket carries only one
+//   event stream, whose request has already been accepted over HTTP. The client proves that with a
+//   pass: a one-time nonce from the HTTP answer (`passes.ts`).
+// - `calls` otherwise. The socket carries any request of a client.
 
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { WebSocketServer } from 'ws';
@@ -122,11 +126,15 @@ export class Sockets {
   /** What a socket would carry for the sender of this request. */
   #carriedFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): SocketMode {
     const { carried, hasTokens } = this.#options;
-    const mayBeGuarded = isBehindMiddleware || (!hasTokens && mayHavePassedGuard(headers));
-    return carried ?? (mayBeGuarded ? 'streams' : 'calls');
+    const mayBeCheckedInFront = isBehindMiddleware || (!hasTokens && mayHavePassedProxy(headers));
+    return carried ?? (mayBeCheckedInFront ? 'streams' : 'calls');
   }
 
-  /** @throws INVALID_ARGUMENT */
+  /**
+   * The mode of a new socket, and the test for each request on it. `line` is the request as
+   * `[kind, id, method, target, headers]`, and `count` is the number of earlier requests.
+   * @throws INVALID_ARGUMENT
+   */
   #scopeOf(
     request: IncomingMessage,
     isBehindMiddleware: boolean,
@@ -178,7 +186,7 @@ function isStreamRequest({ url = '' }: IncomingMessage): boolean {
 }
 
 /** Whether a request has come through a proxy, or has a cookie that one may have checked. */
-function mayHavePassedGuard(headers: IncomingHttpHeaders): boolean {
+function mayHavePassedProxy(headers: IncomingHttpHeaders): boolean {
   if ((headers['x-forwarded-for'] ?? headers.forwarded ?? headers.via) !== undefined) return true;
   const { cookie, origin, host } = headers;
   // A page of another origin sends its cookies with an upgrade, but not with its calls, so those

@@ -1,7 +1,10 @@
-// Reads a continuous backup from one cut (recovery point) to a later one, for a replay. A partition
-// begins with its base (full copy) at the first cut, and continues with the entries in the backup's
-// numbered records. A later base is read only if the partition's entries do not lead up to it, as
-// happens after a split, a merge or a gap in the backup.
+// Reads what has happened between two recovery points (cuts) of a continuous backup, for a replay.
+// The backup is a chain of numbered records. Each has new log entries of the partitions, and names
+// a layout: the partition map, with a base (a full copy) of each partition.
+//
+// A partition's base is read at the first cut. From then on the partition is "followed": its
+// entries are passed on, record by record. A later base is read only if those entries do not lead
+// up to it, as happens after a split, a merge or a gap in the backup.
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, type Objects } from '../../backup/objects.ts';
@@ -65,6 +68,8 @@ export async function* historyContents(
       cachedLayout = { name, layout: await getObject(objects, name, layoutCodec) };
       yield* dropOutdated(followed, cachedLayout.layout);
     }
+    // The last record is read up to the chosen cut, and any other to its end. `tails` has the index
+    // of each partition's last stored entry.
     const isLast = sequence === last.record.sequence;
     const cut = {
       ...last.cut,
@@ -73,10 +78,10 @@ export async function* historyContents(
     yield* followedEntries(followed, { record, cut });
     // Only the bases of cuts within a span (a restorable period) are certain to exist: other
     // uploads may have been abandoned.
-    const isListed = spans.some(
+    const isRestorable = spans.some(
       (span) => span.fromSequence <= sequence && sequence <= span.throughSequence,
     );
-    if (!isListed || record.cuts.length === 0) continue;
+    if (!isRestorable || record.cuts.length === 0) continue;
     const { layout } = cachedLayout;
     const bases = layout.bases.filter(
       (base) => !followed.has(base.partitionId) && filter.takes(base, layout, isLast),
@@ -84,6 +89,7 @@ export async function* historyContents(
     if (bases.length === 0) continue;
     const source = sourceOfLayout(objects, { ...layout, bases }, { record, cut });
     yield* checkedContents(source);
+    // The first copy is that of partition 0, which has no contents.
     for (const copy of source.copies.slice(1)) {
       const rangeVersion = layout.map.entries.get(copy.partitionId)?.rangeVersion ?? 0;
       followed.set(copy.partitionId, { copy, rangeVersion, index: copy.index });

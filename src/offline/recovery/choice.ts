@@ -1,8 +1,12 @@
-// During the recovery from a lost quorum, chooses the partitions of the new cluster from what the
-// survivors (the nodes whose stores remain) have; pure. A stage is one candidate state: a replica's
-// log up to a split, a merge or its end (`stages.ts`). Every key hash goes to the best stage that
-// has it, so it gets exactly one owner, however far the survivors had come with splits and merges
-// (docs/internals/storage.md#recovery).
+// During the recovery from a lost quorum, chooses the partitions of the new cluster; pure. The
+// survivors (the nodes whose stores remain) have stopped at different moments, so they may disagree
+// about splits and merges, and thus about which partition owns a key.
+//
+// So the choice is made per key hash. The candidates are stages (`stages.ts`). A stage is a
+// replica's log up to a split, a merge or its end, and has one range of hashes with one version.
+// The hashes are cut into pieces at every known boundary, and each piece goes to the best stage
+// that has it. Neighbouring pieces with the same stage form a partition. In this way, every hash
+// gets exactly one owner (docs/internals/storage.md#recovery).
 
 import { must } from '../../base/assert.ts';
 import type { Hashes } from '../../cluster/hash-ranges.ts';
@@ -22,6 +26,7 @@ export interface Chosen {
 }
 
 export interface Choice {
+  /** What the survivors know of the ranges of the old partitions, and of their maps. */
   readonly history: History;
   /** Ascending, with partition 0. */
   readonly partitions: readonly Chosen[];
@@ -45,6 +50,7 @@ interface Piece {
 
 export function choosePartitions(survivors: readonly Survivor[]): Choice {
   const stages = stagesOf(survivors);
+  // The best stage of each partition. `stages` has the best first, and a Map keeps the last value.
   const bestStages = new Map(
     stages.toReversed().map((stage) => [stage.replica.partitionId, stage]),
   );
@@ -102,6 +108,7 @@ function keylessIds(
   return [...new Set([0, ...idsInMaps, ...idsNewerThanCommitted])].filter((id) => !ranges.has(id));
 }
 
+/** Cuts the hashes into pieces, and gives each piece its stage. */
 function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   const knownRanges = [...history.ranges].flatMap(([partitionId, versions]) =>
     [...versions].map(([version, range]) => ({ partitionId, version, ...range })),
@@ -125,6 +132,7 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   const piecesEverOwnedBy = ({ replica }: Stage): Piece[] =>
     [...(history.ranges.get(replica.partitionId)?.values() ?? [])].flatMap(piecesWithin);
   knownRanges.sort((a, b) => b.version - a.version);
+  // Whether the newest known range with this piece, up to the stage's version, is of its partition.
   const wasLastOwnedBy = ({ replica, version }: Stage, { fromHash }: Piece): boolean =>
     knownRanges.find(
       (each) => each.version <= version && each.fromHash <= fromHash && fromHash < each.endHash,

@@ -1,7 +1,10 @@
-// During the recovery from a lost quorum, finds which keys each partition had at each version of
-// its range; pure. A stored state names only the version. The ranges come from the partition maps
-// that the survivors (the nodes whose stores remain) have or can compute, and from the steps
-// (entries of splits and merges) in their logs.
+// During the recovery from a lost quorum, finds which range of key hashes each partition had at
+// which time; pure. Every split or merge gives a range a new version. A replica's stored state
+// names only that version, but the recovery must know which keys the state has.
+//
+// The survivors (the nodes whose stores remain) have three sources for that: their stored partition
+// maps, the maps that result from replaying their logs of partition 0, and the steps in their other
+// logs. A step is the entry of a split or merge, and names the range that is handed over.
 
 import { must } from '../../base/assert.ts';
 import { decode } from '../../base/codec.ts';
@@ -37,10 +40,10 @@ export function historyOf(survivors: readonly Survivor[], leading: Survivor | un
     noteChanges(ranges, map);
     if (map.version > committed.version) committed = map;
   };
-  noteEntries(ranges, committed.entries.values());
+  noteRanges(ranges, committed.entries.values());
   for (const survivor of survivors) {
     for (const map of [survivor.map, survivor.system.map]) {
-      noteEntries(ranges, map.entries.values());
+      noteRanges(ranges, map.entries.values());
       noteMap(map);
     }
     for (const map of mapsOf(survivor, survivor.replicas.get(0)?.commitIndex ?? 0)) noteMap(map);
@@ -96,14 +99,16 @@ function nextSystem(
   }
 }
 
+/** Notes the ranges that result from the splits and merges that are under way in a map. */
 function noteChanges(ranges: Ranges, map: PartitionMap): void {
   // The partitions of a newly added state machine may be in no stored map, only in this computed
   // one.
   const lastId = map.nextPartitionId - 1;
   if (map.entries.get(lastId)?.range !== undefined && !ranges.has(lastId))
-    noteEntries(ranges, map.entries.values());
+    noteRanges(ranges, map.entries.values());
   for (const change of map.changes) {
-    if (change.phase !== 'settling') noteEntries(ranges, entriesAfterHandover(map, change));
+    // In the last phase, `settling`, the map already shows the new owner.
+    if (change.phase !== 'settling') noteRanges(ranges, entriesAfterHandover(map, change));
     noteHandover(ranges, change);
   }
 }
@@ -114,10 +119,10 @@ function noteChanges(ranges: Ranges, map: PartitionMap): void {
  */
 function noteHandover(ranges: Ranges, step: Pick<RangeStep, keyof RangeStep>): void {
   const partitionId = step.kind === 'split' ? step.targetId : step.sourceId;
-  noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range: step.range }]);
+  noteRanges(ranges, [{ partitionId, rangeVersion: step.version, range: step.range }]);
 }
 
-function noteEntries(
+function noteRanges(
   ranges: Ranges,
   entries: Iterable<Pick<MapEntry, 'partitionId' | 'rangeVersion' | 'range'>>,
 ): void {
@@ -128,7 +133,11 @@ function noteEntries(
   }
 }
 
-/** Derives the range after each step from the range before it, and the other way round. */
+/**
+ * Fills in ranges that no map shows. A split removes the step's range from its partition, and a
+ * merge adds it. So a known range before a step gives the range after it (the forward pass), and a
+ * known range after a step gives the range before it (the backward pass).
+ */
 function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
   const loggedSteps = survivors.flatMap(({ replicas, genesis }) =>
     // Steps from before an earlier recovery say nothing about this cluster's ranges.
@@ -141,12 +150,12 @@ function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
   for (const { partitionId, before, step } of loggedSteps) {
     const known = before === undefined ? undefined : ranges.get(partitionId)?.get(before);
     const range = known && (step.kind === 'split' ? rangeWithoutEnd : joined)(known, step.range);
-    noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range }]);
+    noteRanges(ranges, [{ partitionId, rangeVersion: step.version, range }]);
   }
   for (const { partitionId, before, step } of loggedSteps.toReversed()) {
     const known = ranges.get(partitionId)?.get(step.version);
     const range = known && (step.kind === 'merge' ? rangeWithoutEnd : joined)(known, step.range);
-    if (before !== undefined) noteEntries(ranges, [{ partitionId, rangeVersion: before, range }]);
+    if (before !== undefined) noteRanges(ranges, [{ partitionId, rangeVersion: before, range }]);
   }
 }
 
@@ -157,6 +166,10 @@ interface VersionStep {
   readonly step: RangeStep;
 }
 
+/**
+ * A replica's steps, each with the version before it. That is the version of the previous step,
+ * except for the first step after the stored state (`base`), where the state's descriptor tells it.
+ */
 function versionStepsOf({
   partitionId,
   steps,

@@ -1,8 +1,15 @@
 // During the recovery from a lost quorum, turns the chosen partitions (`choice.ts`) into the
-// partition map and the logs of the new cluster; pure. No state machine is available, so the new
-// nodes compute the states at their first start. A step is a log entry of a split or merge. To make
-// a log give up keys, a split without members is added, which only deletes its range. A stage is
-// the part of a surviving replica's log that was chosen.
+// partition map and the logs of the new cluster; pure. Each partition is made from its stage: the
+// part of a surviving replica's log that was chosen for it.
+//
+// No state machine is available here, so the new nodes compute the states by applying these logs at
+// their first start. That needs changes to the steps, which are the entries of splits and merges:
+//
+// - A stage may have keys that were given to another partition. To remove them, a split without
+//   members is appended. It creates no partition, and only deletes its range.
+// - The splits in the old log lose their members too, because the new map already has all
+//   partitions.
+// - A merge reads the final state of its source, so the source's log is copied as well.
 
 import { type Hashes, hashesOfSpaceAt, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { checkedMap, isReopening, type RangeStep } from '../../cluster/map-format.ts';
@@ -21,8 +28,10 @@ import { type Prefix, stepsThrough } from './stages.ts';
 export interface NewLog {
   readonly partitionId: PartitionId;
   /**
-   * The first part gives the starting state, and each further part continues the part before it.
-   * Without parts, the log is empty.
+   * The old logs that this one is copied from, each up to an index. The first part gives the
+   * starting state, and each further part continues the part before it. There are several if a
+   * split's target had not stored its own state yet: its log then begins with that of the split's
+   * source. Without parts, the log is empty.
    */
   readonly parts: readonly Prefix[];
   /** Entries after the last part are empty, or steps. */
@@ -76,6 +85,7 @@ export function layOut(choice: Choice): Layout {
     nextPartitionId: choice.nextPartitionId,
     version: choice.version,
   };
+  // Partition 0 gets a log, but no entry in the map.
   const [, ...entries] = partitions.map((chosen) => addPartition(draft, chosen));
   const listed = indexEntries(entries);
   const { logs, nextPartitionId, version } = draft;
@@ -159,7 +169,8 @@ function stepsOf(
         // A seal freezes the source of a merge. It is kept only if this log is such a source.
         if (sealedFor !== undefined) steps.set(index, { ...localStep, targetId: sealedFor });
       } else if (index === part.throughIndex && part !== parts.at(-1)) {
-        // From here on it is the log of the split's target, which has the upper hashes.
+        // The next part is the log of this split's target, which has taken the upper hashes. So
+        // here the lower hashes are deleted, and not those that the split has handed over.
         const range = { ...hashesOfSpaceAt(step.range.fromHash), endHash: step.range.fromHash };
         steps.set(index, deletionStep(draft, { ...localStep, range }));
       } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {

@@ -60,7 +60,11 @@ export function prospectOf(
   };
 }
 
-/** Whether the state may have other keys than its version says, or nobody knows which those are. */
+/**
+ * Whether the keys in the stage's state are uncertain. Normally they follow from the version of its
+ * range, which every split or merge raises. But no survivor may know the range of that version, or
+ * the state may already be beyond it.
+ */
 export function isRangeUncertain(history: History, stage: Stage): boolean {
   const { replica, version, isClosed, throughIndex } = stage;
   if (version > 0 && rangeOf(history, stage) === undefined) return true;
@@ -72,15 +76,19 @@ export function isRangeUncertain(history: History, stage: Stage): boolean {
   );
 }
 
-/** Whether the log ends without handing the keys to another log. */
+/**
+ * Whether the log ends without handing the keys to another log, which could have later writes. A
+ * seal is the entry that freezes the source of a merge.
+ */
 function isFinal({ replica, throughIndex }: Stage): boolean {
   if (replica.descriptor?.range?.sealedFor !== undefined) return false;
   return throughIndex === replica.last.index && replica.steps.at(-1)?.step.kind !== 'seal';
 }
 
 /**
- * Whether the survivors could have elected this log, under every set of voters that may be in force
- * (§5.4.1).
+ * Whether the survivors could have elected this log, under every set of voters that may be in
+ * force. A log that can win an election has every committed entry (§5.4.1), so no acknowledged
+ * write is lost. A survivor's vote counts only if its copy is neither damaged nor outdated.
  */
 function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
   const grantingVoters = replicasOf(survivors, stage.replica.partitionId)
@@ -104,6 +112,7 @@ function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
   return winsElection(confState) && !isSuspect(stage) && !stage.replica.hasEarlyGap;
 }
 
+/** Whether the log's end is lost, the extent of damage is unknown, or the state is unreadable. */
 function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
   return isCut || isSuspect || !hasState;
 }

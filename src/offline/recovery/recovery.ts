@@ -1,5 +1,7 @@
 // After the loss of a quorum, makes a new cluster from what the survivors (the nodes whose stores
-// remain) have (docs/internals/storage.md#recovery). directories.ts does the work with files.
+// remain) have (docs/internals/storage.md#recovery). It chooses a surviving log for each range of
+// keys, rewrites those logs for the new cluster, and reports what may be lost. Every new member
+// gets the same logs. `directories.ts` does the work with files.
 
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -39,7 +41,9 @@ export interface Recovery {
   }[];
   /** The other nodes of the newest membership. */
   readonly missing: readonly NodeId[];
-  /** Ascending, with partition 0. */
+  /**
+   * What is kept of each partition, and whether writes may be lost. Ascending, with partition 0.
+   */
   readonly partitions: readonly Prospect[];
   readonly warnings: readonly Warning[];
   /** The messages between services of which only the sending or only the receipt is kept. */
@@ -80,15 +84,21 @@ export async function prepareRecovery(
   const survivors = await survivorsIn(stores);
   const newCluster = { survivors, roster, attempt };
   const initialChoice = choosePartitions(survivors);
+  // Leave out the uncommitted entries that a later leader is known to have replaced.
   const choice = await withoutSuperseded(initialChoice, contentsOf(newCluster, initialChoice));
   const { spaces, ...kept } = contentsOf(newCluster, choice);
   const { map } = kept.system;
   const partitions = choice.partitions.map((each) => prospectOf(survivors, choice.history, each));
+  // A partition may have lost writes while another has kept their effects. Find the messages
+  // between services of which only one side is kept, and append entries that hand the lost ones to
+  // their receivers.
   const losses = await lossesOf(kept, await timelinesOf(kept, partitions));
   const contents = { ...kept, logs: withRecoverySteps(kept.logs, partitions, losses) };
+  // The log indexes that the new cluster skips, because lost entries may have had them.
   const gaps = gapTableOf(contents);
   const bestInformed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
   const oldClusterId = clusterIdOf(bestInformed.genesis);
+  // The bootstrap record of the new cluster. Its origin names the cluster that it replaces.
   const genesisOf = ({ nodeId, contentHash }: Member): Genesis => {
     const origin = recoveryOrigin(bestInformed, contentHash);
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
@@ -122,6 +132,10 @@ export async function prepareRecovery(
   };
 }
 
+/**
+ * The logs and the map that result from a choice. The indexes are raised, so that the last copied
+ * entry of each partition is at `gapEnd`, far beyond every index that the survivors have.
+ */
 function contentsOf(
   given: {
     readonly survivors: readonly Survivor[];
@@ -142,6 +156,7 @@ function contentsOf(
   return { logs, system: { ...roster, map }, clock, gapEnd, spaces };
 }
 
+/** A timestamp that is not below any that the survivors have stored. */
 function clockOf(survivors: readonly Survivor[]): number {
   return survivors
     .flatMap(({ clockFloor, replicas }) => [

@@ -1,6 +1,10 @@
-// Decides by the timestamp of an entry whether a recovery from a lost quorum keeps it. This serves
-// to find lost messages between partitions: a message has the timestamps of the entries that have
-// sent and received it.
+// A recovery from a lost quorum may lose the last writes of a partition. A message between
+// partitions may then be kept on one side only: its sending or its receipt. The side that is kept
+// has the timestamp of the other side's entry. So to find such messages, this file tells from a
+// timestamp whether a partition has kept that entry.
+//
+// A `Prospect` says what the recovery keeps of one partition. Its unconfirmed entries are those at
+// the end of its log that are kept, but not known to be committed.
 
 import { must } from '../../base/assert.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
@@ -39,6 +43,7 @@ export async function timelinesOf(
   const uncertain = new Map(
     prospects.filter(mayHaveLostWrites).map((each) => [each.partitionId, each]),
   );
+  // The logs of these partitions, and of the sources of their merges (`sealedFor` is the target).
   const logs = contents.logs.filter((log) => uncertain.has(log.sealedFor ?? log.partitionId));
   const timelines = new Map<PartitionId, Timeline>();
   for (const { partitionId, parts } of logs) {
@@ -48,6 +53,7 @@ export async function timelinesOf(
   const timelineOf = (id: PartitionId): Timeline => must(timelines.get(id), 'its log is read');
   for await (const { log, entries } of keptEntries(contents, logs)) {
     const timeline = timelineOf(log.partitionId);
+    // These entries have the new cluster's indexes, in which the last kept entry is at `gapEnd`.
     const commitIndex = contents.gapEnd - (uncertain.get(log.partitionId)?.unconfirmedCount ?? 0);
     for (const entry of entries.filter(isWrite)) {
       if (entry.index <= commitIndex) timeline.committedAt = payloadTimestamp(entry);

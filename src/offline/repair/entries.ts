@@ -16,11 +16,12 @@ import { type IndexRange, type PartitionNeed, repairRefusal } from './plan.ts';
 
 /** The repair of one partition. */
 export interface PartitionRepair {
+  /** The damaged ranges of indexes, and the replica's own hard state and commit index. */
   readonly need: PartitionNeed;
   readonly peer: LogPeer;
   /**
-   * Where the log ends after the repair, if everything after the replica's own commit index is
-   * replaced.
+   * Set if the damage reaches beyond the replica's own commit index. Everything after that index is
+   * then replaced with the peer's committed entries, and the log ends here.
    */
   readonly committed: { readonly index: LogIndex; readonly term: Term } | undefined;
 }

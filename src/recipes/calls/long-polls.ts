@@ -1,6 +1,11 @@
-// Long polling for the waiting calls of a client. A call remembers the answers that its last
-// attempt got, and asks a node to hold each of those queries until its answer changes. The
-// node's side is `awaitChange` in `node/remote-recipes.ts`.
+// Long polling for the calls of a client that wait, for example for a lock or a job. Such a call
+// repeats an attempt until it has a result (`waitFor` in `state-waits.ts`), and each attempt makes
+// queries. A client has no replica that could tell it when to try again.
+//
+// So this link remembers the queries of each attempt with their answers, and recognizes the call by
+// its abort signal. After an attempt without a result, it asks a node to hold each of those queries
+// until its answer changes, and then wakes the call. The node's side is `awaitChange` in
+// `node/remote-recipes.ts`.
 
 import type { OperationCall } from '../operation.ts';
 import { type Following, ignoreFailure, type Link, pollMs, sleep } from './context.ts';
@@ -61,6 +66,7 @@ export function longPollingLink(remote: RemoteLink): Link {
       const key = JSON.stringify(call);
       const polled = attemptQueries.present.get(key) ??
         attemptQueries.earlier.get(key) ?? { call, answerText: '' };
+      // The answer of a long poll may be stale, so it can only stand in for a local read.
       const news = options?.consistency === 'local' ? polled.news : undefined;
       polled.news = undefined;
       const answer = news === undefined ? await remote.query(call, options) : news.answer;

@@ -1,6 +1,9 @@
-// Takes jobs out of a queue before a worker gets them. Only version 3 of the recipes does that. A
-// queue's `extension` has what version 2 added: the delayed and failed jobs, and the `backlog` of
-// ready jobs behind `ready`.
+// Takes jobs out of a queue before a worker gets them: one job to cancel or promote it, or all for
+// a drain. Only version 3 of the recipes' state machine does that.
+//
+// The first ready jobs of a queue are in `ready`, a Map with consecutive positions from `head` on.
+// The queue's `extension` has the rest: the `backlog` of further ready jobs, the failed jobs, and
+// the delayed jobs in one list per due time. These lists are packed into pages (`list.ts`).
 
 import { type Log, runAt } from '../operation.ts';
 import type { ItemList, StoredItem, StoredQueue } from '../state.ts';
@@ -25,8 +28,9 @@ export function removeJob(scope: WritableScope, { item, state, dueMs }: FoundIte
 }
 
 /**
- * Drops the delayed and ready jobs up to the id `throughId`. Later jobs are behind them in every
- * list, so producers cannot keep a drain from ending.
+ * Drops the delayed and ready jobs up to the id `throughId`, the last id that was issued when the
+ * drain began. So producers cannot keep a drain from ending. Their new jobs are behind the older
+ * ones in every list, so the work on a list stops at the first higher id.
  */
 export function drainJobs(
   scope: WritableScope,
@@ -67,6 +71,10 @@ export function drainJobs(
   return { count: removed.length, isDone: hasRoom() };
 }
 
+/**
+ * Removes a ready job from `ready` or the backlog, and moves the jobs behind it up. `noteRemoved`
+ * corrects the record of how long the ready jobs have waited.
+ */
 function removeReady(queue: StoredQueue, item: StoredItem): void {
   const { ready, head, extension } = queue;
   const end = head + ready.size;

@@ -2,6 +2,9 @@
 // failed; a taken job lives in its lease. In version 1 of the recipes' state machine a job is only
 // ready or taken, and the state has the shape that earlier releases know. What version 2 adds is in
 // the queue's `extension`. `log` (the log's time and timers) is undefined in version 1.
+//
+// The first ready jobs are in `queue.ready`, by position from `head` on. Those behind them are in
+// `extension.backlog`. Delayed jobs are in one list per due time, and each list has a timer.
 
 import { pauseAfterAttempt } from '../library.ts';
 import { aName, aNumber, type Log, laterOperation, type Operation, runAt } from '../operation.ts';
@@ -76,7 +79,7 @@ export function timerIdOf({ id }: StoredItem): string {
   return `queue ${id}`;
 }
 
-/** The command of a timer. */
+/** The command of a timer: it makes the jobs that are delayed until `atMs` ready. */
 export const wake: Operation<{ name: string; atMs: number }, void> = laterOperation(
   'queue.wake',
   { name: aName, atMs: aNumber() },

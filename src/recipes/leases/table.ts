@@ -1,7 +1,11 @@
-// The replicated table of leases, and its commands. A lease ends only by an entry. A replica
-// proposes that entry when it has seen no new renewal for `leaseMs` on its monotonic clock, and the
-// entry does nothing if another renewal came first. No wall clock is read, so a wrong one cannot
-// end a lease early or late. The holder's side is `lease.ts`.
+// The replicated table of leases, and its commands. A lease holds a lock or a place in its queue of
+// waiters, one job (`item`), the jobs of a worker (`batch`), or a run of a schedule. Its id is its
+// fencing token.
+//
+// A lease ends only by a log entry. A replica proposes that entry when it has seen no new renewal
+// for `leaseMs` on its monotonic clock, and the entry does nothing if another renewal came first.
+// No wall clock is read, so a wrong one cannot end a lease early or late. The holder's side is
+// `lease.ts`.
 
 import * as v from 'valibot';
 import { type Context, ignoreFailure, send } from '../calls/context.ts';
@@ -126,7 +130,8 @@ function endLease(
 /**
  * Ends the leases that this replica has seen unchanged for their whole time. A replica sees a
  * renewal only after the holder has sent it, so this is safe on any replica, however far behind.
- * @param seenAtMs when each renewal was first seen; the caller keeps it between the calls
+ * @param seenAtMs when each renewal was first seen; the caller keeps it between the calls. A
+ * renewal replaces the lease's object, so it appears here as a new key.
  */
 export async function expireLeases(
   context: Context & {

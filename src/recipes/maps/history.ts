@@ -1,8 +1,13 @@
-// The bounded history of changes to a partition's maps, from which watchers resume.
-// `State.horizons` has, for each map, the revision after which its history is complete.
-// `State.skips` has the ranges of revisions that were left out after a restore or recovery. The
-// history is keyed by consecutive positions: a change's position is its revision plus the sizes of
-// all later skips.
+// The bounded history of changes to a partition's maps, from which watchers resume. All maps share
+// one history and one counter of revisions. When the history is full, its oldest changes are
+// dropped, and a watcher that needs them is refused. `State.horizons` has, for each map, the
+// revision after which its history is still complete.
+//
+// `State.history` is keyed by consecutive positions, which normally equal the revisions. But after
+// a restore or recovery the counter jumps, so that no lost revision is used again. `State.skips`
+// has the ranges that were left out. The older changes then move up: a change's position is its
+// revision plus the sizes of all later skips. After a jump from 7 to 100, revision 7 is at position
+// 100, and the next change has revision and position 101.
 
 import { limits, type State, type StoredChange, sizeOf } from '../state.ts';
 
@@ -15,10 +20,11 @@ export interface ChangesPage {
 }
 
 /**
- * The changes that this replica has dropped from its history. `State.horizons` covers only maps
- * with entries, and cannot change because replicas of all releases must agree on the state. So
- * empty maps are tracked here, outside the state. This record only avoids needless refusals of
- * watchers.
+ * Which changes this replica has dropped from its history. A watcher of a quiet map need not be
+ * refused just because changes of other maps were dropped. `State.horizons` prevents that, but only
+ * for maps with entries. It cannot be extended, because replicas of all releases must agree on the
+ * state. So this record, which is outside the state, does the same for empty maps. Without it,
+ * watchers would only be refused more often.
  */
 interface DroppedChanges {
   /** The last dropped revision by map, in ascending order. At most `droppedMapsMax`. */

@@ -1,4 +1,9 @@
-// Finds the partition of the recipes on a node, and links the recipes to it.
+// Finds the partition of the recipes on a node, and makes their `Link`: the object through which
+// locks, queues and the like write and query. The partition may be created only at its first use
+// (on demand).
+//
+// The recipes' state machine has three versions, and a partition stays in its version until a
+// command needs a later one. So the link migrates the partition before it writes such a command.
 
 import {
   type Clock,
@@ -39,7 +44,10 @@ export function linkOf(
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, { ...options, retry: true });
 
-  /** Tells the node when the call began, unless the HTTP port has done that. */
+  /**
+   * An idempotency key may expire while its call waits, so this tells the node when the call began,
+   * unless the HTTP port has done that.
+   */
   function withBeganMs(options: RecipeWriteOptions | undefined): RecipeWriteOptions | undefined {
     if (options?.idempotencyKey === undefined) return options;
     const began = { _beganMs: (node.clock ?? clock).monotonicMs() - waitedMsOf(clock, options) };
@@ -54,6 +62,7 @@ export function linkOf(
     call: OperationCall,
     options: RecipeWriteOptions = {},
   ): Promise<unknown> {
+    // The caller may change its value while this function waits.
     const copy = JSON.parse(jsonTextOf(call)) as OperationCall;
     const version = neededBy(call);
     const { timeoutMs = 30_000, signal } = options;

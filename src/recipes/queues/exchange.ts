@@ -1,7 +1,10 @@
 // The "exchange", the only command that a queue worker writes. It reports the jobs that have ended
-// and takes new ones, all under one lease, which exists as long as it holds a job. The exchanges of
-// a lease are numbered, so a worker that has lost an answer asks again and gets the same jobs: none
-// stays in a lease whose holder does not know of it.
+// and takes new ones. All jobs that a worker holds (its `batch`) are under one lease, which exists
+// as long as it holds a job.
+//
+// If the answer to an exchange were lost, its jobs would stay in a lease whose holder does not know
+// of them. So the exchanges of a lease are numbered (`turn`). A worker that has no answer sends the
+// same number again, which changes nothing and returns the same jobs (`lastIds`).
 
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
@@ -30,8 +33,10 @@ export const exchangeLimits = {
 } as const;
 
 /**
- * A job whose worker's lease has expired this often is a suspect: it may be crashing its workers. A
- * lease holds at most one suspect, so such a job wastes at most this many attempts of any other
+ * A job that crashes its worker costs all other jobs of that lease an attempt. So a job whose
+ * worker's lease has expired this often is a suspect, and a lease holds at most one suspect. An
+ * innocent job that was lost this often together with a crashing one is a suspect too, so the two
+ * never share a lease again. A crashing job thus wastes at most this many attempts of any other
  * job.
  */
 const suspectLostCount = 2;

@@ -47,6 +47,7 @@ export function noteChange<Value>(worker: WorkerState<Value>): void {
   worker.change = undefined;
 }
 
+/** Notes what the answer to an exchange (its `Grant`) has told about the queue. */
 export function noteGrant<Value>(
   worker: WorkerState<Value>,
   { ready, wasEmpty }: { readonly ready: number; readonly wasEmpty: boolean },
@@ -90,6 +91,7 @@ export async function workUnderLease<Value>(
     if (work.runningCount > 0) await new Promise<void>((go) => worker.context.clock.defer(go));
     const done = work.done.splice(0, exchangeLimits.countMax);
     const failed = work.failed.splice(0, exchangeLimits.failedCountMax);
+    // Ask for fewer jobs while outcomes remain that did not fit into this exchange.
     const count = lease.isHeld() ? Math.max(0, freeSlotsOf(worker, true) - endedCount()) : 0;
     const request = { ...worker.request, token: lease.token, turn: turn++, done, failed, count };
     const unstarted = work.unstarted.length > 0 && { unstarted: work.unstarted.splice(0) };
@@ -99,7 +101,7 @@ export async function workUnderLease<Value>(
       unstarted ? { ...request, ...unstarted } : request,
     );
     if (answer !== undefined) startJobs(worker, work, answer, done.length + failed.length > 0);
-    else forget();
+    else forget(); // Stops renewing the lease, without a write.
     hasLeaseEnded = answer === undefined;
   }
   forget();

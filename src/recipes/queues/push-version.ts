@@ -1,6 +1,11 @@
-// Chooses the command for a push, and batches pushes. The command of version 1 is used if it
-// suffices, so that the partition need not migrate ("switch") to version 2. Once it has switched,
-// small concurrent pushes share one command, which costs the replicas far less than one each.
+// Chooses the command for a push, and batches pushes. A partition migrates ("switches") from
+// version 1 of the recipes' state machine to version 2 at the first command that needs it, and
+// earlier releases cannot read it from then on. So there are three commands:
+//
+// - `push`, of version 1, is used if it suffices.
+// - `add`, of version 2, is for a job with settings, or one for which version 1 has no room.
+// - `addAll`, of version 2, is used only once the partition has switched. Small concurrent pushes
+//   share it, which costs the replicas far less than one command each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
 import { ask, ignoreFailure, send, withStartTime, writeOptions } from '../calls/context.ts';
@@ -47,11 +52,12 @@ export async function pushJob(
   const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
   const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
+  // One object per node or client, created at first use.
   const pushes = partOf(context, newPushes);
   const { name, value } = job;
   // Batch only while other writes are in flight, and only pushes without write options.
   if (context.writeCount > 0 && Object.keys(limits).length === 0) {
-    if (!pushes.isSwitched) learnOfSwitch(context, pushes, name).catch(ignoreFailure);
+    if (!pushes.isSwitched) tryEnableBatching(context, pushes, name).catch(ignoreFailure);
     // The caller may change the value as soon as this call returns.
     const json = pushes.isSwitched && isJson(job) ? JSON.stringify(value) : undefined;
     if (json !== undefined && json.length <= addLimits.lengthMax) {
@@ -94,13 +100,13 @@ function newPushes(): Pushes {
   return { gathered: new Map(), isSwitched: false, askedMs: -Infinity };
 }
 
-async function learnOfSwitch(context: Context, pushes: Pushes, name: string): Promise<void> {
+async function tryEnableBatching(context: Context, pushes: Pushes, name: string): Promise<void> {
   const nowMs = context.clock.monotonicMs();
   if (nowMs < pushes.askedMs + versionCheckIntervalMs) return;
   pushes.askedMs = nowMs;
   if (!(await ask(context, switched, { name }, { consistency: 'local' }))) return;
-  // The first command of version 2 waits for a version check, so later pushes could overtake it.
-  // Send an empty batch first, to get that check done.
+  // The first command of version 2 from this process waits for a check of the partition's version,
+  // and later pushes could overtake it meanwhile. So let an empty batch be that command.
   await send(context, addAll, { name, jobs: [] });
   pushes.isSwitched = true;
 }

@@ -16,9 +16,11 @@ import {
 import type { State } from '../state.ts';
 
 /**
- * The state of a schedule under a new cron expression. The new one takes over just before the old
- * one's next due time, or at the time of the challenge (`doubtedMs`; without one, now) if that is
- * earlier.
+ * The state of a schedule under a new cron expression. Due times up to `throughMs` count as dealt
+ * with, so that is where the new expression takes over. It is normally now. It is earlier if the
+ * old expression has left time unserved: just before its next due time, if that has passed, or when
+ * a process with the new expression challenged it (`doubtedMs`), whichever came first. It never
+ * moves back, and stays as it is if the old expression has no next due time yet.
  */
 export function successorOf(
   old: StoredSchedule | undefined,
@@ -41,6 +43,8 @@ export function takeStep(
   const otherRuns = schedule.runs.filter((each) => each !== replaced);
   const isNewDueTime =
     dueMs === throughMs && throughMs > schedule.throughMs && otherRuns.length < runsMax;
+  // `throughMs` neither goes back nor advances into the future, and a replaced run has lost its
+  // lease. A run that begins is for a new due time, or for that of the run that it replaces.
   const isValid =
     schedule.throughMs <= throughMs &&
     throughMs <= Math.max(schedule.nowMs, schedule.throughMs) &&

@@ -1,7 +1,8 @@
 // The commands and queries of cron schedules. Replicas never read a cron expression, because their
 // parsers and time zone data may differ. The callers (the processes that have registered the task)
-// compute the times (`plan.ts`), and the first caller that writes its step for a revision wins. The
-// replicas only say when a time has come.
+// compute the due times, and write a step (`plan.ts`), which advances the schedule and may begin a
+// run. Every change gives the schedule a new revision, and the first step for a revision wins. The
+// replicas only say when a time has come: a timer (`tick`) updates the schedule's `nowMs`.
 
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
@@ -162,10 +163,12 @@ export const scheduleOperations: Operations = {
 };
 
 /**
- * Advances the schedule's revision and time, and sets the timer for its next due time. Schedules
- * use the entries' timestamps and not `log.timeMs`, which stays ahead for long after a wrong clock
- * has been corrected. While it is ahead it runs slowly, so the timer is deliberately set early, and
- * set again when it fires.
+ * Advances the schedule's revision and time, and sets the timer for its next due time.
+ *
+ * Timers follow `log.timeMs`, which never goes back. After a wrong clock has been corrected, that
+ * time stays ahead for long, and runs at 15/16 of normal speed. So schedules use the entries'
+ * timestamps instead. While `log.timeMs` is ahead, a timer would fire late, so it is set for 7/8 of
+ * the wait, and set again when it fires.
  */
 function noteChange(name: string, schedule: StoredSchedule, log: Log): void {
   const nowMs = timestampWallMs(log.entry.timestamp);

@@ -1,6 +1,10 @@
 // The operation `group` of a batch: writes to keys of one partition, which are replicated in one
-// call, with one idempotency key. The client names the version of the range that has all the keys.
-// After a split or merge, a retry only learns whether the group has taken effect.
+// call, with one idempotency key.
+//
+// A split may put those keys into different partitions. So the client names the version of the
+// partition's range of hashes, which every split or merge raises, and the group is written only
+// under that version. A retry after a split or merge writes nothing: it gets the first attempt's
+// cached result, or else `moved`.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
@@ -27,7 +31,9 @@ export async function writeGroup(
   for (const key of keys) caller.check('write', { key });
   const idempotency = scopedOptions(caller, keys[0] ?? '', idempotentWriteOptions(group, store));
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
+  // Keys that expire need version 2 of the store's state machine.
   if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});
+  // Wait for this node's local locks on these keys (`withKeyHeld`).
   const keysReleased = whenKeysReleased(store, keys);
   if (keysReleased !== undefined) await keysReleased;
   checkRange(store, keys, group.rangeVersion);

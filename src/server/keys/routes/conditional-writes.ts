@@ -1,8 +1,10 @@
-// Writes with `If-Match` or `If-None-Match`. Conditions are evaluated when the entry is applied,
-// but a command can compare only one version (`ifIndex`, the log index of the key's last write). So
-// a condition that several versions satisfy is first tested against the key's version, and the
-// write then demands that version. If another write came between, the refusal names the new
-// version, and the condition is tested against that version in turn.
+// Writes with `If-Match` or `If-None-Match`. A condition must hold when the entry is applied, but a
+// command can demand only one exact version of its key (`ifIndex`, the log index of the key's last
+// write). A condition such as `If-Match: *` is satisfied by many versions.
+//
+// Such a request therefore takes several steps. A probe finds the key's version, the condition is
+// tested against it here, and the write then demands that version. If another write came between,
+// the refusal names the new version, and the test and the write are repeated with it.
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
@@ -48,6 +50,7 @@ export async function writeConditionally(
     return await writeKey(writer, { ...command, ifIndex: versions[0] }, options);
   const probe = await writeKey(writer, versionProbeOf(write), options);
   if (versionToDemand(write, probe) === undefined) return probe;
+  // Hold back this node's other writes of the key, so that they do not keep coming between.
   return await withKeyHeld(writer, command.key, async () => {
     let commit = probe;
     for (let step = 1; ; step++) {
@@ -84,9 +87,11 @@ function isSatisfied({ command, preconditions }: ConditionalWrite, version: numb
 }
 
 /**
- * A command that always fails, and so reveals the key's version. Unlike a read it leaves a cached
- * response, so that a retry of the request takes the same steps. Its condition is a checksum of the
- * request, so that another request with this idempotency key is refused.
+ * A command that always fails, and so reveals the key's version. A read would show it too, but
+ * could show a retry another version. A command leaves a cached response, so a retry of the request
+ * takes the same steps. The impossible version that it demands includes a checksum of the request.
+ * So a different request makes a different probe, which is refused if it reuses the idempotency
+ * key.
  */
 function versionProbeOf({ command, preconditions }: ConditionalWrite): KeyValueCommand {
   const checksum = crc32(encodeWrite(command), crc32(JSON.stringify(preconditions)));

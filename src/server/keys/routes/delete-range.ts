@@ -1,5 +1,8 @@
-// Deletes a range of keys in steps. A step is one entry in one partition, and the steps go through
-// the hashes in ascending order, so no split or merge hides a key from them.
+// Deletes a range of keys: those with a prefix, or between two keys. Keys are distributed by their
+// hashes, so every partition may have some. The deletion proceeds in steps, each of which is one
+// entry in one partition and deletes a bounded number of keys. Its progress is a hash and not a
+// partition id: the steps go through the hashes in ascending order, so no split or merge hides a
+// key from them.
 //
 // With an idempotency key, every step has a cached response, which also says where the next step
 // goes. So a late attempt of a request only gets the cached results of the other attempts, and
@@ -52,7 +55,8 @@ export async function deleteKeys(
         deleteAt(writer, hash, range, { ...sessionOptions, ...fingerprint }),
       );
       deleted += result.count;
-      // `after` is set while the partition may have more keys to delete; the step is then repeated.
+      // `after` is set while the partition may have more keys to delete, and the next step goes
+      // there again. Otherwise it goes to the partition that begins where this one's hashes end.
       if (result.after === undefined) hash = must(result.endHash, 'the machine repeats it');
     }
   } catch (error) {
@@ -81,6 +85,7 @@ async function deleteAt(
     const hasMoved = (): boolean =>
       writer.leaders.ownerOf(hash).rangeVersion !== owner.rangeVersion;
     try {
+      // This command needs version 2 of the store's state machine.
       await requireExtended(writer, partitionId, options);
       if (hasMoved()) continue;
       const data = encode(extendedCommandCodec, { kind: 'deleteRange', ...range, endHash });
