@@ -1,8 +1,13 @@
-// Watches the rows that commands write, and makes the digest by which replicas are compared. A
-// small table is hashed row by row. For a larger one, the digest covers its first rows and the sum
-// of the hashes of all changes, which triggers maintain, so a digest never takes long. The same
-// triggers check that a new row has the partition key of its command, and notice a change of any
-// other key's row.
+// Computes the digest of a state in SQLite: the hash by which replicas check that they are equal.
+//
+// A digest must not take long, so it reads only a small table completely. Of a larger one it reads
+// the first rows, and adds a running sum of the hashes of all changes that were ever made to it. To
+// keep that sum, `watch` gives every table triggers, which call JavaScript for each changed row.
+//
+// The same triggers guard the partition keys. If a service can be split, each row has a key column,
+// which decides its partition, and each command has a key too. A command that gives a row another
+// key than its own fails. If it changes an existing row of another key, that is only noted
+// (`otherKeyChange`), and keeps the partition from being split.
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
@@ -23,7 +28,10 @@ export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
 
-/** Begins to watch `tables`. The triggers belong to the connection, and are not in the file. */
+/**
+ * Creates the triggers on `tables`. They belong to the connection, and are not in the file.
+ * @param summary the database's stored metadata, which has the sums so far
+ */
 export function watch(connection: Connection, tables: readonly Table[], summary: Summary): void {
   const known = new Map(summary.sums);
   summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
@@ -44,6 +52,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     },
   );
   for (const [at, table] of tables.entries()) {
+    // In the library's own tables (timers and journal), only inserts count, and no key is checked.
     const isOwn = keyedTables.includes(table);
     const qualifiedColumns = (row: string, columns: readonly string[]): string =>
       columns.map((column) => `${row}.${column}`).join();
@@ -101,6 +110,7 @@ export function* tableHashes(
     for (const row of rowsOf(statement)) {
       byteCount += addValues(tableHash, Object.values(row));
       rowCount += 1;
+      // Once a table has used up its equal part of `scanLimits`, its sum stands for the other rows.
       const share = Math.max(rowCount / scanLimits.rowsMax, byteCount / scanLimits.bytesMax);
       if (share * tables.length <= 1) continue;
       tableHash.word(connection.sums[at] as number);

@@ -79,7 +79,7 @@ const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
   reopened: 'was fixed and opened again',
 };
 
-/** The present troubles of one replica's database. */
+/** The present troubles of one replica's database. `troubleKinds` explains and ranks them. */
 export class Health {
   readonly #instance: Instance<object>;
   readonly #messages = new Map<StoreTrouble['kind'], string>();

@@ -1,6 +1,10 @@
 // The journal of a state in SQLite: the records (events, refusals, messages) that a partition keeps
-// for subscribers and for delivery. The table has the same columns as in earlier releases, so the
-// kind of a record is only in its JSON.
+// for subscribers and for delivery, ordered by a growing number, their position. A record of the
+// kind `failed` is one of those that has failed permanently.
+//
+// The table has the same columns as in earlier releases, so the kind of a record is only in its
+// JSON, and a search by kind must parse rows. To keep such searches short, a tally in memory has
+// for each kind its bytes and its floor: a position above which all records of that kind lie.
 
 import { recordBytes } from '../services/service/journal.ts';
 import { JournalTally, type RecordKind } from '../services/service/journal-tally.ts';
@@ -11,6 +15,7 @@ const kindOfRow = "json ->> 'kind'";
 
 export class SqliteJournal implements JournalTable {
   readonly #connection: Connection;
+  /** The database's metadata, which every commit stores. */
   readonly #summary: { journalBytes: number };
   /** Counted when it is first needed. */
   #tally: JournalTally | undefined;
@@ -30,7 +35,8 @@ export class SqliteJournal implements JournalTable {
     if (this.#connection.failure !== undefined) return new JournalTally();
     if (this.#tally !== undefined) return this.#tally;
     const tally = new JournalTally();
-    // Failed records are counted one by one, and the others by their kind.
+    // The tally counts failed records by their consumer (`name`), so each of them gives a row here.
+    // The records of every other kind are summed up in one row.
     const sql = `SELECT kind, name, min(position) AS position, total(bytes) AS bytes,
         count(*) AS count
       FROM (SELECT ${kindOfRow} AS kind, json ->> 'name' AS name, * FROM _kommander_journal)

@@ -1,13 +1,16 @@
-// Finds the counters of AUTOINCREMENT that a migration sets back. A table that is rebuilt continues
-// counting from its highest row, and so gives out the ids of deleted rows again. Only dry runs look
-// for that: the real migration must do the same as in earlier releases.
+// Detects that a migration sets an AUTOINCREMENT counter back. That happens when it rebuilds a
+// table (creates a new one, copies the rows and drops the old one): the new table continues
+// counting from its highest row, and so gives out the ids of deleted rows again.
+//
+// Only `kommander freeze` and the dry run, which rehearses a migration, look for that. The real
+// migration must do the same as in earlier releases.
 
 import { Connection } from './connection.ts';
 import { Changes } from './migration-changes.ts';
 import { type Check, type CheckedRow, runStages } from './migration-stages.ts';
 import { statementsOf, wordOf } from './sql.ts';
 
-/** `before` notes the counters, and `after` compares them. */
+/** Two queries around a migration: `before` notes the counters, and `after` compares them. */
 export interface CounterChecks {
   readonly before: Check;
   readonly after: Check;
@@ -16,21 +19,24 @@ export interface CounterChecks {
 const countersSql = `SELECT name, CAST(max(CAST(seq AS INTEGER)) AS TEXT) AS counter
   FROM sqlite_sequence WHERE typeof(name) = 'text' AND seq NOT NULL GROUP BY name`;
 
-/** @param definitions the `CREATE` statements before the migration */
+/**
+ * @param definitions the `CREATE` statements before the migration
+ * @param changes learns, while the migration runs, which tables it drops or renames
+ */
 export function counterChecks(
   definitions: Iterable<string>,
   changes: Changes,
 ): CounterChecks | undefined {
-  // Without such a table, there is no `sqlite_sequence`.
+  // Without a table with AUTOINCREMENT, there is no `sqlite_sequence`.
   if (![...definitions].some(hasCounter)) return undefined;
   const reading = { sql: countersSql, subject: 'the counters of AUTOINCREMENT' };
   const earlier = new Map<string, CheckedRow>();
   const note = (rows: readonly CheckedRow[]): undefined => {
     for (const row of rows) earlier.set(String(row.name).toLowerCase(), row);
   };
-  // Only tables that have a counter afterwards are checked. Copying rows leaves one, even if there
-  // are no rows. So a table without a counter was recreated empty, or the migration has deleted its
-  // counter on purpose.
+  // Only tables that have a counter afterwards are checked. The statement that copies the rows
+  // creates one, even if there are no rows. So a table without a counter was recreated empty, or
+  // the migration has deleted its counter on purpose.
   const problemOf = ({ name, counter }: CheckedRow): string[] => {
     const old = earlier.get(String(name).toLowerCase());
     const isLower = old !== undefined && BigInt(String(counter)) < BigInt(String(old.counter));
@@ -45,9 +51,12 @@ export function counterChecks(
 }
 
 /**
- * What is wrong if `added` would set a counter back in a database from which rows were deleted.
+ * Checks new migrations for `kommander freeze`, which has no real database. It builds the tables in
+ * memory, raises their counters as if rows had been inserted and deleted, and runs the migrations.
  *
- * @param schema the SQL before those migrations
+ * @param schema the SQL before the new migrations
+ * @param added the SQL of the new migrations
+ * @returns the error text if a counter is set back
  */
 export function lostCounter(schema: string, added: string): string | undefined {
   const connection = new Connection(':memory:');
@@ -76,7 +85,7 @@ export function lostCounter(schema: string, added: string): string | undefined {
     run(added, changes);
     return checks.after.problemOf(raw.prepare(countersSql).all());
   } catch {
-    // The SQL needs tables that the definition makes in code. The dry run checks it on the nodes.
+    // The SQL needs tables that the service creates in code. The dry run checks it on the nodes.
     return undefined;
   } finally {
     connection.close();

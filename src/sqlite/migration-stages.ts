@@ -1,6 +1,7 @@
-// A migration as a list of stages: for each version its `migrate`, and then the checks of the
-// result. This file runs stages on the node's own thread, and `migrations/remote.ts` runs them
-// in a child process.
+// A migration of a state in SQLite, as a list of stages, one for each version of the service that
+// it passes. A stage has a step, which is that version's `migrate` (SQL or a function), and checks
+// of the result, such as that no foreign key is violated. This file runs stages on the node's own
+// thread, and `migrations/remote.ts` runs them in a child process.
 
 import { notesOf } from '../base/error-notes.ts';
 import { failedAfter, prefixWithFile } from '../base/migration-files.ts';
@@ -24,7 +25,10 @@ export interface Check {
 
 export interface Stage {
   readonly step: string | ((database: Database) => unknown);
-  /** Whoever runs the step notes its statements here, before asking for the checks. */
+  /**
+   * Collects what the step's statements can have changed, so that only the affected tables are
+   * checked. Whoever runs the step must fill it before calling `checks`.
+   */
   readonly changes: Changes;
   /** Reads what one of the checks needs to know of the state before the step. */
   readonly before?: Check | undefined;

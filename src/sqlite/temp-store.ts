@@ -1,21 +1,30 @@
-// Decides whether SQLite keeps a connection's temporary data in files or in memory. With files, a
-// busy database writes more undo data than anything else. With memory, SQLite puts no bound on undo
-// data or sorts. So memory is used only while all commands are small, and a large command is
-// restarted with files (docs/internals/state-machines.md#memory).
+// Decides whether SQLite keeps a connection's temporary data in files or in memory
+// (`PRAGMA temp_store`). That data is what a statement sorts, and the undo data: a copy of each
+// page that a command changes, by which the command can be rolled back alone.
+//
+// With files, a busy database writes more undo data than anything else. With memory, SQLite puts no
+// bound on undo data or sorts. So memory is used only while all commands are small: they change few
+// pages (`tryAdd`), and run no statement that may need much temporary data (`isSmall`). The setting
+// cannot change within a transaction, so if a command proves large, its transaction is rolled back
+// and runs again with files (docs/internals/state-machines.md#memory).
 
 import type { DatabaseSync } from 'node:sqlite';
 import { doubled } from '../base/backoff.ts';
 import { planOf } from './plans.ts';
 import { statementsOf, wordOf } from './sql.ts';
 
-/** Pages are counted as for `Connection.changedPageCount`. */
+/** Pages are estimated: each changed row counts as one, and one more for every 4 KiB of values. */
 export const tempStoreLimits = {
   /** The undo data of a command with fewer pages stays in SQLite's buffer of 64 KiB anyway. */
   commandPagesMin: 12,
+  /** A command that changes more pages is large. */
   commandPagesMax: 4_096,
   /** Memory is used after a transaction with so many commands of at least `commandPagesMin`. */
   commandCountMin: 4,
-  /** The new statements that one transaction may examine, each at the cost of two preparations. */
+  /**
+   * How many statements `isSmall` examines in one transaction, since each costs two preparations.
+   * Further ones count as large.
+   */
   examinedCountMax: 256,
   /**
    * How many transactions use files after a large command or read. The number doubles each time
@@ -78,7 +87,9 @@ export class TempStore {
   isSmall(database: DatabaseSync, sql: string): boolean {
     if (++this.#examinedCount > tempStoreLimits.examinedCountMax) return false;
     const program = database.prepare(`EXPLAIN ${sql}`).all();
-    // The programs of triggers follow that of the statement, and are not in its plan.
+    // `EXPLAIN` lists the instructions of triggers after those of the statement, with addresses
+    // that begin at 0 again. The query plan omits triggers, so it cannot show that their temporary
+    // tables are small.
     const isOwn = (at: number): boolean => program[at]?.addr === at;
     let hasEphemeralTable = false;
     for (const [at, { opcode }] of program.entries()) {

@@ -1,7 +1,9 @@
 // Rewrites a statement so that a call such as `datetime('now', ?)` is evaluated once, and not for
-// every row. SQLite does that only for deterministic functions, so the call goes to the function's
-// deterministic twin (`functions.ts`). Definitions are never rewritten, which keeps the twins out
-// of indexes and generated columns.
+// every row. Our replacements of SQLite's time functions give the time of the command, and are
+// registered as non-deterministic, so SQLite calls them for every row. But each has a twin: the
+// same function under another name, registered as deterministic (`functions.ts`). A call that names
+// no column is redirected to the twin. `CREATE` and `ALTER` statements are never rewritten, which
+// keeps the twins out of indexes and generated columns.
 
 import { deterministicNameOf, nullFunction, timeArguments, timeKeywords } from './functions.ts';
 import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
@@ -9,7 +11,8 @@ import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf 
 /**
  * A query may get a better plan by the rewriting. A write must keep the plan that it has in earlier
  * releases: another order of rows, or of calls of `random()`, would let the replicas diverge. So
- * its calls are wrapped in an expression that the planner still treats as non-deterministic.
+ * its calls become `coalesce(twin(…), nullFunction())`, which has the same value, but which the
+ * planner still treats as non-deterministic.
  *
  * @returns undefined if there is nothing to rewrite. A name may have been mistaken for a call, and
  * then SQLite does not accept the text.
@@ -17,7 +20,7 @@ import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf 
 export function withConstantTimes(statement: SqlStatement, role: Role): string | undefined {
   if (statement.effect !== 'read' && statement.effect !== 'write') return undefined;
   if (!statement.tokens.some((_, at) => isTimeCall(statement.tokens, at))) return undefined;
-  // The positions of the given tokens count from the beginning of a longer text.
+  // Tokenize again: the positions of `statement.tokens` count from the beginning of a longer text.
   const { sql } = statement;
   const tokens = statementsOf(sql)[0]?.tokens ?? [];
   let [text, copiedEnd] = ['', 0];

@@ -1,5 +1,6 @@
 // Background maintenance of one open database: it checks the files, sizes the page cache, scans the
-// tables for damage, and returns the space of deleted rows to the file system.
+// tables for damage, and returns the space of deleted rows to the file system. `log` here is
+// SQLite's write-ahead log, and not the Raft log.
 
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
@@ -37,7 +38,7 @@ export const upkeepLimits = {
   reopenedMs: 600_000,
 };
 
-/** What the databases of one node share. */
+/** What the databases of one node share. None of them begins a scan before `scanDueMs`. */
 type Home = Pick<StoreHome, 'clock' | 'scanDueMs'> & Partial<Pick<StoreHome, 'stores'>>;
 
 export class Upkeep {
@@ -112,6 +113,7 @@ export class Upkeep {
     if (connection.failure !== undefined) return;
     this.#timer = this.#clock.setTimer(upkeepLimits.tickMs, () => this.#tick());
     const nowMs = this.#clock.monotonicMs();
+    // Checks that no other program has deleted the database's files.
     if (!log.isAttached()) return;
     if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
     try {
@@ -125,8 +127,9 @@ export class Upkeep {
   }
 
   /**
-   * One table at a time, because no checkpoint of the write-ahead log can end while a table is
-   * being read.
+   * Checks the next tables for damage. It reads one table at a time, because no checkpoint of the
+   * write-ahead log can end while a table is being read. It stops once its work has earned a rest
+   * of `tickMs` (see `scanRestFactor`), and a later call continues with the remaining tables.
    */
   async #scan(sinceMs: number): Promise<void> {
     const { connection, log, files } = this.#database;
@@ -155,6 +158,7 @@ export class Upkeep {
     const { connection, log } = this.#database;
     for (;;) {
       await nextTurn(this.#clock);
+      // While the applying of entries is paused, this write must wait too.
       while (log.hold !== undefined) await log.hold;
       connection.check();
       log.commitEntries();

@@ -1,7 +1,10 @@
-// Runs the dry run of a migration in a child process. It usually runs on a copy of the database,
-// while entries continue to be applied. It runs on the database itself if there is no space for a
-// copy. So does the last dry run before the switch (the entry at which the replicas migrate), for
-// which the writes wait anyway.
+// Rehearses a migration and discards the result (a dry run), to learn whether the real one will
+// succeed. The SQL runs in a child process, to which `remote` is the connection.
+//
+// Usually it runs on a copy of the database, while entries continue to be applied. In two cases it
+// runs on the database itself, in a transaction that is rolled back, and entries wait: if there is
+// no space for a copy, and in the last dry run before the real migration (`isLast`), for which the
+// writes wait anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
@@ -14,10 +17,12 @@ import type { MigrationSeed } from './remote.ts';
 /** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
 export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> {
   const { database } = job;
+  // The seed decides `'now'` and `random()`. A dry run has no log entry, so it gets a dummy.
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };
   if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, seed))) return;
-  // `lending` makes entries and WAL checkpoints wait while the child process writes.
+  // `log` is SQLite's write-ahead log. `lending` makes entries and WAL checkpoints wait while the
+  // child process writes.
   await database.log.lending((dropUncommitted) =>
     inPlace(job, { moment: seed, dropUncommitted }, (remote) =>
       remote.runStages(dryRunStages(database, job), job.onStep),

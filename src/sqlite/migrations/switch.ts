@@ -1,8 +1,14 @@
 // Applies a switch (the log entry that upgrades a service's version) whose migration runs in a
-// child process. The tables, the timers and the summary (the library's row with the applied index)
-// must change in one transaction, and that transaction belongs to the process. So the entry is
-// applied twice. First comes a rehearsal without the SQL, which shows what else the process must
-// write. After the commit, the entry is applied again, to bring the state in memory up to date.
+// child process, so that it does not block the event loop.
+//
+// The tables, the service's timers and the summary (the library's row with the applied index) must
+// change in one transaction. That transaction belongs to the process, but only the node can compute
+// the new timers and summary. So the node applies the entry twice, each time with a stand-in: a
+// function that is called in place of the migration.
+//
+// 1. In a rehearsal, the node notes the new timers and summary, and rolls back.
+// 2. The process (`remote`) runs the migration, writes those timers and that summary, and commits.
+// 3. The node applies the entry again, to load the committed state into memory.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -50,9 +56,10 @@ interface Rehearsal {
 export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
   const { connection, own, versions, log } = database;
-  // `lending` makes entries and WAL checkpoints wait while the child process writes.
+  // `log` is SQLite's write-ahead log. `lending` makes entries and WAL checkpoints wait while the
+  // child process writes.
   return log.lending(async (dropUncommitted) => {
-    const rehearsal = rehearsed(job, switchEntry);
+    const rehearsal = runRehearsal(job, switchEntry);
     const moment = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
     // Remove the triggers that hash changes (`digest.ts`) now. That would be impossible once the
     // process has dropped their table.
@@ -92,7 +99,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
   });
 }
 
-function rehearsed({ database, span }: Job, switchEntry: SwitchEntry): Rehearsal {
+function runRehearsal({ database, span }: Job, switchEntry: SwitchEntry): Rehearsal {
   const { connection, own, versions } = database;
   const timers = new Map<string, { readonly place: Values; readonly timer?: Timer }>();
   const recordingTimers: TimerTable = {
@@ -117,6 +124,7 @@ function rehearsed({ database, span }: Job, switchEntry: SwitchEntry): Rehearsal
     });
     noteSums(connection, own.summary);
     const summary = structuredClone(own.summary);
+    // The running sums of the digest (`digest.ts`), for the tables that the new version has.
     const known = new Map(summary.sums);
     summary.sums = tablesOf(versions, summary).map(({ name }) => [name, known.get(name) ?? 0]);
     summary.index = switchEntry.entry.index;

@@ -1,5 +1,9 @@
-// Turns an administrator's INSERT, UPDATE or DELETE into the rows that it would change, by a SELECT
-// of the same rows and values. Nothing is written here.
+// Turns an administrator's INSERT, UPDATE or DELETE into a plan: the list of the rows that it would
+// change, with their new values. The replicas later apply that list (`row-changes.ts`), and not the
+// statement. To find the rows, the statement is rewritten as a SELECT, which runs over the
+// partitions of `reading`. For example, `UPDATE t SET n = n + 1 WHERE c` becomes, in essence,
+// `SELECT key, rowid, n + 1, * FROM t WHERE c`. The key is the column that decides the partition of
+// a row. Nothing is written here.
 
 import { utf8Text } from '../../base/bytes.ts';
 import {

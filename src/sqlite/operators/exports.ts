@@ -1,6 +1,8 @@
-// Reads a partition of any size for an export. A replica opens a cursor: a process that keeps one
-// read transaction, beside which the writes continue. The node that the administrator asks fetches
-// its pages one by one, so that neither holds more than a page.
+// Reads a partition of any size for an export. Two nodes may take part. The one that the
+// administrator asks fetches pages of rows one by one (`exportPartition`), so that neither node
+// holds more than a page. A node with a replica answers (`exportPageOf`). For page 0, which is
+// empty, it opens a cursor: a child process that keeps one read transaction. So all pages show the
+// same state, while the writes continue.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -40,7 +42,7 @@ interface Cursor {
   readonly process: SqlProcess;
   readonly ended: PromiseWithResolvers<void>;
   timer: Timer | undefined;
-  /** The last page is kept, because a read may be retried. */
+  /** The number and content of the last page, which are kept because a request may be retried. */
   number: number;
   page: Promise<SqlPage>;
 }
@@ -48,13 +50,20 @@ interface Cursor {
 const cursors = new Map<string, Cursor>();
 const noPage: SqlPage = { columns: [], lines: new Uint8Array(), byteCount: 0, isLast: true };
 
-/** See `TableTools`. @throws REQUEST_REFUSED, UPGRADE_NEEDED, and as a read */
+/**
+ * Yields the lines of one state of a partition, in chunks, of which the first is empty. `ask` sends
+ * a request to a replica. A partition that has had no command has no database and no `ask`; it is
+ * exported here, from a database that is made from the schema.
+ *
+ * @throws REQUEST_REFUSED, UPGRADE_NEEDED, and as a read
+ */
 export async function* exportPartition(
   version: Version,
   { partitionId, ask }: SqlPartition,
   scope: ExportScope,
 ): AsyncGenerator<Uint8Array, undefined> {
   const { pageTimeoutMs: timeoutMs } = exportLimits;
+  // A replica of release 0.5.0 knows no exports. It runs `sql`, and answers without `isLast`.
   const request = {
     id: drawNonce(),
     export: scope,
@@ -63,7 +72,8 @@ export async function* exportPartition(
     timeoutMs,
   };
   const fetch = (page: number): Promise<SqlPage> =>
-    ask?.({ ...request, page }) ?? step({ ...request, page }, { schema: schemaOf(version).sql });
+    ask?.({ ...request, page }) ??
+    answerPage({ ...request, page }, { schema: schemaOf(version).sql });
   try {
     for (let page = 0; ; page++) {
       const { lines, isLast } = await fetch(page);
@@ -81,19 +91,19 @@ export async function* exportPartition(
   }
 }
 
-/** Answers a step of an export from a replica's database. @throws REQUEST_REFUSED */
+/** Answers a request for a page of an export from a replica's database. @throws REQUEST_REFUSED */
 export async function exportPageOf(
   { files, log }: OpenDatabase,
   request: ExportStep & { readonly id: string },
 ): Promise<SqlPage> {
   const { id } = request;
-  if (request.page !== 0 || cursors.has(id)) return await step(request, { path: files.path });
+  if (request.page !== 0 || cursors.has(id)) return await answerPage(request, { path: files.path });
   return await new Promise((resolve, reject) => {
     // The database is not closed before the cursor's process is gone.
     const reading = async (): Promise<void> => {
       const abort = (): void => void end(id);
       log.closing.addEventListener('abort', abort);
-      resolve(step(request, { path: files.path }));
+      resolve(answerPage(request, { path: files.path }));
       await cursors.get(id)?.ended.promise;
       log.closing.removeEventListener('abort', abort);
     };
@@ -101,7 +111,7 @@ export async function exportPageOf(
   });
 }
 
-async function step(
+async function answerPage(
   request: ExportStep & { readonly id: string },
   origin: Origin,
 ): Promise<SqlPage> {

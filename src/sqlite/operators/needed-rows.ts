@@ -100,9 +100,10 @@ function isInTable(tokens: readonly Token[], at: number): boolean {
 }
 
 /**
- * A statement that reads one table once needs only the rows that meet its condition. With a limit,
- * it needs only the first rows of each partition, unless it calls a function that might aggregate
- * rows.
+ * Narrows the rows down for a statement that reads one table once; undefined for any other. Such a
+ * statement needs only the rows that meet its WHERE. With a LIMIT, it needs only the first LIMIT +
+ * OFFSET rows of each partition, unless it groups rows or calls a function that might aggregate
+ * them. `selectsOf` gives the statements that fetch these rows, the narrowest first.
  */
 function singleTableOf(
   schema: Schema,

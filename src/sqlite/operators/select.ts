@@ -1,5 +1,9 @@
-// Reads the tables of a service on the node that an administrator asks. With several partitions,
-// the needed rows of all are copied into one database, so that sums, joins and limits apply to all
+// Runs an administrator's SELECT on the tables of a service, on the node that the administrator
+// asks. `reading` names the partitions, each with a function `ask` that sends a request to one of
+// its replicas. Rows travel as lines of JSON.
+//
+// With several partitions, the needed rows of all are copied into one database in memory, in a
+// child process of this node, and the statement runs there. So sums, joins and limits apply to all
 // rows together. The partitions are read one after the other, so they are not a consistent
 // snapshot.
 
@@ -76,6 +80,7 @@ export async function checkValid(
 export async function selectChecked(reading: SqlReading, wanted: SelectRequest): Promise<SqlRows> {
   const [only, second] = reading.partitions;
   if (only !== undefined && second === undefined) return await selectIn(reading, only, wanted);
+  // An extract says how to fetch the needed rows and columns of one table, and how to insert them.
   const { extracts, views } = extractsFor(schemaOf(reading.version), wanted.sql);
   const inserts: NonNullable<Job['inserts']>[number][] = [];
   let bytesMax: number = sqlLimits.bytesMax;
@@ -91,7 +96,7 @@ export async function selectChecked(reading: SqlReading, wanted: SelectRequest):
     }
   }
   const definitions = [...extracts.map(({ definition }) => definition), ...views];
-  return await runHere(reading, { ...wanted, definitions, inserts });
+  return await runOnScratch(reading, { ...wanted, definitions, inserts });
 }
 
 export function definitionsOf(version: SqlReading['version']): string[] {
@@ -102,7 +107,7 @@ export function definitionsOf(version: SqlReading['version']): string[] {
 async function planOf(reading: SqlReading, sql: string): Promise<SqlRows> {
   await prepared(reading, sql);
   const definitions = definitionsOf(reading.version);
-  return await runHere(reading, { sql, bytesMax: planBytesMax, definitions });
+  return await runOnScratch(reading, { sql, bytesMax: planBytesMax, definitions });
 }
 
 async function narrowestValidSelect(reading: SqlReading, { selects }: Extract): Promise<string> {
@@ -127,7 +132,7 @@ async function prepared(reading: SqlReading, sql: string): Promise<SqlRows> {
     isOnlyPrepared: true,
   };
   try {
-    return await runHere(reading, job);
+    return await runOnScratch(reading, job);
   } catch (error) {
     if (!isKommanderError(error) || !error.message.startsWith('no such table')) throw error;
     const names = schemaOf(reading.version).tables.map(({ name }) => name);
@@ -135,7 +140,8 @@ async function prepared(reading: SqlReading, sql: string): Promise<SqlRows> {
   }
 }
 
-function runHere(reading: SqlReading, job: Omit<Job, 'timeoutMs'>): Promise<SqlRows> {
+/** Runs a job on a new database in memory, in a child process of this node. */
+function runOnScratch(reading: SqlReading, job: Omit<Job, 'timeoutMs'>): Promise<SqlRows> {
   return runJob({ ...job, timeoutMs: reading.restMs() }, () => reading.check());
 }
 
@@ -146,7 +152,7 @@ async function selectIn(
 ): Promise<SqlRows> {
   // A partition that has had no command has no database, so an empty one stands in.
   if (ask === undefined)
-    return await runHere(reading, { ...wanted, definitions: definitionsOf(reading.version) });
+    return await runOnScratch(reading, { ...wanted, definitions: definitionsOf(reading.version) });
   const id = drawNonce();
   const { columns, lines, byteCount } = await ask({ ...wanted, id, timeoutMs: reading.restMs() });
   const pages = [lines];

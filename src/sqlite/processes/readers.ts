@@ -1,6 +1,7 @@
 // The pool of readers: child processes that read databases for slow queries and for administrators'
-// SQL. It queues the callers who wait for one. All nodes of a process share the pool, because they
-// share its processors.
+// SQL. Callers wait for a reader in queues, one for each query of a service (by its name) and one
+// for all administrators. The queues take turns, so that no query can starve the others. All nodes
+// of a process share the pool, because they share its processors.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';

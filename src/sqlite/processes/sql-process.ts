@@ -42,8 +42,7 @@ export class SqlProcess {
 
   /**
    * @param program one of `../generated/programs.ts`. It is a string, so that it needs no file of
-   * its
-   *   own in a bundle.
+   *   its own in a bundle.
    * @param residentBytesMax with more memory, the process ends
    * @throws ProcessFailure
    */

@@ -1,7 +1,11 @@
-// Remembers which statements may run on the event loop although they cannot be stopped: those that
-// were quick the last time, while the tables have hardly changed since. Such a statement is called
-// trusted. A tick is an interrupt point, at which a statement can be stopped
-// (`interrupt-points.ts`).
+// Remembers which statements of queries may run on the event loop although they cannot be stopped.
+//
+// `node:sqlite` cannot interrupt a statement. So a statement is rewritten to call a function in its
+// loops (a tick, see `interrupt-points.ts`), which stops it if it takes too long. Some loops cannot
+// get a tick, and could block the node for any time, so their statement normally runs in a child
+// process. It may run on the event loop while it is trusted: it was quick the last time, and the
+// tables have hardly changed since. A statement is remembered under a key, which is its text, or
+// its text with the values of its parameters (`trustKeyOf` in `guard.ts`).
 
 import { assert } from '../../base/assert.ts';
 import type { Connection } from '../connection.ts';

@@ -1,6 +1,9 @@
-// A session of a slow query keeps reading one state of a database while writes continue. Two
-// connections see that state: one in a reader (a child process), for slow statements, and one in
-// this process, for quick ones.
+// Lets a slow query read one unchanging state of a database while writes continue. Such a session
+// has two read transactions: one in a reader (a child process), for the query's slow statements,
+// and one in this process, for its quick ones.
+//
+// Both must see the same commit, but they begin at different moments. So each reads the database's
+// summary row, which includes the applied index, and they begin again until the two rows are equal.
 
 import { statSync } from 'node:fs';
 import process from 'node:process';
@@ -55,32 +58,35 @@ export class Session {
     this.connection.raw.exec('PRAGMA busy_timeout = 1000; PRAGMA query_only = ON');
   }
 
-  /** Opens the file in the reader. @returns the summary row (`stateSql`) that it sees */
+  /** Opens the file in the reader. @returns the summary row that it sees */
   open(): Promise<unknown> {
     const { path } = this.connection;
     const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
-    return this.#stateAfter({ step: 'open', path, temporaryDirectory });
+    return this.#summaryAfter({ step: 'open', path, temporaryDirectory });
   }
 
   /**
    * As `open`, for a database that is being written: begins both transactions at the same commit.
-   * The signal bounds the attempts.
-   * @param choose is called while the replica is in the state of that commit. It returns undefined
-   *   if that state must not be read
+   * It tries until it succeeds or the signal fires.
+   *
+   * @param choose is called while the replica is in the state of that commit, so that the caller
+   *   can pick what must match that state, such as the version of the query's code. Its result is
+   *   returned. It returns undefined if that state must not be read
    */
   async begin<Chosen>(database: OpenDatabase, choose: () => Chosen | undefined): Promise<Chosen> {
     const { connection: writer, files, log } = database;
     assert(files.path === this.connection.path, 'a session reads one file');
-    let state = await this.open();
+    let readerSummary = await this.open();
     for (;;) {
+      // Commits the open transaction in which the replica applies log entries.
       log.commitEntries();
       // Outside a transaction, what the replica keeps in memory is what the file has.
       const chosen = writer.raw.isTransaction ? undefined : choose();
       if (chosen !== undefined) {
-        const localState = this.#beginLocally();
-        assert(typeof localState === 'string', 'every commit has a summary');
-        if (localState !== state) state = await this.#beginInReader(database);
-        if (localState === state) return chosen;
+        const localSummary = this.#beginLocally();
+        assert(typeof localSummary === 'string', 'every commit has a summary');
+        if (localSummary !== readerSummary) readerSummary = await this.#beginInReader(database);
+        if (localSummary === readerSummary) return chosen;
       }
       await sleep(systemClock, pauseMs);
       this.#signal.throwIfAborted();
@@ -142,14 +148,14 @@ export class Session {
     if (log.hold === undefined) log.holdUntil(promise);
     const timer = systemClock.setTimer(sessionLimits.holdMs, resolve);
     try {
-      return await this.#stateAfter({ step: 'begin' });
+      return await this.#summaryAfter({ step: 'begin' });
     } finally {
       timer.cancel();
       resolve();
     }
   }
 
-  async #stateAfter(request: object): Promise<unknown> {
+  async #summaryAfter(request: object): Promise<unknown> {
     const answer = await this.#reader.ask<{ state?: string; thrown?: Thrown }>(
       request,
       this.#signal,
@@ -162,7 +168,9 @@ export class Session {
 /**
  * Prevents checkpoint starvation. SQLite can reset the write-ahead log only while nobody reads an
  * older state, so overlapping sessions would let it grow without bound. Once it is long, a new
- * session therefore waits for the others to end, and then for a checkpoint.
+ * session therefore waits for the others to end, and then for a checkpoint. `isRead` tells whether
+ * other sessions are open, and `isSlow` whether this query was slow the last time; if it was not,
+ * it waits only briefly.
  */
 export async function awaitGap(
   { files, log }: OpenDatabase,

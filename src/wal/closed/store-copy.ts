@@ -1,8 +1,12 @@
-// Fills a new store with the content of another one, as given by its reader. It works partition by
-// partition, so that memory does not grow with the log. If old entries were removed, the new log
-// begins at the compaction mark (the last removed index), gets its entries, and then its base (the
-// index, term, members and state from which the log is replayed). The metadata of the node is
-// written last.
+// Fills a new log store with the content of another one, which a `StoreReader` gives as a stream of
+// items. For each partition, its records come first: the hard state, the compaction mark (the last
+// removed index) and the base (the index, term, members and state from which the log is replayed).
+// Its entries follow, in runs (contiguous entries of one term).
+//
+// The copy works partition by partition, so that memory does not grow with the log. The base may
+// lie above the mark, and the entries in between must be copied too. So if old entries were
+// removed, the new log is first reset to begin at the mark, then gets its entries, and only then
+// its real base. The metadata of the node is written last.
 
 import { KommanderError } from '../../base/errors.ts';
 import {

@@ -1,7 +1,8 @@
-// Builds the state of a partition while an engine opens its store: first its records, then its runs
-// (contiguous entries of one term, encoded) in order. The runs must follow each other without a gap
-// from the compaction mark (the last removed index) on, or the store is WAL_CORRUPT. Only their
-// headers are checked here; their checksums are checked when they are read.
+// Builds the state of a partition while an engine opens its store: first from its records (hard
+// state, base and compaction mark), then from its runs (contiguous entries of one term, encoded) in
+// order. The runs must follow each other without a gap from the compaction mark (the last removed
+// index) on, or the store is WAL_CORRUPT. Only their headers are checked here; their checksums are
+// checked when they are read.
 
 import { readRunHeader } from '../../ports/run.ts';
 import type { StoreItem } from '../../ports/store-items.ts';

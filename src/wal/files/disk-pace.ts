@@ -64,7 +64,8 @@ export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean
   if (isInline) inline();
   else await call.pooled();
   const tookMs = performance.now() - startMs;
-  // Unlike `blocking`, this leaves `turnMs` alone: a batch has had a turn of its own.
+  // Unlike `blocking`, this does not add to `turnMs`, which limits the blocking reads in one turn
+  // of the event loop: a batch of writes has had a turn of its own.
   if (isInline) pace.blockedMs += tookMs;
   return tookMs;
 }

@@ -1,5 +1,6 @@
-// Reads a whole RocksDB log store when it is opened, once and in key order. Records are checked in
-// full, runs (contiguous entries of one term, encoded) only by their headers (`partition-scan.ts`).
+// Reads a whole RocksDB log store when it is opened, once and in key order. Records (hard states,
+// metadata and the like) are checked in full, runs (contiguous entries of one term, encoded) only
+// by their headers (`partition-scan.ts`).
 
 import type { PartitionId } from '../../ports/wal.ts';
 import { decodeOrThrowCorrupt } from '../engine/damage.ts';
@@ -26,6 +27,7 @@ export interface ScannedStore {
   readonly meta: ReadonlyMap<string, Uint8Array>;
   /** Number of the last batch; 0 for a new store. */
   readonly lastBatch: number;
+  /** Short Raft logs, cached so that the node's start need not read them again (`tails.ts`). */
   readonly tails: Tails;
 }
 

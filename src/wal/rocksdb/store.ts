@@ -1,6 +1,11 @@
 // The state of an open RocksDB store, and how the store is opened and closed. Opening checks that
-// RocksDB has recovered every acknowledged batch (`recovery.ts`). While RocksDB's write-ahead logs
-// grow, disk space is reserved for the next open (`reserve.ts`).
+// RocksDB has recovered every acknowledged batch. A batch is one atomic write, and includes a batch
+// mark, which records its own number and that of the last synced batch. So copies of RocksDB's
+// write-ahead logs ("logs" in this file), made before it opens, prove which batches it must have
+// (`recovery.ts`).
+//
+// To open, RocksDB must write the content of its logs to tables, which would fail on a full disk.
+// So while the logs grow, a file reserves disk space for the next open (`reserve.ts`).
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { readmissionAdvice } from '../../base/wording.ts';
@@ -24,7 +29,7 @@ export interface StorePlace {
 export interface OpenStore {
   handle: RocksDbHandle;
   partitions: Map<PartitionId, IndexedPartition>;
-  /** Short logs that were cached when the store was opened (`tails.ts`). */
+  /** Short Raft logs that were cached when the store was opened (`tails.ts`). */
   readonly tails: Tails;
   /** Number of the last batch that was written. */
   lastBatch: number;
@@ -32,6 +37,7 @@ export interface OpenStore {
   syncedBatch: number;
   /** `lastBatch` when RocksDB was opened. All batches up to this one are in tables. */
   openedBatch: number;
+  /** Set while RocksDB refuses writes after a full disk. */
   interruption: Interruption | undefined;
   /**
    * The batch that is being written. Until it is done, the index in memory is ahead of the store.

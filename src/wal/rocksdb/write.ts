@@ -22,7 +22,10 @@ import { dropTails } from './tails.ts';
 
 /**
  * Writes one batch. Once the index in memory is changed, every failure is final, because the index
- * may differ from the store.
+ * may differ from the store. The exception is DISK_FULL, after which the index is rebuilt.
+ *
+ * @param after for each of `batch.writes`, the state of its partition after that write
+ * @returns the bytes written; undefined if there was nothing to do
  */
 export async function putBatch(
   store: OpenStore,
@@ -31,11 +34,13 @@ export async function putBatch(
 ): Promise<number | undefined> {
   dropTails(store.tails, batch);
   const batchNumber = store.lastBatch + 1;
+  // Every batch records its own number and that of the last synced batch, for `recovery.ts`.
   const operations = [batchMark(store, batchNumber)];
   for (let i = 0; i < batch.writes.length; i++) {
     const part = batch.writes[i] as PartitionWrite;
     if (isEmptyWrite(part)) continue;
     const partition = partitionIn(store.partitions, part.partitionId, newPartition);
+    // If the new entries replace the end of a stored run, that run is stored again without its end.
     const straddled = straddledRun(partition, part);
     if (straddled !== undefined)
       operations.push(await shorten(store, operations, { part, index: straddled.firstIndex }));

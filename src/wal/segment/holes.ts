@@ -2,7 +2,7 @@
 // with zeros first has quick syncs, because they change no metadata of the file system, but every
 // byte is written twice. For long batches the bytes cost more than the sync, so their files are
 // left unallocated. Holes read as zeros, so readers see no difference. A write into a hole can find
-// the disk full, and is then undone.
+// the disk full. It is then undone, and its file takes no more batches (`isExhausted`).
 
 import { blockBytes, blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile } from '../files/files.ts';
@@ -37,7 +37,8 @@ export async function allocateEnds(file: StoredFile, byteLength: number): Promis
 
 /**
  * If batches have become short in a file with holes, writes zeros after the batch that ends at
- * `end`. So one sync allocates the blocks of many batches.
+ * `end`. Otherwise the syncs of those batches would keep allocating blocks, which is slow. This
+ * way, one sync allocates the blocks of many batches.
  */
 export function fillAhead(
   store: SegmentStore,

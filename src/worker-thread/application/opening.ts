@@ -1,5 +1,7 @@
-// Opens and closes a node that runs in a thread of its own, and connects that thread with the
-// machines, listeners and discovery of the application.
+// Opens and closes a node with the option `worker`. The node then runs in a thread of its own,
+// while the state machines, listeners, logger and discovery stay in the application's thread, where
+// this file runs. It starts the node's thread, and serves that thread's calls to them over a
+// channel. The application gets a proxy that has the methods of a node.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
 import { closeStores } from '../../node/own-stores.ts';
@@ -17,7 +19,8 @@ import { Thread } from './thread.ts';
 import { View } from './view.ts';
 
 /**
- * The notices that are served only once the node is open. Nothing is lost if one arrives earlier.
+ * The messages from the node's thread that are handled only once the node is open. Nothing is lost
+ * if one arrives earlier.
  */
 type Later = 'mapChanged' | 'duration';
 
@@ -36,6 +39,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     onIncident: (incident) => channel.tell('incident', incident),
   });
   settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
+  // Holds what must end together with the node, such as its HTTP port.
   const life = new Life(close);
   channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(channel),
@@ -51,7 +55,9 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
       }),
     closeDiscovery: async () => discovery?.close(),
   });
-  // A node that waits for its cluster may need other credentials to be admitted.
+  // The node's thread has its own copies of the log store and the transport, so calls on the
+  // application's objects are passed on to those. That must work before `open` has finished: a node
+  // that waits for its cluster may need other credentials to be admitted.
   const restoreAdapters = redirectAdapters(thread, options);
   const picture = await channel.call('open').catch(async (error: unknown) => {
     restoreAdapters();
@@ -60,6 +66,8 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     throw error;
   });
 
+  // The view answers the node's synchronous getters. `picture` is a copy of the node's status,
+  // metrics and partition map, from which they answer once the thread has ended.
   const view = new View(thread, picture);
   const observation = openTelemetry(settings, thread, view);
   const { telemetry, metering, sendMeters } = observation;

@@ -1,6 +1,9 @@
-// Divides the options of a node into those that go to its thread, as data or as blueprints (the
-// module, factory and options that make an adapter again), and those that stay with the
-// application. An option that can neither go nor stay is refused.
+// With the option `worker`, a node runs in a thread of its own, to which only plain data can be
+// sent. This file converts the node's options. The log store and the transport go as blueprints:
+// the module, factory and options from which that thread makes them again. State machines,
+// listeners and other functions stay with the application. The node's thread only learns that they
+// exist, or gets an id by which it can call them (`channel.register`). An option that can neither
+// go nor stay is refused.
 
 import { invalidOption } from '../../base/errors.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';

@@ -1,6 +1,12 @@
-// Keeps the results of `apply` until every write that may receive one has its answer, so that a
-// caller gets the very object that `apply` returned. Only a write that began before an `apply` can
-// receive one of its results.
+// With the option `worker`, the state machines and their callers are in the application's thread,
+// but the answer to a write comes from the node's thread, and objects cross threads only as copies.
+// A caller should still get the very object that `apply` returned. So `keep` holds the results of
+// each `apply` here, as a numbered batch, and the node's thread gets them encoded (packed), with
+// that number. The answer to a write refers to the batch, and `commitOf` looks the original up. If
+// it is not here, the encoded copy is decoded.
+//
+// Only a write that began before an `apply` can receive one of its results. So a batch is dropped
+// when all writes that began before it have their answers.
 
 import type { CommitResult } from '../../node/shared/api/calls.ts';
 import { jsonOf, packResult, unpackResults } from '../../node/shared/formats/results.ts';
@@ -31,6 +37,7 @@ export class Results {
   readonly #batches = new Map<number, Batch>();
   #firstId = 0;
   #nextId = 0;
+  /** The batch that the next `apply` fills. It counts the writes that begin until then. */
   #next: Batch = { writeCount: 0, results: [] };
   #keptCount = 0;
 

@@ -1,5 +1,5 @@
-// The node's thread as the application sees it: its start and end, and the calls that it takes
-// meanwhile.
+// The worker thread in which a node runs (option `worker`), as the application's thread sees it:
+// its start and end, asynchronous calls of the node's methods (`call`), and blocking calls (`ask`).
 
 import { Worker } from 'node:worker_threads';
 import {
@@ -35,6 +35,7 @@ const askMsMax = 10_000;
 
 export class Thread {
   readonly channel: ChannelToThread;
+  /** A flag in shared memory, which the node's thread sets when a leader may have changed. */
   readonly leaderNews: Int32Array = sharedCounters(1);
   /** Resolves if the thread ends by itself. */
   readonly failure: Promise<KommanderError>;
@@ -94,6 +95,8 @@ export class Thread {
     if (this.endedBy !== undefined) return Promise.reject(withoutEffect(this.endedBy));
     if (this.channel.unreadBytes >= unreadBytesMax && name !== 'close')
       return Promise.reject(queueFull());
+    // An `AbortSignal` cannot cross threads. So it is taken out of its argument and sent as an id,
+    // and a later abort is sent as a message with that id.
     const at = given.findIndex(hasSignal);
     if (at < 0) return this.channel.call('call', name, given, undefined, trace);
     const { signal, ...options } = given[at] as Required<WaitOptions>;

@@ -15,7 +15,8 @@ export class View {
   /** Taken when the node was opened, and again when it is closed. */
   picture: Picture;
   /**
-   * Becomes true only between turns of the event loop, so a call is routed by the same map as a
+   * Set when the node's thread announces a new partition map, which the next `map()` then fetches.
+   * That happens only between turns of the event loop, so a call is routed by the same map as a
    * `partitionOf` just before it.
    */
   isMapStale = true;
@@ -50,6 +51,8 @@ export class View {
     if (partitionId === 0 || this.map().entries.has(partitionId)) return;
     if (!this.#isLive) throw unknownPartition(this.#map, partitionId);
     // The node's thread may already know the partition. If it does not, this call throws.
+    // (`Thread.ask` makes a blocking call, and the handler `'ask'` runs a synchronous method of the
+    // node.)
     this.#thread.ask('ask', 'isLeader', [partitionId]);
   }
 
@@ -60,6 +63,7 @@ export class View {
   followed(partitionId: PartitionId): NodeId | undefined {
     this.checkKnown(partitionId);
     if (!this.#isLive) return undefined;
+    // The node's thread sets this flag in shared memory when a leader may have changed.
     if (Atomics.load(this.#thread.leaderNews, 0) !== 0) {
       for (const [id, leader] of this.#thread.ask('leaders')) {
         if (leader === undefined) this.#leaders.delete(id);

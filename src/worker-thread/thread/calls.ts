@@ -1,5 +1,12 @@
-// Makes the application's asynchronous calls on the node. Most calls need no translation. This file
-// translates abort signals, and the calls that involve callbacks, streams or results of a machine.
+// With the option `worker`, the node runs in a thread of its own, and the application calls it
+// through a proxy. This file is the node's end of the asynchronous calls. Most go straight to the
+// method of the same name. But only plain data crosses threads, so some things are translated: an
+// abort signal and a callback arrive as ids, a stream is sent to a `sink` (`streams.ts`), and a
+// result of a state machine goes back as a reference (`sentCommit`).
+//
+// The state machines stay in the application's thread, and the node has stand-ins for them. So a
+// write goes through `withFreeing`: if memory is short, that asks the real machine whether the
+// write frees memory, and may therefore pass.
 
 import { noteHttpCertificates } from '../../node/api/diagnosis/certificate-report.ts';
 import { diagnosisMethods } from '../../node/api/diagnosis/methods.ts';
@@ -63,8 +70,10 @@ export function callHandlers(parts: ThreadParts): Pick<ThreadHandlers, 'call' | 
 function methodsOf(parts: ThreadParts): Methods {
   const { channel, layers, node, standIns } = parts;
   /**
-   * Rejects a call that the application routed by an outdated range version. The node cannot check
-   * that itself: it would assume its own map, which may be newer.
+   * The application chooses the partition of a key by its own copy of the partition map, and sends
+   * the partition's range version, which every split or merge raises. This rejects the call if that
+   * version is outdated, since the key may have moved. The node's methods cannot check that: they
+   * would assume the node's own map, which may be newer.
    */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
     if (routedVersion(layers.replicas, partitionId) !== rangeVersion)
@@ -73,8 +82,9 @@ function methodsOf(parts: ThreadParts): Methods {
   };
   return {
     ...node,
-    // Use the bare versions of these methods. The application's proxy adds the advice about the
-    // HTTP port itself, and closes the node only after what is attached to it there.
+    // The node's own diagnosis adds advice about the HTTP port, and its `leave` closes the node.
+    // These versions do neither. The application's proxy adds the advice itself, and closes the
+    // node only after what is attached to it there, such as that port.
     ...diagnosisMethods(layers.api),
     leave: (options) => leaveCluster(layers, options),
     replicate: (rangeVersion, id, ...given) =>

@@ -1,5 +1,8 @@
-// The program of a node's thread. It opens an ordinary node, whose state machines, discovery,
-// listeners and logger are stand-ins for those of the application.
+// The program of the thread in which a node runs with the option `worker`. It opens an ordinary
+// node. The state machines, discovery, listeners and logger stay in the application's thread, so
+// the node gets stand-ins, which forward its calls over a channel. The log store and the transport
+// are made again here, from their modules and options. In the other direction, this file serves the
+// application's calls to the node (`ThreadHandlers` in `protocol.ts`).
 
 import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
@@ -45,8 +48,8 @@ type Early =
   | 'storeTrouble';
 
 const { end, leaderNews, options } = workerData as ThreadStart;
-// Parcels leave after the promises of this turn, but before the log store may block the thread in
-// an fsync.
+// The channel sends its messages in batches. A batch leaves after the promises of this turn, but
+// before the log store may block the thread in an fsync.
 const channel: ChannelToApplication = new Channel(
   end,
   (flush) => void Promise.resolve(flush).then((run) => process.nextTick(run)),
@@ -80,6 +83,7 @@ async function open(): Promise<Picture> {
       ...standIns.factories(options),
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
     },
+    // The node that network clients call. It asks the real machine whether it accepts a write.
     (built) => standIns.screened(nodeOf(built)),
     undefined,
     (built) => {
@@ -96,6 +100,7 @@ async function open(): Promise<Picture> {
   const node = nodeOf(layers);
   channel.serve<Exclude<keyof ThreadHandlers, Early>>({
     ...callHandlers({ channel, layers, node, standIns }),
+    // Tells the application when its copies of the partition map and the leaders are out of date.
     ...newsHandlers(channel, layers, leaderNews),
     ...holdHandlers(node),
     ask: (name, given): unknown => Reflect.apply(node[name], node, given),
@@ -113,6 +118,7 @@ async function open(): Promise<Picture> {
     notices.listen(layers, name, false);
     notices.listen(layers, name, true);
   }
+  // Hands the leaderships over if the application's thread stays blocked.
   void watchApplication(channel, layers);
   return pictureOf(layers, node);
 }
@@ -161,6 +167,7 @@ function discoveryOf(known: SentOptions['discovery']): Discovery {
   };
 }
 
+/** `node.retain` returns an object that keeps log entries. The application gets an id for it. */
 function holdHandlers(
   node: KommanderNode,
 ): Pick<ThreadHandlers, 'retain' | 'moveHold' | 'endHold'> {
@@ -180,6 +187,7 @@ function holdHandlers(
   };
 }
 
+/** A copy from which the application's proxy can still answer after this thread has ended. */
 function pictureOf({ cluster: { map } }: Layers, node: KommanderNode): Picture {
   return {
     map,

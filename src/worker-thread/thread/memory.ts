@@ -1,5 +1,7 @@
-// The application's memory as the node's thread knows it. The node needs figures at once, so it
-// gets the figures of the last answer, and each reading asks for new ones.
+// A node refuses writes when memory is short. With the option `worker`, the states are in the heap
+// of the application's thread, so the node's thread must ask there for the figures. But the node
+// reads its gauge synchronously. So `read` returns the figures of the last answer, and asks for new
+// ones.
 
 import type { Layers } from '../../node/layers.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
@@ -63,7 +65,8 @@ export class StandInGauge implements MemoryGauge {
 
 /**
  * Makes a write. If the node would refuse the write for lack of memory, the real machine is first
- * asked whether the write frees memory, because a stand-in cannot answer that at once.
+ * asked whether the write frees memory, in which case it may pass. The real machine is in the
+ * application's thread, so its stand-in here cannot answer that synchronously.
  */
 export function withFreeing<Result>(
   { channel, layers }: { readonly channel: ChannelToApplication; readonly layers: Layers },

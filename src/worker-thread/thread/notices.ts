@@ -1,5 +1,7 @@
-// Sends events, log lines and durations to the application, and bounds how many of them wait there.
-// Entries are never dropped: their partition stops applying instead.
+// Sends the node's events, lines of log output and measured durations from the node's thread to the
+// application's. If the application is busy, they would pile up there without bound, so those
+// beyond a limit are dropped. Events that carry a log entry are never dropped: their partition
+// stops applying until the application has caught up.
 
 import type { Layers } from '../../node/layers.ts';
 import { pauseApplying } from '../../node/replica/units/stages.ts';

@@ -1,6 +1,9 @@
-// The results of a state machine stay in the application's thread. In the node's thread they have
-// stand-ins, which give the node the bytes and the JSON that it would have made of the real
-// results.
+// With the option `worker`, the state machines run in the application's thread, and the objects
+// that `apply` returns stay there (`application/results.ts`). But the node needs each result in
+// encoded form: packed, for peers and cached responses, and as JSON, for network clients. So the
+// application sends those forms, and the node gets a stand-in for each result, which yields them
+// when it is encoded. When a write of the application is answered, its stand-in goes back as a
+// reference, by which the application finds the original object.
 
 import type { CommitResult } from '../../node/shared/api/calls.ts';
 import type { Codec } from '../../ports/state-machine.ts';
@@ -21,6 +24,7 @@ class StandInResult {
   }
 }
 
+/** What the node gets from `apply`. A plain list has only primitives, which need no stand-ins. */
 export function resultsOf(partitionId: PartitionId, sent: SentResults): unknown[] | undefined {
   if (sent === undefined || Array.isArray(sent)) return sent;
   const { batchId, packed, json } = sent;
@@ -29,7 +33,11 @@ export function resultsOf(partitionId: PartitionId, sent: SentResults): unknown[
   );
 }
 
-/** `packResult` makes JSON of what a codec returns, unless that is bytes. */
+/**
+ * The `resultCodec` that the node sees. The node packs whatever `encode` returns as JSON, unless it
+ * is bytes (`packResult`). So a result that is already packed as JSON is parsed here, or it would
+ * be encoded twice.
+ */
 export function standInCodec(partitionId: PartitionId): Codec<unknown> {
   return {
     encode(result) {

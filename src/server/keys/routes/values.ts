@@ -28,17 +28,17 @@ const writeNames = ['if-index', 'forward', 'idempotency-age-ms'] as const;
 const putNames = [...writeNames, 'ttl-ms', 'lease'] as const;
 
 export async function putValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
-  const { key, ifIndex, lifetime, terms } = writeOf(store, context, putNames);
+  const { key, ifIndex, lifetime, terms } = parseWrite(store, context, putNames);
   const value = await context.readBody(keyValueLimits.valueBytesMax, 'value');
   return await writeCommand(store, { operation: 'put', key, value, ifIndex, lifetime }, terms);
 }
 
 export async function deleteValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
-  const { key, ifIndex, terms } = writeOf(store, context, writeNames);
+  const { key, ifIndex, terms } = parseWrite(store, context, writeNames);
   return await writeCommand(store, { operation: 'delete', key, ifIndex }, terms);
 }
 
-function writeOf(
+function parseWrite(
   store: ServedKeys,
   context: HttpContext,
   names: readonly (typeof putNames)[number][],
@@ -71,8 +71,9 @@ async function writeCommand(
     ? writeKey(store, command, options)
     : writeConditionally(store, { command, preconditions, options }));
   const { partitionId: partition, term, timestamp, repeated } = commit;
-  const hints = store.leaders.headersOf(node.partitionOf(key));
-  const headers = repeated ? { ...hints, 'idempotent-replayed': 'true' } : hints;
+  const leaderHeaders = store.leaders.headersOf(node.partitionOf(key));
+  const headers = repeated ? { ...leaderHeaders, 'idempotent-replayed': 'true' } : leaderHeaders;
+  // The key's new version, or the error with which the state machine has refused the write.
   const index = versionOf(key, commit);
   if (typeof index !== 'number') {
     // Deleting a missing key is 404 even with `If-Match`: preconditions are ignored where the

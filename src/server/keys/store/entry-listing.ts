@@ -1,7 +1,11 @@
-// Lists a page of a range with its values, over all partitions. What a page has of one partition
-// comes from one answer, and so from one moment. Each partition is first asked for its share of
-// the page, and only one that has more is asked again; otherwise an export would read every value
-// once for each partition.
+// Lists one page of a range of keys, in key order and optionally with their values. An entry here
+// is a listed key, not a log entry. Keys are spread over the partitions by hash, so the page is
+// merged from the answers of all partitions.
+//
+// If each partition were asked for a full page, an export would read every value once for each
+// partition. So each is first asked only for its share, such as a quarter of the page if there are
+// four. Only a partition that turns out to have more keys for the page is asked again. Its second
+// answer replaces the first, so what a page has of one partition is from one moment.
 
 import { decode, encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -65,16 +69,16 @@ export async function listEntries(
   selection: Listing['selection'],
   read: Listing['read'],
 ): Promise<EntryPage> {
-  const ranges = (): string =>
+  const rangeVersions = (): string =>
     keyMapOf(node)
       .partitions.map(
         ({ partitionId, range, rangeVersion }) => range && [partitionId, rangeVersion],
       )
       .join(' ');
   for (let attempt = 1; ; attempt++) {
-    const rangesAtStart = ranges();
+    const rangeVersionsAtStart = rangeVersions();
     const [outcome] = await Promise.allSettled([fillPage({ node, selection, read })]);
-    if (ranges() === rangesAtStart) {
+    if (rangeVersions() === rangeVersionsAtStart) {
       if (outcome.status === 'rejected') throw outcome.reason;
       return outcome.value;
     }
@@ -82,7 +86,7 @@ export async function listEntries(
   }
 }
 
-/** The page counts only if no range has changed meanwhile. */
+/** The caller must discard the page if a partition was split or merged meanwhile. */
 async function fillPage(listing: Listing): Promise<EntryPage> {
   const { node, selection, read } = listing;
   const share = shareFactor / keyMapOf(node).partitions.filter(({ range }) => range).length;

@@ -72,7 +72,10 @@ export interface RangeDelete {
   readonly prefix: string;
   readonly from: string | undefined;
   readonly before: string | undefined;
-  /** The end of the partition's hashes. The result repeats it, for a retry after a split. */
+  /**
+   * Where the partition's range of key hashes ends, and so where the caller continues with the next
+   * partition. The result repeats it, so that a retry after a split still gets the old end.
+   */
   readonly endHash: number;
 }
 

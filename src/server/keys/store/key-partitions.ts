@@ -36,9 +36,13 @@ export function tooManyMovesError(partitionId: PartitionId): KommanderError {
 }
 
 /**
- * Visits the partition of every range. A partition answers for the version of its range in this
- * node's map. So the visit is complete once every range of one map has answered, and after a split
- * or merge only the changed ranges are visited again.
+ * Calls `visit` for every partition that owns a range of key hashes, so that all keys are covered
+ * even if partitions split or merge meanwhile.
+ *
+ * Each split or merge raises the `rangeVersion` of its partitions, and a partition answers for the
+ * version that this node's map shows. So after each round of visits the map is read again, and the
+ * partitions that are new or have another version are visited (again). The work is done when a map
+ * has none of those. The error of a partition that no longer owns keys is ignored.
  *
  * @param signal the one that the calls of `visit` use
  * @throws PARTITION_MOVED, and what `visit` throws

@@ -1,5 +1,7 @@
 // What a watch asks the key-value machine of a partition, on its own node or on another one:
-// queries of format 3, and their answers.
+// queries of format 3, and their answers. A watch follows the changes of keys, as in etcd. Keys
+// move between partitions by their hashes, so a query names a range of key hashes (`Hashes`). The
+// version of a change is normally the index of the log entry that has made it.
 
 import {
   type Codec,
@@ -17,7 +19,7 @@ import type { Hashes } from '../../../index.ts';
 import { entryChangesMax } from './extended-command.ts';
 
 export const watchFormat = 3;
-/** An answer ends with the entry that reaches this size. */
+/** An answer (a page) ends with the log entry whose changes bring it to this size. */
 export const pageBytes = 131_072;
 /** About the memory of a change besides its key and value. */
 const changeOverheadBytes = 256;

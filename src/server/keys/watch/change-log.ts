@@ -1,8 +1,12 @@
-// The changes of a node's history as bytes outside V8's heap, oldest first. As objects they would
-// be most of the heap of a busy server. Layout of a change: its version, its weight
-// (`changeBytes`), a tag (0 for a delete, 1 for an expiry, otherwise the value's length plus two),
-// all as varints; then the key (text) and the value. A change is found by its address, and
-// addresses ascend across all chunks.
+// A queue of the latest changes of keys on a node, from which watches are served (`history.ts`).
+// All replicas of the node share it, and the owner of a change says which replica has made it. The
+// changes are kept as bytes outside V8's heap, because as objects they would be most of the heap of
+// a busy server.
+//
+// Layout of a change: its version, its weight (`changeBytes`, an estimate of its memory), a tag (0
+// for a delete, 1 for an expiry, otherwise the value's length plus two), all as varints; then the
+// key (text) and the value. The bytes lie in numbered chunks. A change is found by its address,
+// which is the chunk's number × `chunkBytes` + its offset there. So addresses ascend.
 
 import { must } from '../../../base/assert.ts';
 import { ByteReader, tryWriteAscii, utf8Bytes, writeVarint } from '../../../base/bytes.ts';

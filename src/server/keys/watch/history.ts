@@ -1,8 +1,13 @@
-// The latest changes of a node's replicas, in memory, from which watches are served. The Raft log
-// cannot replace them: it does not say which conditions held, and a merge deletes it. The history
-// is not replicated state; a restart rebuilds it from the entries that are applied again. Changes
-// stay where they were made, and a split or merge only records a handover that points to their
-// partition.
+// The latest changes of keys on a node, in memory, from which watches are served. The Raft log
+// cannot replace them: it does not say which conditional writes took effect, and a merge deletes
+// it. The history is not replicated state; a restart rebuilds it from the entries that are applied
+// again.
+//
+// The changes of all replicas lie in one `ChangeLog`, which drops the oldest when it is full. Each
+// replica has a track, which lists its own changes. When a split or merge moves a range of key
+// hashes from one partition (the source) to another (the target), the earlier changes stay in the
+// source's track. The target's track only gets a handover, which points to the source's. A watch
+// that asks the target for changes from before the move is served by following that pointer.
 
 import { countBefore } from '../../../base/binary-search.ts';
 import type { KeyMove, PartitionId } from '../../../index.ts';
@@ -84,7 +89,7 @@ export class History {
     while (this.#log.bytes > this.#bytesMax) this.#dropOldest();
   }
 
-  /** The replica has skipped to this version. */
+  /** The replica has restored a snapshot at this version, so it lacks the changes up to there. */
   noteSnapshot(partitionId: PartitionId, version: number): void {
     const track = this.trackOf(partitionId);
     track.keptAfter = version;
@@ -139,7 +144,9 @@ export class History {
 }
 
 /**
- * The next page of changes for key hashes that the partition of `owner` owns now. Undefined if the
+ * The next page of changes with versions above `query.after`, for key hashes that the partition of
+ * `owner` owns now. The page comes from a single track, so it may cover fewer hashes (`endHash`)
+ * and versions (`through`) than there are; the watch then asks again for the rest. Undefined if the
  * history lacks some of these changes.
  */
 export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefined {
@@ -147,7 +154,11 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   let { endHash } = query;
   let track = owner;
   let followedHandover: Handover | undefined;
-  /** From this version on, an entry may also change hashes that the page leaves out. */
+  /**
+   * The first version at which a handover brought in queried hashes that this page leaves out. The
+   * page stops there, because a later entry may change keys on both sides of `endHash`, and the
+   * page would have only a part of that entry.
+   */
   let joinedVersion = Number.POSITIVE_INFINITY;
   // Follow the handovers backwards to the partition that owned `fromHash` at version `after`. On
   // the way, lower `endHash` so that all hashes of the page have that same history.
@@ -169,8 +180,8 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   }
   if (after < track.keptAfter) return undefined;
   const version = Math.min((followedHandover ?? owner).version, joinedVersion);
-  const first = countThrough(track, after);
-  const end = countThrough(track, version);
+  const first = positionAfter(track, after);
+  const end = positionAfter(track, version);
   const changes: Change[] = [];
   for (let at = first, bytes = 0; at < end; at++) {
     const change = track.log.changeAt(track.addresses[at] as number);
@@ -185,7 +196,7 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
 }
 
 /** The position in `addresses` of the first change that is kept and has a higher version. */
-function countThrough({ log, addresses }: Track, version: number): number {
+function positionAfter({ log, addresses }: Track, version: number): number {
   return countBefore(
     addresses,
     (address) => !log.has(address) || log.versionAt(address) <= version,

@@ -1,5 +1,7 @@
-// The key-value machines of a node, connected to its history: they write to it, and answer the
-// queries of watches from it.
+// Creates the key-value state machines of a node, and connects them to its history: the latest
+// changes of keys, which are kept in memory for watches. Each machine notes its changes in its own
+// part of the history (its track), and answers the queries of watches from there. Listeners on the
+// node tell the history of restored snapshots, splits, merges and removed partitions.
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode } from '../../../base/codec.ts';
@@ -24,6 +26,8 @@ export interface WatchedMachines {
 export function watchedMachines(historyBytesMax: number): WatchedMachines {
   const history = new History(historyBytesMax);
   const machines = new Map<PartitionId, KeyValueMachine>();
+  // The version that a partition's writes have reached at a log index. That is the index itself,
+  // unless a merge has brought in keys with higher versions (`versionFloor`).
   const versionAt = ({ partitionId, index }: { partitionId: PartitionId; index: number }): number =>
     Math.max(index, must(machines.get(partitionId), 'the partition has a machine').versionFloor);
   return {

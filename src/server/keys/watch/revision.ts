@@ -1,8 +1,12 @@
-// A revision is the cursor from which a watch resumes. It says for every hash up to which version a
-// watcher has seen the changes of its keys. The versions of a hash only grow, also through splits
-// and merges, so a revision names no partition and means the same on every node. As text it is
+// A revision is the cursor from which a watch resumes. Unlike etcd's, it cannot be one number,
+// because each partition has a log of its own. It is a list of spans: ranges of key hashes, each
+// with the version (normally a log index) up to which the watcher has seen the changes of those
+// keys. The versions of a hash only grow, also through splits and merges, so a revision names no
+// partition and means the same on every node.
+//
+// As text it is
 // base64url of: the format (u8, 1); a hash of the cluster's id (u32); one member's replica id
-// (varint) and directory id (u32); the spans of the versions (`writeSpans`).
+// (varint) and directory id (u32); the spans (`writeSpans`).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';

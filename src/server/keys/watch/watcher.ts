@@ -1,6 +1,13 @@
-// Produces the events of one watch. Its revision is its cursor: a list of spans of key hashes, each
-// with the version up to which changes were sent. A watch has no queue. It asks for a page when its
-// reader has taken the one before, so a slow reader only falls behind in the history.
+// Produces the server-sent events of one watch, which follows the changes of keys as in etcd.
+//
+// Keys are spread over partitions by hash, and each change has a version, normally its index in the
+// partition's log. So the watch's cursor, its revision, is a list of spans: ranges of key hashes,
+// each with the version up to which changes were sent. The revision is also the id of an event,
+// from which a client can resume.
+//
+// A watch has no queue of events. It asks the owner of a range (the partition that has it now) for
+// a page: the changes after the span's version, up to the version `through`. It asks for the next
+// page only when its client has taken the one before, so a slow client merely falls behind.
 
 import { advance, spanAt } from '../../../base/hash-spans.ts';
 import { askEach } from '../../../http/operators/partition-survey.ts';
@@ -42,7 +49,9 @@ export function addRange(ranges: Ranges, { fromHash, endHash }: Hashes): void {
   if (fromHash < endHash) ranges.set(fromHash, Math.max(endHash, ranges.get(fromHash) ?? 0));
 }
 
-/** Moves the first revision to the present, and past every write that was acknowledged before. */
+/**
+ * Moves the revision of a new watch to the present, past every write that is acknowledged by now.
+ */
 export function skipToPresent(watcher: Watcher): Promise<void> {
   return visitAll(watcher, async (range) => {
     const { endHash, through } = await watcher.source.changes({ ...range, after: undefined });
@@ -108,9 +117,13 @@ async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
 }
 
 /**
- * Takes one page of each partition in turn, until none has more. After a merge, the revision has
- * several versions for one partition. The lower ones then only catch up with the highest, so that
- * later pages cover the whole partition, and with it all changes of an entry.
+ * Works off the queue `ranges`. It takes one page of each partition in turn, and puts a partition
+ * back at the end of the queue while it may have more.
+ *
+ * One log entry may change keys anywhere in its partition, so a page should cover all hashes of the
+ * partition. But a page begins at a single version, and after a merge the revision has several for
+ * one partition, say 40 for one half and 70 for the other. The half at 40 is then fetched alone,
+ * and only up to 70. From there on, each page covers both halves.
  */
 async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<string> {
   const { source, revision } = watcher;
@@ -121,11 +134,12 @@ async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<s
     const { fromHash, lowest, highest } = versionsIn(revision, owner);
     const fullPage = await nextPage(watcher, { fromHash, endHash: owner.endHash });
     const page = lowest < highest ? cutAt(fullPage, highest) : fullPage;
-    const isCovered = fromHash === owner.fromHash && page.endHash === owner.endHash;
-    // A replica that has not reached the highest version has no news of the other hashes either.
+    const coversPartition = fromHash === owner.fromHash && page.endHash === owner.endHash;
+    // If the page covers only some of the partition's hashes, the others must be fetched too. The
+    // exception is a replica that has not reached `highest`: it has no news of them either.
     const isBehind =
       page.through < highest && source.ownerOf(dueHash).rangeVersion === owner.rangeVersion;
-    if (!page.isLast || !(isCovered || isBehind)) addRange(ranges, owner);
+    if (!page.isLast || !(coversPartition || isBehind)) addRange(ranges, owner);
     yield consumePage(watcher, { fromHash, endHash: page.endHash }, page);
   }
 }

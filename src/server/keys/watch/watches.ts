@@ -1,5 +1,7 @@
-// The open watches of a server: their number, their keep-alives and their end. Without a watch,
-// nothing runs.
+// The open watches of a server, each a stream of the changes of keys to one HTTP client (its
+// reader). This file limits their number, sends their keep-alives and ends them. `watcher.ts`
+// produces the events of each, and one `ChangeSource` fetches the changes for all. The source and
+// the timer exist only while a watch is open.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { Clock, KommanderNode, Timer } from '../../../index.ts';
@@ -13,7 +15,7 @@ export const keepAliveMs = 5_000;
 
 export interface WatchRequest {
   readonly prefix: string;
-  /** A revision. Undefined: the present. */
+  /** The revision (the cursor of an earlier watch) to resume from. Undefined: the present. */
   readonly from: string | undefined;
   /** Begin with the present keys. Only without `from`. */
   readonly isListing: boolean;
@@ -71,8 +73,10 @@ export class Watches {
   #add({ prefix, from, address = '' }: WatchRequest): Watcher {
     const issuer = this.#node.status({ limit: 0 });
     const revision = from === undefined ? firstRevision() : parseRevision(from, issuer);
-    // Bound the spans (hash ranges with one version) of a revision, since each costs a query. A
-    // genuine span ends only where a partition ends now, or did before a merge.
+    // A revision is a list of ranges of key hashes, each with a version. The client supplies it,
+    // and each range costs a query, so their number is bounded. In a genuine revision, a range ends
+    // only where a partition ends now or did before a merge, and a node remembers only
+    // `handoversMax` splits and merges.
     if (revision.length > 2 * this.#node.partitionIds().length + handoversMax)
       throw revisionGone('too many partitions were merged since');
     if (this.#watchers.size >= this.#watchesMax) this.#evictOne(address);
@@ -138,8 +142,10 @@ export class Watches {
   }
 
   async *#streamOf(watcher: Watcher, request: WatchRequest): AsyncGenerator<Uint8Array> {
-    // If authorization fails, a chunk is withheld that the watcher's revision has already passed.
-    // That revision must then not be sent.
+    // After an error, the stream ends with the watcher's revision, from which the reader resumes.
+    // But the revision is already past a chunk when that chunk is authorized. If authorization
+    // fails, the chunk is withheld, and the revision must be too, or the reader would skip those
+    // changes.
     let isWithheld = false;
     try {
       for await (const text of eventsOf(watcher, request.isListing)) {

@@ -1,6 +1,13 @@
-// Holds a state machine's table across splits, merges and restores. After a split or merge, a move
-// (`move.ts`) fills a new table in the background. This class sends reads and writes to the table
-// or to that move, and copies a shared table on write.
+// Holds the sorted table of a key-value state machine across splits, merges and restores.
+//
+// A split or merge changes which keys a partition has, and copying them at once would hold up all
+// writes. So a move (`move.ts`) copies them into a new table in the background, and serves reads
+// and writes until that table is complete. This class gives its callers the move while there is
+// one, and otherwise the table.
+//
+// The partition that takes keys over may copy them straight from the table of the partition that
+// gives them. That table is then shared, and must no longer change. If its own partition writes
+// again, it first gets a new table (copy on write).
 
 import { KeyTable } from './key-table.ts';
 import { type FormerTables, TableMove } from './move.ts';
@@ -8,7 +15,7 @@ import { type FormerTables, TableMove } from './move.ts';
 export class MovingTable {
   #table = new KeyTable();
   #move: TableMove | undefined;
-  /** Another machine reads the table, so it must not change. */
+  /** The state machine of another partition reads the table, so it must not change. */
   #isShared = false;
 
   /** Incomplete until the move is done. */
@@ -31,23 +38,27 @@ export class MovingTable {
   }
 
   /**
-   * The present keys, for a write. A shared table is first copied, by a move with an empty range.
+   * The present keys, for a write. If the table is shared, this starts a move that replaces no key
+   * and so merely copies the table. The write then goes to that move.
    */
   writable(): KeyTable | TableMove {
     if (this.#isShared) this.replace({ has: () => false }, new KeyTable());
     return this.state;
   }
 
-  /** The table, which no longer changes from now on. The move must be done. */
+  /**
+   * Gives the table to another partition to read. It no longer changes from now on. The move must
+   * be done.
+   */
   share(): KeyTable {
     this.#isShared = true;
     return this.#table;
   }
 
   /**
-   * Takes the keys in `range` from `inside`. No move may be under way. Keys are filtered by the
-   * range even in a merge: a program that names partitions itself may have written a key to the
-   * wrong one.
+   * Starts a move that replaces the keys in `range` with those that `inside` has there, and keeps
+   * all other keys. No move may be under way. Keys are filtered by the range even in a merge: a
+   * program that names partitions itself may have written a key to the wrong one.
    */
   replace(range: FormerTables['range'], inside: KeyTable): void {
     const move = new TableMove({ range, inside, outside: this.#table });
@@ -65,6 +76,7 @@ export class MovingTable {
     return move.table;
   }
 
+  /** Makes `table` the present one. The old one frees its memory as soon as nothing reads it. */
   adopt(table: KeyTable): void {
     this.#table.abandon();
     this.#table = table;

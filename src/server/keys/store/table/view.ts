@@ -1,6 +1,10 @@
-// A point-in-time view of a table for snapshots, read in chunks (pieces) while writes to it
-// continue. It copies on write: before a key that is not read yet changes, the view saves its
-// record. Copying its whole page would double the table under random writes.
+// A point-in-time view of a table of keys, for a snapshot. The snapshot reads it in key order, in
+// chunks (pieces), while writes to the table continue.
+//
+// The view copies on write. The table calls `noteChange` before it changes a key, and if the
+// snapshot has not read that key yet, the view saves its old record. Saving the record's whole page
+// would double the table under random writes. `nextPiece` merges the saved records with the table's
+// present ones; where both have a key, the saved record wins.
 
 import { lowestOf } from './cursor.ts';
 import { absent, KeyTable, type Reader, versionOf } from './key-table.ts';
@@ -15,10 +19,12 @@ const skippedKeysMax = 4_096;
 
 export class TableView implements Reader {
   readonly keyCount: number;
+  /** Where the next piece begins. All keys before this one are read. */
   from = '';
   readonly #table: KeyTable;
   /**
-   * The original records of the keys that have changed; `absent` for keys that were added since.
+   * The original records of the keys that have changed; the tombstone `absent` for keys that were
+   * added since the view was made.
    */
   readonly #saved = new KeyTable();
   /** All pieces share this buffer, so that a snapshot leaves no garbage of its own size. */
@@ -64,6 +70,7 @@ export class TableView implements Reader {
     else {
       this.from = from;
       this.#saved.dropBefore(from);
+      // If its owner has given the table up, this frees the pages that nobody has still to read.
       this.#table.trim();
     }
     return this.#buffer.subarray(0, byteLength);
