@@ -167,6 +167,29 @@ streamRule(
   },
 );
 
+streamRule(
+  'the bytes of a piece may be overwritten once its callback was called',
+  {},
+  async (bench) => {
+    const [a, b] = await bench.connected('a', 'b');
+    const [pieceCount, pieceBytes] = [24, 262_144];
+    const snapshot = { index: 1, byteLength: pieceCount * pieceBytes, checksum: 0 };
+    for (let at = 0; at < pieceCount; at++) {
+      const bytes = new Uint8Array(pieceBytes).fill(at + 1);
+      const position = { partitionId: 1, snapshot, offset: at * pieceBytes };
+      const item = { kind: 'snapshotPiece', ...position, checksum: 0, bytes } as const;
+      assert.ok(
+        a.transport.send('b', Lane.bulk, { timestamp: 1, items: [item] }, () => bytes.fill(0)),
+      );
+    }
+    await b.until(() => b.items().length === pieceCount);
+    for (const [at, item] of b.items().entries()) {
+      assert.ok(item.kind === 'snapshotPiece');
+      assert.ok(Buffer.alloc(pieceBytes, at + 1).equals(item.bytes), `piece ${at}`);
+    }
+  },
+);
+
 for (const [protocolVersionMax, lane] of [
   [2, Lane.snapshot],
   [1, Lane.bulk],

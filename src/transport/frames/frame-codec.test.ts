@@ -332,6 +332,26 @@ test('a large run is sent without copying its entries', () => {
   assert.equal(first?.chunks[1], proposed.bytes);
 });
 
+test('a piece of a snapshot is sent without copying its bytes', () => {
+  const bytes = new Uint8Array(100_000);
+  const snapshot = { index: 7, byteLength: 2 ** 40, checksum: 2 ** 32 - 1 };
+  const encoder = new FrameEncoder({
+    frameBytesMax: 1 << 20,
+    frameBytesTarget: 1 << 20,
+    headroomBytes: 5,
+  });
+  const piece: FrameItem = {
+    kind: 'snapshotPiece',
+    partitionId: 1,
+    snapshot,
+    offset: 2 ** 39,
+    checksum: 5,
+    bytes,
+  };
+  const [first] = encoder.encode({ timestamp: 1, items: [piece] }, 2).frames;
+  assert.ok(first?.chunks[1] === bytes);
+});
+
 test('a frame that fails to encode does not affect the next one', () => {
   const encoder = new FrameEncoder({
     frameBytesMax: 1 << 20,

@@ -20,6 +20,7 @@ export const itemField = {
   heartbeatResponse: 7,
   readIndex: 11,
   readIndexResponse: 12,
+  snapshotPiece: 13,
   propose: 14,
   proposeResponse: 15,
   heartbeats: 19,
