@@ -119,7 +119,7 @@ export async function receive(files: Files, data: SnapshotData, insist: Insistin
   });
   try {
     let unsyncedBytes = 0;
-    for await (const piece of data) {
+    for await (const piece of data._borrowPieces?.() ?? data) {
       const { size } = fstatSync(descriptor);
       await insist(() => {
         // An attempt that hit a full disk may have written part of the chunk, so truncate that.
