@@ -96,6 +96,11 @@ export class DatabaseFile implements OwnStore {
     return this.#database;
   }
 
+  /** See `WriteAheadLog.prepareSnapshot`. A restore may be running, so this opens no database. */
+  prepareSnapshot(): Promise<unknown> | undefined {
+    return this.#database?.log.prepareSnapshot();
+  }
+
   /** The database, whose file is created if there is none. @throws APPLY_FAILED, NODE_CLOSED */
   created(): Opened {
     const found = this.found();

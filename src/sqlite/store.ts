@@ -101,6 +101,7 @@ export class SqliteStore implements ServiceStore {
       concurrentSnapshots: true,
       recallsResults: true,
       appliedIndex: (settledIndex) => this.#durableIndex(settledIndex),
+      _prepareSnapshot: () => this.#file.prepareSnapshot(),
       snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
       tryVersion: (number, isLast) => this.#migrator.tryVersion(number, isLast),

@@ -25,6 +25,7 @@ import {
   syncNames,
 } from './files.ts';
 import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
+import { pageBytes } from './pages/b-tree-page.ts';
 import { checkedPages, type FrozenFile } from './pages/checked-pages.ts';
 import { isWriteLocked, lockLimits } from './write-lock.ts';
 
@@ -273,6 +274,15 @@ export class WriteAheadLog {
     return await this.#track(work).finally(() => {
       this.#readingCount -= 1;
     });
+  }
+
+  /**
+   * A snapshot begins with a checkpoint for which entries wait. So a long log is first copied beside
+   * the writes: its scattered pages can take seconds. @returns undefined if the log is short
+   */
+  prepareSnapshot(): Promise<unknown> | undefined {
+    const isLong = !this.#isClosed && this.#committedBytes > fewPages * pageBytes;
+    return isLong ? this.checkpoint() : undefined;
   }
 
   /**

@@ -103,3 +103,15 @@ test('a flaw that a copy of the rows repairs fails only one snapshot (slow)', as
   await copy.machine.restore(snapshotDataOf(await snapshotOf(replica)));
   assert.equal(await copy.read(count), rowCount);
 });
+
+test('a long write-ahead log is copied before a snapshot, so that entries need not wait for that', async () => {
+  const directory = fs.mkdtempSync(join(root, 'state-'));
+  const fileBytes = (): number => fs.statSync(join(directory, 'partition-1.sqlite')).size;
+  await using replica = replicaIn(directory);
+  await replica.write(count);
+  assert.equal(replica.machine._prepareSnapshot?.(), undefined, 'a short log needs nothing');
+  await replica.write((db) => db.run('INSERT INTO notes VALUES (zeroblob(4000000))'));
+  assert.ok(fileBytes() < 4_000_000);
+  await replica.machine._prepareSnapshot?.();
+  assert.ok(fileBytes() > 4_000_000);
+});

@@ -52,3 +52,49 @@ test('a follower needs one snapshot, although that takes many checkpoint interva
   assert.deepEqual(counts, { snapshots: 1, restores: 1 });
   assert.equal(appliedAt('c'), appliedAt('a'));
 });
+
+test('entries are applied while a machine prepares a snapshot, which then serves all who wait', async () => {
+  const calls: string[] = [];
+  const preparation = Promise.withResolvers<void>();
+  await using cluster = nodeCluster({
+    settings: { trailingEntries: 0 },
+    machine() {
+      let index = 0;
+      return {
+        apply(entries) {
+          index = entries.at(-1)?.index ?? index;
+        },
+        appliedIndex: () => index,
+        _prepareSnapshot() {
+          calls.push('prepare');
+          return preparation.promise;
+        },
+        snapshot() {
+          calls.push(`snapshot at ${index}`);
+          return Buffer.from(String(index));
+        },
+        async restore(data) {
+          index = Number(Buffer.from(await data.bytes()).toString());
+        },
+      };
+    },
+  });
+  const write = () => cluster.drive(cluster.node('a').replicate(1, 'put', entry));
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  await cluster.close('c');
+  await write();
+  await cluster.run(30 * electionMs);
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.open('c');
+  await cluster.run(5 * electionMs);
+  assert.deepEqual(calls, ['prepare']);
+  const backup = Array.fromAsync(cluster.node('a').backup());
+  await cluster.run(electionMs);
+  const { index } = await write();
+  preparation.resolve();
+  await cluster.drive(backup);
+  await cluster.run(5 * electionMs);
+  assert.deepEqual(calls, ['prepare', `snapshot at ${index}`]);
+  assert.equal(cluster.node('c').status().partitions[1]?.lastApplied, index);
+});

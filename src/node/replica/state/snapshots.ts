@@ -22,6 +22,8 @@ export interface Snapshots {
   readonly holds: string[];
   /** Settles when the snapshot in progress is stored or abandoned. */
   taking: Promise<void> | undefined;
+  /** Set while the machine prepares a snapshot (`_prepareSnapshot`): why that snapshot is wanted. */
+  preparingFor: 'peer' | 'checkpoint' | undefined;
   /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
   isCheckpointDue: boolean;
   /**
@@ -58,6 +60,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     names: new LazySet(),
     holds: [],
     taking: undefined,
+    preparingFor: undefined,
     isCheckpointDue: false,
     forPeerNotBeforeMs: 0,
     wait: undefined,
