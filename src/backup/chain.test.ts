@@ -43,8 +43,8 @@ test('a cut is listed only once its bases are stored, and is lost with their upl
   const record = await rig.ship();
   assert.deepEqual([rowsOf(record), record.neededSequence], ['', 1]);
   assert.equal(rig.chain.storedCut, undefined);
-  const { broken, isJoined } = await rig.reload();
-  assert.deepEqual([[...broken], isJoined], [[2], false]);
+  const { brokenPartitions, isJoined } = await rig.reload();
+  assert.deepEqual([[...brokenPartitions], isJoined], [[2], false]);
 });
 
 test('a cut does not count as stored if a loss was found while it was written', async () => {
@@ -77,7 +77,7 @@ test('a cut is behind if it lacks an entry or the map of the chain', async () =>
 test('a shipper that finds a name taken writes no record, and remembers none', async () => {
   for (const prefix of ['records/', statesPrefix]) {
     const rig = await begun();
-    const [{ head }, summary] = [rig.chain, rig.origin.memory.summary()];
+    const [{ head }, summary] = [rig.chain, rig.origin.localState.summary()];
     rig.cut([4, 4]);
     const draft = await draftRecord(rig.chain, rig.cuts);
     rig.chain.layoutName = undefined;
@@ -86,39 +86,39 @@ test('a shipper that finds a name taken writes no record, and remembers none', a
         rig.store.objects.set(name, Buffer.of());
     };
     assert.equal(await tryAppend(rig.chain, draft, sampleLayout.map), false);
-    assert.deepEqual([rig.chain.head, rig.origin.memory.summary()], [head, summary]);
+    assert.deepEqual([rig.chain.head, rig.origin.localState.summary()], [head, summary]);
   }
 });
 
 test('the cluster remembers the record and its last cut, and the needs of the same place', async () => {
   const rig = await begun();
-  const { memory } = rig.origin;
-  memory.note({ needs: [] });
+  const { localState } = rig.origin;
+  localState.updateSummary({ needs: [] });
   rig.cut([4, 4]);
   rig.cut([5, 5]);
   const { stamp } = rig.cut([6, 6]);
   await rig.ship();
   await rig.ship();
-  const { marks, storedStamp, needs } = memory.summary();
+  const { marks, storedStamp, needs } = localState.summary();
   assert.deepEqual([marks[0]?.sequence, storedStamp, needs], [4, stamp, []]);
-  memory.note({ marks: marks.map((mark) => ({ ...mark, place: 'another' })) });
+  localState.updateSummary({ marks: marks.map((mark) => ({ ...mark, place: 'another' })) });
   await rig.ship();
-  assert.equal(memory.summary().needs, undefined);
+  assert.equal(localState.summary().needs, undefined);
 });
 
 test('a record gives up the cuts below the floor, and a newer floor waits for the next', async () => {
   const rig = await begun();
   const { chain } = rig;
   const [second, third] = [2, 3].map((sequence) => ({ sequence, timeMs: sequence }));
-  chain.floor = second;
+  chain.retentionFloor = second;
   rig.cut([4, 4]);
   rig.hazard = (call, moment) => {
-    if (call === 'putIfAbsent' && moment === 'after') chain.floor = third;
+    if (call === 'putIfAbsent' && moment === 'after') chain.retentionFloor = third;
   };
-  assert.deepEqual([rowsOf(await rig.ship()), chain.floor], ['2-3', third]);
+  assert.deepEqual([rowsOf(await rig.ship()), chain.retentionFloor], ['2-3', third]);
   rig.hazard = () => {};
   await rig.ship();
-  assert.deepEqual([chain.floor, rowsOf(await rig.ship())], [undefined, '3-3']);
+  assert.deepEqual([chain.retentionFloor, rowsOf(await rig.ship())], [undefined, '3-3']);
 });
 
 test('a layout has its bases in ascending order, whichever came last', async () => {

@@ -9,7 +9,7 @@
 // after that copy) up to the cut. Each record also names a layout, an object that lists the
 // partition map and the bases, and it lists the spans: the unbroken series of restorable cuts.
 //
-// `keep` is the retention period. `origin` is the cluster that is backed up, and `origin.memory` is
+// `keep` is the retention period. `origin` is the cluster that is backed up, and `origin.localState` is
 // what its nodes store about the backup on their own disks.
 
 import { assert, must } from '../base/assert.ts';
@@ -50,10 +50,10 @@ export interface Chain {
   readonly origin: Origin;
   /**
    * The store. It writes and deletes only while it still has the newest record, which
-   * `expected.mark` identifies by number and digest.
+   * `expectation.mark` identifies by number and digest.
    */
   readonly objects: Objects;
-  readonly expected: Expectation;
+  readonly expectation: Expectation;
   /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
   readonly damagedSequence: number;
   readonly keepMs: number;
@@ -70,12 +70,12 @@ export interface Chain {
   layoutName: string | undefined;
   readonly tails: Map<PartitionId, Tail>;
   /** The partitions whose base or entries are incomplete. No cut is written before a new base. */
-  readonly broken: Set<PartitionId>;
+  readonly brokenPartitions: Set<PartitionId>;
   /**
    * The unfinished uploads of bases that written cuts need. Until all have finished, those cuts
    * cannot be restored, so each new record repeats the `spans` of the one before.
    */
-  readonly awaited: Set<Upload>;
+  readonly awaitedUploads: Set<Upload>;
   spans: readonly Span[];
   /** Whether the last span ends with the last cut, so that the next cut may extend that span. */
   isJoined: boolean;
@@ -90,7 +90,7 @@ export interface Chain {
   /** The bases whose names have at most this sequence are older than `keep`. Retention sets it. */
   oldSequence: number;
   /** The first cut to keep. Retention sets it, and the record that drops older cuts clears it. */
-  floor: CutPosition | undefined;
+  retentionFloor: CutPosition | undefined;
 }
 
 /** The part of a record that is gathered while it is made. */
@@ -113,15 +113,15 @@ export async function loadChain(
   const agreedMs = origin.clock.monotonicMs();
   const { record, damaged = [] } = (await newestSound(options.objects)) ?? {};
   const damagedSequence = damaged[0]?.sequence ?? 0;
-  const expected: Expectation = {
+  const expectation: Expectation = {
     mark: record && markOf(options.objects.title, record),
     sequenceMax: Math.max(damagedSequence, record?.sequence ?? 0),
     agreedMs,
   };
   const objects: Objects = {
     ...options.objects,
-    store: guardedStore(options.objects, expected),
-    newestName: () => expected.mark && recordName(expected.mark.sequence),
+    store: guardedStore(options.objects, expectation),
+    newestName: () => expectation.mark && recordName(expectation.mark.sequence),
   };
   const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
   // A restore cannot replay across a damaged record, or without a layout.
@@ -137,7 +137,7 @@ export async function loadChain(
   return {
     ...options,
     objects,
-    expected,
+    expectation,
     damagedSequence,
     uploads: newUploads({ origin, objects, onEnd: onUploaded }),
     runOffsetMs: runMs + unmeasuredMs - origin.clock.monotonicMs(),
@@ -146,8 +146,8 @@ export async function loadChain(
     bases: new Map(bases.map((base) => [base.partitionId, base])),
     layoutName: layout && record?.layout,
     tails: new Map(layout && tails.map((tail) => [tail.partitionId, tail])),
-    broken: new Set(bases.filter(isBroken).map(({ partitionId }) => partitionId)),
-    awaited: new Set(),
+    brokenPartitions: new Set(bases.filter(isBroken).map(({ partitionId }) => partitionId)),
+    awaitedUploads: new Set(),
     spans,
     isJoined:
       record !== undefined && isIntact && spans.at(-1)?.throughSequence === lastCutSequence(record),
@@ -157,7 +157,7 @@ export async function loadChain(
     storedCut: undefined,
     renewalRunMs: 0,
     oldSequence: 0,
-    floor: undefined,
+    retentionFloor: undefined,
   };
 }
 
@@ -192,24 +192,26 @@ export async function tryAppend(
   draft: RecordDraft,
   map: PartitionMap,
 ): Promise<boolean> {
-  const { origin, objects, head, floor, lastCut } = chain;
+  const { origin, objects, head, retentionFloor, lastCut } = chain;
   const { sequence } = draft;
   assert(sequence === nextSequence(chain), 'no record was written since the draft began');
   const bases = [...chain.bases.values()].sort((a, b) => a.partitionId - b.partitionId);
   if (chain.layoutName === undefined) {
-    const name = layoutName(sequence, head?.layout, origin.unique());
-    const layout = { map, system: origin.system(), bases };
+    const name = layoutName(sequence, head?.layout, origin.uniqueSuffix());
+    const layout = { map, system: origin.systemPosition(), bases };
     if (!(await putObject(objects, name, layoutCodec, layout))) return false;
     chain.layoutName = name;
   }
-  const areBasesStored = chain.awaited.size === 0;
+  const areBasesStored = chain.awaitedUploads.size === 0;
   const restorableSpans = areBasesStored ? chain.spans : (head?.spans ?? []);
   const tails = [...chain.tails.values()];
   // Retention deletes objects by the record number in their names. It must spare the records that
   // hold the tails, and the uploads that are unfinished or not yet in the layout.
   const neededSequences = [
     ...tails.map((tail) => tail.fromSequence),
-    ...[...chain.uploads.unused.values(), ...chain.awaited].map((upload) => upload.sequence),
+    ...[...chain.uploads.unreferenced.values(), ...chain.awaitedUploads].map(
+      (upload) => upload.sequence,
+    ),
   ];
   const record: BackupRecord = {
     clusterId: origin.clusterId,
@@ -221,7 +223,10 @@ export async function tryAppend(
     previousSequence: head === undefined ? 0 : lastCutSequence(head),
     timeMs: chain.timeMs,
     changedMs: chain.changedMs,
-    spans: floor === undefined ? restorableSpans : spansFromCut(restorableSpans, floor),
+    spans:
+      retentionFloor === undefined
+        ? restorableSpans
+        : spansFromCut(restorableSpans, retentionFloor),
     tails,
     cuts: draft.cuts.map(({ cut: { timestamp, indexes }, timeMs }) => ({
       timeMs,
@@ -232,13 +237,13 @@ export async function tryAppend(
   };
   if (!(await putObject(objects, recordName(sequence), recordCodec, record))) return false;
   chain.head = { ...record, logs: [], bases, nextPartitionId: map.nextPartitionId };
-  chain.expected.mark = markOf(objects.title, record);
+  chain.expectation.mark = markOf(objects.title, record);
   rememberHead(chain, draft.cuts.at(-1)?.cut);
   // The cut counts as restorable only if `lastCut` is unchanged: the shipper resets it when it
   // finds a lost object, which may have happened during the write.
   if (areBasesStored && chain.lastCut === lastCut) chain.storedCut = lastCut;
-  if (floor !== undefined) chain.spans = spansFromCut(chain.spans, floor);
-  if (chain.floor === floor) chain.floor = undefined;
+  if (retentionFloor !== undefined) chain.spans = spansFromCut(chain.spans, retentionFloor);
+  if (chain.retentionFloor === retentionFloor) chain.retentionFloor = undefined;
   return true;
 }
 
@@ -248,13 +253,13 @@ export async function tryAppend(
  *
  * @param storedCut the last cut that this record has added
  */
-export function rememberHead({ origin, expected }: Chain, storedCut: KeptCut | undefined): void {
-  const mark = must(expected.mark, 'a head has its mark');
+export function rememberHead({ origin, expectation }: Chain, storedCut: KeptCut | undefined): void {
+  const mark = must(expectation.mark, 'a head has its mark');
   // `storedStamp` tells the nodes which of their remembered cuts are now in the store. `needs`
   // lists the versions of services that a restore needs, and is valid only for one destination
   // (`place`).
-  const { marks, storedStamp, needs } = origin.memory.summary();
-  origin.memory.note({
+  const { marks, storedStamp, needs } = origin.localState.summary();
+  origin.localState.updateSummary({
     marks: withMark(marks, mark),
     storedStamp: storedCut?.stamp ?? storedStamp,
     needs: marks[0]?.place === mark.place ? needs : undefined,

@@ -11,8 +11,8 @@ function taking() {
   const script = newScript();
   const [origin, cuts, startMs] = [originOf(script), newCuts(), script.clock.wallMs()];
   const memory = { cuts: [] as KeptCut[], count: 0, forgotten: [] as number[] };
-  origin.memory.cuts = () => memory.cuts;
-  origin.memory.keep = (cut) => {
+  origin.localState.cuts = () => memory.cuts;
+  origin.localState.addCut = (cut) => {
     const kept = { ...cut, stamp: { term: 1, count: ++memory.count } };
     memory.cuts = [...memory.cuts, kept].filter((it) => !memory.forgotten.includes(it.stamp.count));
     return kept;
@@ -23,7 +23,7 @@ function taking() {
   };
   /** Each cut, and the second since which it may have had a write that waits. */
   const shown = (): string[] =>
-    cuts.waiting.map(({ stamp, sinceMs }) =>
+    cuts.unwritten.map(({ stamp, sinceMs }) =>
       sinceMs === undefined ? `${stamp.count}` : `${stamp.count}@${(sinceMs - startMs) / 1_000}`,
     );
   return { origin, cuts, memory, take, shown };
@@ -37,7 +37,7 @@ test('an idle cluster adds no cut, but is noted as seen at the last one', async 
   assert.equal(await take(), undefined);
   assert.deepEqual([first?.seenNumber, first?.seenMs], [2, 2_000]);
   origin.takeCut = takeCut;
-  assert.equal(await take(), cuts.known);
+  assert.equal(await take(), cuts.newestCut);
   assert.deepEqual(shown(), ['1', '2@2']);
 });
 
@@ -66,8 +66,8 @@ test('a recall keeps what is known of own cuts, and adds those of another shippe
   dequeue(cuts, first);
   recallCuts(origin, cuts);
   assert.deepEqual(shown(), ['1', '2@1', '3@2']);
-  assert.deepEqual([cuts.waiting[0]?.seenNumber, cuts.known], [0, last]);
-  origin.memory.keep(first);
+  assert.deepEqual([cuts.unwritten[0]?.seenNumber, cuts.newestCut], [0, last]);
+  origin.localState.addCut(first);
   recallCuts(origin, cuts);
-  assert.equal(cuts.known, undefined, 'the next attempt must give a cut');
+  assert.equal(cuts.newestCut, undefined, 'the next attempt must give a cut');
 });

@@ -6,7 +6,7 @@
 // Cuts are taken even while the backup store is down. `origin` is the cluster, and `origin.memory`
 // is what its nodes keep about the backup on their own disks. It has a copy of the queued cuts,
 // each identified by a `stamp`. So the time of an outage can be restored afterwards, even if
-// another shipper takes over.
+// another shipper shipper takes over.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
@@ -32,20 +32,20 @@ export interface TakenCut extends KeptCut {
 /** The queue of one shipper, and its attempts to add to it. */
 export interface Cuts {
   /**
-   * Oldest first. Invariant: all are in `origin.memory`, except perhaps the first, which is being
-   * written.
+   * Oldest first. Invariant: all are in `origin.localState`, except perhaps the first, which is
+   * being written.
    */
-  waiting: TakenCut[];
+  unwritten: TakenCut[];
   attemptCount: number;
   /** The newest cut taken. No other is taken until something is committed, or this is cleared. */
-  known: TakenCut | undefined;
+  newestCut: TakenCut | undefined;
   /** When the last successful attempt began, as a wall-clock time. */
-  lookedMs: number | undefined;
+  lastAttemptMs: number | undefined;
 }
 
 /** An empty queue. */
 export function newCuts(): Cuts {
-  return { waiting: [], attemptCount: 0, known: undefined, lookedMs: undefined };
+  return { unwritten: [], attemptCount: 0, newestCut: undefined, lastAttemptMs: undefined };
 }
 
 /** @returns the new cut; undefined if nothing has changed */
@@ -54,31 +54,31 @@ export async function takeNextCut(
   cuts: Cuts,
   signal: AbortSignal,
 ): Promise<TakenCut | undefined> {
-  const { known, lookedMs: sinceMs } = cuts;
+  const { newestCut, lastAttemptMs: sinceMs } = cuts;
   const attempt = { seenNumber: ++cuts.attemptCount, seenMs: origin.clock.monotonicMs() };
-  const attemptWallMs = timestampWallMs(origin.system().timestamp);
-  const cut = await origin.takeCut(known, signal);
+  const attemptWallMs = timestampWallMs(origin.systemPosition().timestamp);
+  const cut = await origin.takeCut(newestCut, signal);
   signal.throwIfAborted();
-  cuts.lookedMs = attemptWallMs;
-  if (known !== undefined && cut === known) {
-    Object.assign(known, attempt);
+  cuts.lastAttemptMs = attemptWallMs;
+  if (newestCut !== undefined && cut === newestCut) {
+    Object.assign(newestCut, attempt);
     return undefined;
   }
-  const { length: formerCutCount } = origin.memory.cuts();
-  cuts.known = { ...origin.memory.keep(cut), ...attempt, sinceMs };
-  cuts.waiting.push(cuts.known);
+  const { length: formerCutCount } = origin.localState.cuts();
+  cuts.newestCut = { ...origin.localState.addCut(cut), ...attempt, sinceMs };
+  cuts.unwritten.push(cuts.newestCut);
   // If the list in `origin.memory` has not grown with this cut, it has evicted others.
-  if (origin.memory.cuts().length <= formerCutCount) dropForgotten(origin, cuts);
-  return cuts.known;
+  if (origin.localState.cuts().length <= formerCutCount) dropForgotten(origin, cuts);
+  return cuts.newestCut;
 }
 
 /**
- * Drops the queued cuts that `origin.memory` has evicted to stay within its size limit. The first
- * cut (being written) and the last one always stay.
+ * Drops the queued cuts that `origin.localState` has evicted to stay within its size limit. The
+ * first cut (being written) and the last one always stay.
  */
-function dropForgotten({ memory }: Origin, cuts: Cuts): void {
-  const retainedStamps = new Set<Stamp>(memory.cuts().map(({ stamp }) => stamp));
-  cuts.waiting = cuts.waiting.filter((cut, at, all) => {
+function dropForgotten({ localState }: Origin, cuts: Cuts): void {
+  const retainedStamps = new Set<Stamp>(localState.cuts().map(({ stamp }) => stamp));
+  cuts.unwritten = cuts.unwritten.filter((cut, at, all) => {
     const next = all[at + 1];
     if (at === 0 || next === undefined || retainedStamps.has(cut.stamp)) return true;
     next.sinceMs = cut.sinceMs;
@@ -87,22 +87,22 @@ function dropForgotten({ memory }: Origin, cuts: Cuts): void {
 }
 
 /** Fills the queue with all cuts that the cluster remembers, whichever shipper took them. */
-export function recallCuts({ memory }: Origin, cuts: Cuts): void {
-  const queuedByStamp = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
+export function recallCuts({ localState }: Origin, cuts: Cuts): void {
+  const queuedByStamp = new Map(cuts.unwritten.map((cut) => [cut.stamp, cut]));
   const inherited = { seenNumber: 0, seenMs: undefined, sinceMs: undefined };
-  cuts.waiting = memory
+  cuts.unwritten = localState
     .cuts()
     .map((cut) => queuedByStamp.get(cut.stamp) ?? { ...cut, ...inherited });
-  if (cuts.known !== cuts.waiting.at(-1)) forceNextCut(cuts);
+  if (cuts.newestCut !== cuts.unwritten.at(-1)) forceNextCut(cuts);
 }
 
 /** Takes the first cut out of the queue. */
 export function dequeue(cuts: Cuts, cut: Cut): void {
-  const first = cuts.waiting.shift();
+  const first = cuts.unwritten.shift();
   assert(first === cut, 'only the writer takes the first cut');
 }
 
 /** Makes the next attempt give a new cut, even if nothing was committed since the last cut. */
 export function forceNextCut(cuts: Cuts): void {
-  cuts.known = undefined;
+  cuts.newestCut = undefined;
 }

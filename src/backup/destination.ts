@@ -221,7 +221,7 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
   const { store } = objects;
   // A failed check is not retried here, because the caller retries the whole call of the store.
   const check = ({ signal }: StoreCall): Promise<void> =>
-    checkDestination({ ...objects, signal, mayRepeat: () => false }, expected);
+    checkDestination({ ...objects, signal, mayRetry: () => false }, expected);
   /** The check in progress. Deletions come in batches, and each batch shares one check. */
   let checking: Promise<void> | undefined;
   return {

@@ -32,11 +32,11 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
  * @returns undefined if one listing cannot tell
  */
 export async function seemsComplete(chain: Chain, objects: Objects): Promise<boolean | undefined> {
-  const { head, expected } = chain;
+  const { head, expectation } = chain;
   if (head === undefined) return false;
   const cachedListing = await listedOnce(objects);
   if (cachedListing === undefined) return undefined;
-  if ((await newestSequence(cachedListing)) > expected.sequenceMax) return false;
+  if ((await newestSequence(cachedListing)) > expectation.sequenceMax) return false;
   return (await missingObject(cachedListing, head)) === undefined;
 }
 
@@ -73,13 +73,13 @@ export async function confirmedLoss(
   name: string,
   objects: Objects = chain.objects,
 ): Promise<string | undefined> {
-  await checkDestination(objects, chain.expected);
+  await checkDestination(objects, chain.expectation);
   const { head } = chain;
   if (head === undefined) return undefined;
   const missing =
     (await missingObject(objects, head)) ??
     ((await isNeededAndUnreadable(objects, head, name)) ? name : undefined);
-  await checkDestination(objects, chain.expected);
+  await checkDestination(objects, chain.expectation);
   return missing;
 }
 

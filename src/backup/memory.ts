@@ -61,13 +61,13 @@ export interface KeptCut extends Cut {
   readonly stamp: Stamp;
 }
 
-/** What the other running members have answered to `Memory.gather`. */
+/** What the other running members have answered to `Memory.mergeFromPeers`. */
 export interface Gathered {
   /**
    * The backup destination that each member is configured with; undefined for a member of an
    * earlier release.
    */
-  readonly places: ReadonlyMap<NodeId, string | undefined>;
+  readonly destinations: ReadonlyMap<NodeId, string | undefined>;
   /** Whether a majority has answered. If there was an earlier backup, one of them knows of it. */
   readonly isMajority: boolean;
 }
@@ -76,13 +76,13 @@ export interface Gathered {
 export interface Memory {
   summary(): Summary;
   /** Replaces these parts of the summary. */
-  note(changes: Partial<Summary>): void;
+  updateSummary(changes: Partial<Summary>): void;
   /** The cuts after `storedStamp`, oldest first. During a long outage they are thinned out. */
   cuts(): readonly KeptCut[];
   /** Remembers a cut that this shipper has just taken. */
-  keep(cut: Cut): KeptCut;
+  addCut(cut: Cut): KeptCut;
   /** Resolves when the kept cuts are on this node's disk, or when the wait has taken too long. */
   sync(signal: AbortSignal): Promise<void>;
   /** Adds what the other members remember. */
-  gather(): Promise<Gathered>;
+  mergeFromPeers(): Promise<Gathered>;
 }

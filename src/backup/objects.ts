@@ -23,7 +23,7 @@ export interface Objects extends OpenedStore {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   /** Whether to retry a failed call. @param count 1 after its first failure */
-  mayRepeat(error: KommanderError, count: number): boolean;
+  mayRetry(error: KommanderError, count: number): boolean;
   /**
    * The name of the newest record, which is read to test the store. If that record is readable and
    * another object is not, that object counts as damaged. If this function is absent, every failed
@@ -264,7 +264,7 @@ async function readStore<Result>(
 ): Promise<Result> {
   const { clock, signal, newestName } = objects;
   if (newestName === undefined) return callStore(objects, work);
-  const withoutRetries = { ...objects, mayRepeat: () => false };
+  const withoutRetries = { ...objects, mayRetry: () => false };
   const canReadNewest = async (): Promise<boolean> => {
     const newest = newestName();
     if (newest === undefined || newest === name) return false;
@@ -284,7 +284,7 @@ async function readStore<Result>(
       objectFailureCount = (await canReadNewest()) ? objectFailureCount + 1 : 0;
       if (objectFailureCount >= failedReadsMax[isRefused ? 'refused' : 'other'])
         throw damagedObject(objects, name, `cannot be read: ${reason}`);
-      if (objectFailureCount === 0 && !objects.mayRepeat(error, count)) throw error;
+      if (objectFailureCount === 0 && !objects.mayRetry(error, count)) throw error;
       if (objectFailureCount > 0 && isRefused) continue;
     }
     await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
@@ -300,7 +300,7 @@ async function callStore<Result>(objects: Objects, work: StoreOperation<Result>)
       if (signal.aborted)
         throw new KommanderError('the work on the backup was ended', { code: 'ABORTED', cause });
       const error = isKommanderError(cause) ? cause : storeFailed(objects, messageOf(cause), cause);
-      if (!error.retryable || !objects.mayRepeat(error, count)) throw error;
+      if (!error.retryable || !objects.mayRetry(error, count)) throw error;
     }
     await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
   }

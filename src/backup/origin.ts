@@ -28,9 +28,9 @@ export interface WantedBase {
 export interface HeldBase extends Position {
   readonly content: BaseContent;
   readonly machineVersion: number;
-  readonly pieces: () => AsyncIterable<{ readonly bytes: Uint8Array }>;
+  readonly chunks: () => AsyncIterable<{ readonly bytes: Uint8Array }>;
   /** Must be called exactly once. */
-  readonly free: () => void;
+  readonly release: () => void;
 }
 
 /** The version that a partition of a service has now. */
@@ -47,15 +47,17 @@ export interface Origin {
   readonly observe: Observer;
   readonly clusterId: string;
   /** What the nodes store about the backup on their own disks. */
-  readonly memory: Memory;
+  readonly localState: Memory;
   /** A suffix for a name, different at every call. It also identifies the node's data directory. */
-  unique(): string;
-  /** Whether a name ends with the `unique()` of a directory that this cluster does not know. */
+  uniqueSuffix(): string;
+  /**
+   * Whether a name ends with the `uniqueSuffix()` of a directory that this cluster does not know.
+   */
   isForeignName(name: string): boolean;
   /** The versions of the partitions of services, as far as any member reports them. */
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   /** The position of partition 0, the system partition. */
-  system(): Position;
+  systemPosition(): Position;
   /** Whether backup records may be merged: every node that may become the shipper can read them. */
   mayMerge(): boolean;
   /** @returns `known` itself if nothing was committed since */
@@ -65,7 +67,7 @@ export interface Origin {
    *
    * @returns undefined if the partition's range or version has changed meanwhile
    */
-  hold(wanted: WantedBase, signal: AbortSignal): Promise<HeldBase | undefined>;
+  pinCopy(wanted: WantedBase, signal: AbortSignal): Promise<HeldBase | undefined>;
   /** Ends early if no node has the next entry any more. */
   entries(range: EntryRange, signal: AbortSignal): AsyncIterable<readonly Entry[]>;
   /** Undefined for an entry that is no write of the application. */

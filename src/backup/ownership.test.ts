@@ -17,9 +17,9 @@ function markAt(sequence: number, more: Partial<Mark> = {}): Mark {
 }
 
 /** The cluster remembers only these marks, and no cut. */
-function forget({ origin: { memory } }: Drafting, ...marks: Mark[]): void {
-  memory.note({ marks });
-  memory.cuts = () => [];
+function forget({ origin: { localState } }: Drafting, ...marks: Mark[]): void {
+  localState.updateSummary({ marks });
+  localState.cuts = () => [];
 }
 
 /** No log reaches back to the backup. */
@@ -30,7 +30,7 @@ function compact({ origin }: Drafting): void {
 /** @param indexes where the cluster is now */
 async function verdictOn(rig: Drafting, indexes = [20, 20]): Promise<string | undefined> {
   const chain = await rig.reload();
-  const map = must(chain.map ?? rig.cuts.known?.map, 'it has had a cut');
+  const map = must(chain.map ?? rig.cuts.newestCut?.map, 'it has had a cut');
   const cut = { map, indexes: new Map(indexes.map((index, at) => [at + 1, index])), timestamp: 0 };
   return await checkOwnership(chain, must(chain.head, 'it has records'), cut).then(
     (kept) => (kept === undefined ? 'own' : `own, cut ${kept.stamp.count}`),
@@ -42,7 +42,7 @@ test('a backup begins only in a new place that all nodes name, if a majority say
   const rig = await drafting();
   const begin = (places: string[], isMajority = true): void =>
     checkMayBegin(rig.chain, {
-      places: new Map(places.map((it, at) => [`n${at}`, it])),
+      destinations: new Map(places.map((it, at) => [`n${at}`, it])),
       isMajority,
     });
   begin(['elsewhere']);
@@ -58,7 +58,7 @@ test('a backup begins only in a new place that all nodes name, if a majority say
 
 test('a marked record is ours, also in another place, unless the cluster lacks entries', async () => {
   const rig = await begun();
-  const { marks } = rig.origin.memory.summary();
+  const { marks } = rig.origin.localState.summary();
   compact(rig);
   forget(rig, ...marks);
   assert.equal(await verdictOn(rig), 'own');
@@ -99,7 +99,7 @@ test('a record that was not remembered is ours if its last cut was', async () =>
   const verdictWith = async (kept: typeof cut): Promise<string | undefined> => {
     compact(rig);
     forget(rig);
-    rig.origin.memory.cuts = () => [kept];
+    rig.origin.localState.cuts = () => [kept];
     return await verdictOn(rig);
   };
   assert.equal(await verdictWith(cut), 'own, cut 5');

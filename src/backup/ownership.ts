@@ -7,7 +7,7 @@
 // A backup is a chain of numbered records; the newest is the head. Records contain cuts: recovery
 // points, with one log index per partition.
 //
-// The evidence is `origin.memory`, which is not RAM: it is what the cluster (`origin`) persists
+// The evidence is `origin.localState`: what the cluster (`origin`) persists
 // about the backup on its nodes' own disks. It has a mark for each destination (the number and
 // digest of the last record written there), and the cuts that are in no record yet.
 //
@@ -32,19 +32,21 @@ const commitMsMax = 1_000;
 
 /**
  * A backup may begin in an empty destination only if the cluster has no backup yet, or has been
- * given a new destination. `places` has the destination that each other running member is
- * configured with.
+ * given a new destination. `destinations` are those of the other running members.
  * @throws BACKUP_CORRUPT, NO_LEADER
  */
-export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
+export function checkMayBegin(
+  { origin, objects }: Chain,
+  { destinations, isMajority }: Gathered,
+): void {
   const { title } = objects;
-  const { marks } = origin.memory.summary();
+  const { marks } = origin.localState.summary();
   const [currentMark] = marks;
   const destinationMark = marks.find(({ place }) => place === title);
   if (destinationMark !== undefined) throw destinationError(title, 'empty', destinationMark);
   // All running members must name the new destination. Otherwise each node with a directory of its
   // own would begin another backup when it becomes the shipper.
-  if (currentMark !== undefined && [...places.values()].some((place) => place !== title))
+  if (currentMark !== undefined && [...destinations.values()].some((place) => place !== title))
     throw destinationError(title, 'empty', currentMark);
   if (isMajority) return;
   throw new KommanderError(
@@ -59,7 +61,7 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
  * the cluster's logs agree with the stored ones.
  *
  * @param cut was taken after `head` was read
- * @returns the last cut of the backup, if `origin.memory` still lists it as not yet stored
+ * @returns the last cut of the backup, if `origin.localState` still lists it as not yet stored
  * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export async function checkOwnership(
@@ -67,9 +69,9 @@ export async function checkOwnership(
   head: Head,
   cut: Cut,
 ): Promise<KeptCut | undefined> {
-  const { origin, objects, expected } = chain;
+  const { origin, objects, expectation } = chain;
   const { title } = objects;
-  const { marks } = origin.memory.summary();
+  const { marks } = origin.localState.summary();
   const destinationMark = marks.find(({ place }) => place === title);
   const foreignBackupError = foreignError(
     title,
@@ -78,7 +80,7 @@ export async function checkOwnership(
   if (head.clusterId !== origin.clusterId)
     throw foreignError(title, `is that of cluster ${head.clusterId}`);
   if (isBehind(chain, cut)) throw foreignBackupError;
-  if (destinationMark !== undefined && expected.sequenceMax < destinationMark.sequence)
+  if (destinationMark !== undefined && expectation.sequenceMax < destinationMark.sequence)
     throw destinationError(title, 'shorter', destinationMark);
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
   if (destinationMark !== undefined && head.sequence <= destinationMark.sequence)
@@ -100,7 +102,7 @@ export async function checkOwnership(
 }
 
 /**
- * The backup's last cut, if `origin.memory` has it. That is a proof: a cut is persisted there
+ * The backup's last cut, if `origin.localState` has it. That is a proof: a cut is persisted there
  * before it is written to the backup, and no other cluster has the same timestamp and indexes.
  */
 async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<KeptCut | undefined> {
@@ -109,7 +111,7 @@ async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<Kept
   const { cuts, tails } =
     sequence === head.sequence ? head : await new RecordReader(objects).get(sequence);
   const last = cuts.at(-1);
-  return origin.memory
+  return origin.localState
     .cuts()
     .find(
       ({ timestamp, indexes }) =>

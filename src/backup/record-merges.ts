@@ -244,7 +244,9 @@ async function mergeRange(pass: Pass, range: SequenceRange): Promise<void> {
     records = [];
     byteLength = 0;
   };
-  for (const fetched of fetchedAhead(range, (each) => unlessDamaged(pass.reader.encoded(each)))) {
+  for (const fetched of fetchedAhead(range, (each) =>
+    unlessDamaged(pass.reader.getEncoded(each)),
+  )) {
     const bytes = await fetched;
     if (bytes === undefined) {
       await store();

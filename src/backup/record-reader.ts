@@ -48,7 +48,7 @@ export class RecordReader {
 
   /** @throws BACKUP_CORRUPT it is missing or damaged; BACKUP_STORE_FAILED, ABORTED */
   async get(sequence: number): Promise<BackupRecord> {
-    const bytes = await this.encoded(sequence);
+    const bytes = await this.getEncoded(sequence);
     try {
       const record = decode(recordCodec, bytes);
       if (record.sequence === sequence) return record;
@@ -60,7 +60,7 @@ export class RecordReader {
   }
 
   /** A record as it was written. @throws as `get` */
-  async encoded(sequence: number): Promise<Uint8Array> {
+  async getEncoded(sequence: number): Promise<Uint8Array> {
     assert(sequence > 0, 'records are numbered from 1');
     let damage: unknown;
     const tried = new Set<string>();
@@ -97,7 +97,7 @@ export class RecordReader {
   }
 
   /** The records of a range, in order. The next few are always being fetched. */
-  each(range: SequenceRange): Generator<Promise<BackupRecord>, undefined> {
+  readRange(range: SequenceRange): Generator<Promise<BackupRecord>, undefined> {
     return fetchedAhead(range, (sequence) => this.get(sequence));
   }
 

@@ -25,8 +25,8 @@ function changeHolds(
   { origin }: Drafting,
   change: (held: HeldBase, wanted: WantedBase) => HeldBase | undefined = (held) => held,
 ): string[] {
-  const [hold, asked] = [origin.hold.bind(origin), [] as string[]];
-  origin.hold = async (wanted, signal) => {
+  const [hold, asked] = [origin.pinCopy.bind(origin), [] as string[]];
+  origin.pinCopy = async (wanted, signal) => {
     asked.push(`${wanted.partitionId}@${wanted.index}`);
     const held = await hold(wanted, signal);
     return held && change(held, wanted);
@@ -50,16 +50,16 @@ test('a record has the waiting cuts, and the entries of the partitions that chan
   );
   const byteLength = logs.reduce((sum, { runs }) => sum + runs.byteLength, 0);
   assert.equal(tails[0]?.byteLength, (tails[1]?.byteLength ?? 0) + byteLength);
-  assert.deepEqual([record.changedMs, rig.cuts.waiting], [undefined, []]);
+  assert.deepEqual([record.changedMs, rig.cuts.unwritten], [undefined, []]);
 });
 
 test('a cut that an earlier shipper has passed is dropped, and then another is taken', async () => {
   const rig = await begun();
   rig.cut([2, 3]);
   const known = rig.cut([4, 4]);
-  assert.deepEqual([cutsOf(await rig.ship()), rig.cuts.known], [['4,4'], known]);
+  assert.deepEqual([cutsOf(await rig.ship()), rig.cuts.newestCut], [['4,4'], known]);
   rig.cut([3, 4]);
-  assert.deepEqual([cutsOf(await rig.ship()), rig.cuts.known], [[], undefined]);
+  assert.deepEqual([cutsOf(await rig.ship()), rig.cuts.newestCut], [[], undefined]);
 });
 
 test('a record has a bounded number of cuts', async (t) => {
@@ -116,8 +116,8 @@ test('no base is renewed between two cuts of one record', async () => {
 test('a renewal is used only once it is stored, and at most two are under way', async () => {
   const rig = await begun();
   const [holding, sending] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const hold = rig.origin.hold.bind(rig.origin);
-  rig.origin.hold = (...given) => holding.promise.then(() => hold(...given));
+  const hold = rig.origin.pinCopy.bind(rig.origin);
+  rig.origin.pinCopy = (...given) => holding.promise.then(() => hold(...given));
   rig.hazard = (_call, _moment, name) => (name.includes('-p1-') ? sending.promise : undefined);
   tryRenewBase(rig.chain, 1);
   const logs: string[] = [];
@@ -130,7 +130,7 @@ test('a renewal is used only once it is stored, and at most two are under way', 
   }
   assert.deepEqual(logs, ['1-4 1-3', '1-5 1-3', '3-6 1-3']);
   const upload = tryRenewBase(rig.chain, 1) ?? assert.fail('none is under way');
-  rig.chain.awaited.add({ ...upload });
+  rig.chain.awaitedUploads.add({ ...upload });
   assert.equal(tryRenewBase(rig.chain, 2), undefined);
 });
 
@@ -179,7 +179,7 @@ test('a cut before one of its bases is dropped, and a later cut uses the same ba
   const asked = changeHolds(rig, (held, { partitionId }) => ({ ...held, index: 2 * partitionId }));
   rig.cut([2, 3]);
   assert.deepEqual((await draftRecord(rig.chain, rig.cuts)).cuts, []);
-  assert.deepEqual([rig.cuts.waiting, rig.cuts.known], [[], undefined]);
+  assert.deepEqual([rig.cuts.unwritten, rig.cuts.newestCut], [[], undefined]);
   rig.cut([3, 4]);
   assert.equal((await rig.ship()).cuts.length, 1);
   assert.deepEqual([asked, logsOf(rig.chain)], [['1@2', '2@3'], '2-3 4']);
@@ -234,9 +234,9 @@ test('a base that cannot be held, or not be stored, fails the draft that needs i
   const upload = Promise.withResolvers<never>();
   changeHolds(unstored, (held, { partitionId }) => ({
     ...held,
-    async *pieces() {
+    async *chunks() {
       if (partitionId === 2) await upload.promise;
-      yield* held.pieces();
+      yield* held.chunks();
     },
   }));
   unstored.cut([1, 1]);
@@ -306,7 +306,7 @@ test('a renewal that fails is logged, costs no cut, and is tried again after a m
   rig.script.clock.stall(59_999);
   assert.equal(tryRenewBase(rig.chain, 1), undefined);
   rig.script.clock.stall(1);
-  await tryRenewBase(rig.chain, 1)?.held;
+  await tryRenewBase(rig.chain, 1)?.whenPinned;
   assert.deepEqual(asked, ['1@3', '1@4']);
 });
 
@@ -316,14 +316,14 @@ test('a renewal from before a merge does not replace the base of the merge', asy
   await rig.script.clock.settle();
   const map = mergedMap();
   changeHolds(rig, (held) => ({ ...held, index: 4 }));
-  Object.assign(rig.chain.uploads.unused.values().next().value ?? {}, { state: 'uploading' });
+  Object.assign(rig.chain.uploads.unreferenced.values().next().value ?? {}, { state: 'uploading' });
   for (const index of [5, 6]) {
     rig.cut([index], { map });
     await rig.ship();
-    for (const upload of rig.chain.uploads.unused.values()) upload.state = 'stored';
+    for (const upload of rig.chain.uploads.unreferenced.values()) upload.state = 'stored';
   }
   assert.deepEqual(
-    [rig.chain.bases.get(1)?.rangeVersion, rig.chain.uploads.unused.size],
+    [rig.chain.bases.get(1)?.rangeVersion, rig.chain.uploads.unreferenced.size],
     [map.version, 0],
   );
 });

@@ -54,12 +54,12 @@ const renewalPauseMs = 60_000;
 export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft> {
   const draft: RecordDraft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
   applyFinishedUploads(chain);
-  for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
+  for (let cut = cuts.unwritten[0]; cut !== undefined; cut = cuts.unwritten[0]) {
     if (isBehind(chain, cut)) {
       // The previous shipper (the node that wrote the backup) has already stored more than this
       // cut, so drop it. If it was the last cut, a new one must be taken.
       dequeue(cuts, cut);
-      if (cut === cuts.known) forceNextCut(cuts);
+      if (cut === cuts.newestCut) forceNextCut(cuts);
       continue;
     }
     const hasContent = draft.cuts.length > 0 || draft.logs.length > 0;
@@ -76,7 +76,7 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
       continue;
     }
     if (!hasContent) adoptLayout(chain, cut, neededUploads);
-    if ((await tryAddEntries(chain, draft, cut)) && chain.broken.size === 0) {
+    if ((await tryAddEntries(chain, draft, cut)) && chain.brokenPartitions.size === 0) {
       addCut(chain, draft, { cut, timeMs });
       dequeue(cuts, cut);
     }
@@ -91,18 +91,18 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
  * @throws the failure of an upload on which cuts depend
  */
 function applyFinishedUploads(chain: Chain): void {
-  for (const upload of chain.awaited) {
+  for (const upload of chain.awaitedUploads) {
     if (upload.state === 'failed') throw upload.failure;
     if (upload.state !== 'stored') continue;
-    chain.awaited.delete(upload);
+    chain.awaitedUploads.delete(upload);
     const base = must(upload.base, 'a stored upload has its base');
     if (chain.bases.get(base.partitionId)?.name === base.name) setBase(chain, base);
   }
 }
 
 /** Whether an upload that cuts depend on has ended, which `draftRecord` must then process. */
-export function hasEndedUpload({ awaited }: Chain): boolean {
-  return [...awaited].some(({ state }) => state !== 'uploading');
+export function hasEndedUpload({ awaitedUploads }: Chain): boolean {
+  return [...awaitedUploads].some(({ state }) => state !== 'uploading');
 }
 
 /**
@@ -114,7 +114,7 @@ export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]
     .filter(
       ({ partitionId: id, rangeVersion }) =>
-        chain.bases.get(id)?.rangeVersion !== rangeVersion || chain.broken.has(id),
+        chain.bases.get(id)?.rangeVersion !== rangeVersion || chain.brokenPartitions.has(id),
     )
     .map(({ partitionId }) => beginUpload(chain, cut, partitionId));
 }
@@ -127,7 +127,7 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
   const hasRangeChanged =
     chain.map !== undefined &&
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
-    !chain.broken.has(partitionId);
+    !chain.brokenPartitions.has(partitionId);
   const cutIndex = hasRangeChanged ? 0 : (cut.indexes.get(partitionId) ?? 0);
   return findOrBeginUpload(chain.uploads, {
     partitionId,
@@ -150,11 +150,11 @@ async function areBasesUsable(
   neededUploads: readonly Upload[],
 ): Promise<boolean> {
   for (const upload of neededUploads) {
-    await upload.held;
+    await upload.whenPinned;
     if (upload.state === 'failed') throw upload.failure;
     // `gone`: the replica's range or version was not the requested one. It may only have been
     // behind, so the next cut tries again.
-    if (upload.state === 'gone') chain.uploads.unused.delete(uploadKeyOf(upload));
+    if (upload.state === 'gone') chain.uploads.unreferenced.delete(uploadKeyOf(upload));
   }
   return neededUploads.every((upload) => isBaseWithinCut(upload, cut));
 }
@@ -171,14 +171,14 @@ function adoptLayout(chain: Chain, cut: TakenCut, neededUploads: readonly Upload
     chain.layoutName = undefined;
     for (const id of chain.bases.keys()) {
       if (map.entries.has(id)) continue;
-      for (const each of [chain.bases, chain.tails, chain.broken]) each.delete(id);
+      for (const each of [chain.bases, chain.tails, chain.brokenPartitions]) each.delete(id);
     }
   }
   for (const upload of neededUploads) {
     useAsBase(chain, upload);
     chain.tails.delete(upload.partitionId);
-    chain.broken.delete(upload.partitionId);
-    if (upload.state !== 'stored') chain.awaited.add(upload);
+    chain.brokenPartitions.delete(upload.partitionId);
+    if (upload.state !== 'stored') chain.awaitedUploads.add(upload);
     // The entries before the new base are not read, so the time of the first write since the last
     // cut is unknown. Assume the earliest possible: `sinceMs`, when the cluster was last seen at
     // the previous cut.
@@ -188,7 +188,7 @@ function adoptLayout(chain: Chain, cut: TakenCut, neededUploads: readonly Upload
 }
 
 function useAsBase(chain: Chain, upload: Upload): void {
-  chain.uploads.unused.delete(uploadKeyOf(upload));
+  chain.uploads.unreferenced.delete(uploadKeyOf(upload));
   setBase(chain, must(upload.base, 'the upload is held'));
 }
 
@@ -203,10 +203,10 @@ function setBase(chain: Chain, base: Base): void {
  * until the new one is stored and the entries up to it are shipped.
  */
 function renewBases(chain: Chain, cut: TakenCut): void {
-  const { unused } = chain.uploads;
+  const { unreferenced } = chain.uploads;
   const runMs = runMsOf(chain);
   const tailMsMax = Math.min(recordLimits.tailMsMax, chain.keepMs / 4);
-  for (const [key, upload] of unused) {
+  for (const [key, upload] of unreferenced) {
     const { partitionId, rangeVersion, state, base, failure: error } = upload;
     // Skip unfinished uploads, and those for a later partition map, which are not renewals.
     if (state === 'holding' || state === 'uploading' || upload.mapVersion > cut.map.version)
@@ -221,7 +221,7 @@ function renewBases(chain: Chain, cut: TakenCut): void {
     // the entries up to it. The tail then counts from the new base.
     const index = shippedIndex(chain, partitionId);
     if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
-      unused.delete(key);
+      unreferenced.delete(key);
     else if (index >= base.index) {
       useAsBase(chain, upload);
       const restartedTail = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
@@ -252,14 +252,16 @@ function oldBases({ bases, oldSequence }: Chain): Base[] {
  */
 export function isRenewalDue(chain: Chain): boolean {
   return oldBases(chain).some((base) => {
-    const state = chain.uploads.unused.get(uploadKeyOf(base))?.state;
+    const state = chain.uploads.unreferenced.get(uploadKeyOf(base))?.state;
     return state === undefined ? mayRenew(chain) : state !== 'holding' && state !== 'uploading';
   });
 }
 
 function mayRenew(chain: Chain): boolean {
-  const { uploads, awaited, renewalRunMs } = chain;
-  return runMsOf(chain) >= renewalRunMs && uploads.unused.size + awaited.size < uploadsMax;
+  const { uploads, awaitedUploads, renewalRunMs } = chain;
+  return (
+    runMsOf(chain) >= renewalRunMs && uploads.unreferenced.size + awaitedUploads.size < uploadsMax
+  );
 }
 
 /** The upload that renews a partition's base, begun now if allowed. A later cut starts using it. */
@@ -267,12 +269,12 @@ export function tryRenewBase(chain: Chain, partitionId: PartitionId): Upload | u
   const { lastCut, uploads } = chain;
   const entry = lastCut?.map.entries.get(partitionId);
   if (lastCut === undefined || entry === undefined) return undefined;
-  const runningUpload = uploads.unused.get(uploadKeyOf(entry));
+  const runningUpload = uploads.unreferenced.get(uploadKeyOf(entry));
   return runningUpload ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
 }
 
 /**
- * Adds the entries up to the cut. A partition whose entries are lost becomes `broken`.
+ * Adds the entries up to the cut. A partition whose entries are lost becomes `brokenPartitions`.
  *
  * @returns false if the record is full
  */
@@ -288,7 +290,7 @@ async function tryAddEntries(chain: Chain, draft: RecordDraft, cut: TakenCut): P
     }
     if (shippedIndex(chain, partitionId) === throughIndex) continue;
     origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
-    chain.broken.add(partitionId);
+    chain.brokenPartitions.add(partitionId);
   }
   return true;
 }
@@ -328,7 +330,7 @@ function noteUnsavedWrite(chain: Chain, timeMs: number | undefined): void {
 
 function addCut(chain: Chain, draft: RecordDraft, added: RecordDraft['cuts'][number]): void {
   const { cut, timeMs } = added;
-  assert(chain.broken.size === 0, 'every partition of a cut has a base');
+  assert(chain.brokenPartitions.size === 0, 'every partition of a cut has a base');
   assert(!isBehind(chain, cut), 'a cut has all that the records before it have');
   draft.cuts.push(added);
   // The spans are the unbroken series of cuts that the backup lists as restorable.

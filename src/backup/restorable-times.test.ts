@@ -66,8 +66,11 @@ test('the times of an archived base are not listed, and a check goes on past it'
     if (name === archived) throw Object.assign(new Error('no access'), { code: 'EACCES' });
   };
   const probe = async (name: string): Promise<boolean> => refuse(name) === undefined;
-  const { periods, loss } = await restorableTimes({ ...objectsOf(script, store), probe }, head);
-  assert.match(loss?.message ?? '', /-p1-.* cannot be read: no access/);
+  const { periods, lossError } = await restorableTimes(
+    { ...objectsOf(script, store), probe },
+    head,
+  );
+  assert.match(lossError?.message ?? '', /-p1-.* cannot be read: no access/);
   const from = memoryStore((_call, _moment, name) => refuse(name), store.objects);
   assert.deepEqual(periods, (await checkBackup({ from })).periods);
   assert.deepEqual([listed(periods)[0], listed(periods).at(-1)], [false, true]);
@@ -86,9 +89,9 @@ test('a whole backup costs one record and its layouts, and then no read until an
   assert.ok(layouts.length > 3);
   assert.ok(read.filter((name) => name.startsWith('records/')).length <= 1);
   read.length = 0;
-  assert.deepEqual([(await list()).loss, read], [undefined, []]);
+  assert.deepEqual([(await list()).lossError, read], [undefined, []]);
   store.objects.delete(`${head.bases[0]?.name}/0`);
-  assert.match((await list()).loss?.message ?? '', /is missing/);
+  assert.match((await list()).lossError?.message ?? '', /is missing/);
 });
 
 test('the name of a layout tells the one before, unless an earlier release has made it', () => {

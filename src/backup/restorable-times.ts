@@ -45,7 +45,7 @@ import { type Period, periodsOf } from './spans.ts';
 export interface RestorableTimes {
   readonly periods: Period[];
   /** What is wrong with the newest object whose loss makes some times unrestorable. */
-  readonly loss: KommanderError | undefined;
+  readonly lossError: KommanderError | undefined;
 }
 
 /** Cached results of one listing. The next listing reuses them unless an object has vanished. */
@@ -96,7 +96,7 @@ export async function restorableTimes(
   const { spans } = head;
   const [fromSequence, throughSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
   if (fromSequence === undefined || throughSequence === undefined)
-    return { periods: [], loss: undefined };
+    return { periods: [], lossError: undefined };
   const objects = { ...baseObjects, newestName: () => recordName(head.sequence) };
   const names = new Set<string>();
   for await (const name of namesIn(objects, statesPrefix)) names.add(name);
@@ -124,7 +124,7 @@ export async function restorableTimes(
     for (const span of spans) parts.push(...(await partWithin(survey, span, range)));
     periods.push(...periodsOf(parts));
   }
-  return { periods, loss: losses.at(-1)?.error };
+  return { periods, lossError: losses.at(-1)?.error };
 }
 
 async function listRecords(

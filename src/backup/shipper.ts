@@ -7,11 +7,11 @@
 // down. `keepWriting` loads the state of the backup (`Chain`) from the store, proves it to be this
 // cluster's, and appends the queued cuts. It also starts the loops that verify and clean up the
 // store. An outage of the store is waited out. After any other failure, `keepWriting` and its loops
-// start over from what the store has, and from `origin.memory`.
+// start over from what the store has, and from `origin.localState`.
 //
 // `origin` is the cluster that is backed up, and `origin.memory` is what its nodes keep about the
-// backup on their own disks. `cuts.known` is the newest cut taken, and `chain.storedCut` the newest
-// that can be restored.
+// backup on their own disks. `chain.storedCut` is the newest cut newest
+// cut that can be restored.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
@@ -47,7 +47,7 @@ export interface Shipped {
 
 /** The handle of a running shipper. */
 export interface Shipper {
-  shipped(): Shipped;
+  progress(): Shipped;
   /** Takes a cut now. Resolves when that cut can be restored, or something has failed. */
   flush(): Promise<void>;
   stop(): void;
@@ -71,7 +71,7 @@ interface Shipping {
   chain: Chain | undefined;
   readonly failures: Map<ShipperTask, unknown>;
   /** The callbacks that wake the sleeping loops whenever the state changes. */
-  readonly sleepers: Set<() => void>;
+  readonly wakeCallbacks: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
   /**
@@ -117,7 +117,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
     cuts: newCuts(),
     chain: undefined,
     failures: new Map(),
-    sleepers: new Set(),
+    wakeCallbacks: new Set(),
     cutMs: -Infinity,
     stuckMs: undefined,
     unreadMs: undefined,
@@ -125,7 +125,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
   void keepCutting(shipping);
   void keepWriting(shipping);
   return {
-    shipped: () => shippedBy(shipping),
+    progress: () => shippedBy(shipping),
     flush: () => flush(shipping),
     stop: () => stopped.abort(),
   };
@@ -155,7 +155,7 @@ async function flush(shipping: Shipping): Promise<void> {
   const isFinished = (): boolean =>
     failures.has('cut') ||
     isNew(shipping.chain?.storedCut) ||
-    (failures.size > 0 && isNew(cuts.known));
+    (failures.size > 0 && isNew(cuts.newestCut));
   cutNow(shipping);
   while (!signal.aborted && !isFinished()) await sleep(shipping, sleepMsMax);
 }
@@ -169,7 +169,7 @@ async function keepCutting(shipping: Shipping): Promise<void> {
   const { origin, cuts, signal } = shipping;
   while (!signal.aborted) {
     // A long interval must not delay the first cut, or a repair.
-    const isCutUrgent = cuts.known === undefined || shipping.failures.has('cut');
+    const isCutUrgent = cuts.newestCut === undefined || shipping.failures.has('cut');
     const intervalMs = isCutUrgent ? failurePauseMs : shipping.settings.intervalMs;
     const remainingMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
     if (remainingMs > 0) {
@@ -182,7 +182,7 @@ async function keepCutting(shipping: Shipping): Promise<void> {
       const { chain } = shipping;
       // The copies for new bases are begun here, because the loop that writes may be waiting for
       // the store. A copy that was taken later would be of no use to this cut.
-      if (cut && chain && chain.uploads.unused.size < cut.indexes.size + spareUploadsMax)
+      if (cut && chain && chain.uploads.unreferenced.size < cut.indexes.size + spareUploadsMax)
         beginNeededUploads(chain, cut);
       shipping.failures.delete('cut');
     } catch (error) {
@@ -202,7 +202,7 @@ async function keepWriting(shipping: Shipping): Promise<void> {
       ...settings,
       clock: origin.clock,
       signal: ended.signal,
-      mayRepeat(error) {
+      mayRetry(error) {
         noteFailure(shipping, 'write', error);
         return true;
       },
@@ -240,7 +240,7 @@ async function ship(
   const { keepMs, intervalMs } = shipping.settings;
   // Ask the other members what they remember before reading the store. In this order, every record
   // that a member remembers is already in the store when it is read.
-  const gathered = await origin.memory.gather();
+  const gathered = await origin.localState.mergeFromPeers();
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
@@ -301,12 +301,13 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
     // The proof compares the backup with a cut, because a backup that is ahead of the cluster's
     // logs must be another cluster's. But the previous shipper may have written a record after the
     // known cut was taken. The backup would then look foreign, so wait for a new cut.
-    const isUsable = ({ known }: Cuts): boolean =>
-      known !== undefined && (known.seenNumber > attemptCount || !isBehind(chain, known));
-    if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
+    const isUsable = ({ newestCut }: Cuts): boolean =>
+      newestCut !== undefined &&
+      (newestCut.seenNumber > attemptCount || !isBehind(chain, newestCut));
+    if (cuts.newestCut !== undefined && !isUsable(cuts)) cutNow(shipping);
     while (!objects.signal.aborted && !isUsable(cuts)) await sleep(shipping, sleepMsMax);
     objects.signal.throwIfAborted();
-    const storedCut = await checkOwnership(chain, head, must(cuts.known, 'the cut is usable'));
+    const storedCut = await checkOwnership(chain, head, must(cuts.newestCut, 'the cut is usable'));
     const missingName = await findLoss(chain);
     objects.signal.throwIfAborted();
     rememberHead(chain, storedCut);
@@ -319,14 +320,19 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
   const { origin, cuts, failures } = shipping;
   const { signal } = chain.objects;
   while (!signal.aborted) {
-    if (cuts.waiting.length === 0 && chain.floor === undefined && !hasEndedUpload(chain)) {
+    if (
+      cuts.unwritten.length === 0 &&
+      chain.retentionFloor === undefined &&
+      !hasEndedUpload(chain)
+    ) {
       await sleep(shipping, sleepMsMax);
       continue;
     }
-    const { size } = chain.awaited;
+    const { size } = chain.awaitedUploads;
     const draft = await draftRecord(chain, cuts);
-    // An upload has finished, or retention has chosen a new first cut to keep (`floor`).
-    const hasMetadataChange = chain.awaited.size !== size || chain.floor !== undefined;
+    // An upload has finished, or retention has chosen a new first cut to keep.
+    const hasMetadataChange =
+      chain.awaitedUploads.size !== size || chain.retentionFloor !== undefined;
     if (
       chain.map === undefined ||
       (draft.cuts.length + draft.logs.length === 0 && !hasMetadataChange)
@@ -334,7 +340,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
       continue;
     // Sync the cuts to this node's disk before the record is written. After a crash right after the
     // write, the cluster then recognises the record as its own by its last cut.
-    await origin.memory.sync(signal);
+    await origin.localState.sync(signal);
     if (!(await tryAppend(chain, draft, chain.map))) return;
     failures.delete('write');
     failures.delete('look');
@@ -355,7 +361,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
 async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promise<void> {
   const { origin, failures } = shipping;
   const { signal } = chain.objects;
-  const objects = { ...chain.objects, mayRepeat: () => false };
+  const objects = { ...chain.objects, mayRetry: () => false };
   let nextWholeListingMs = -Infinity;
   for (;;) {
     await pause(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, { signal });
@@ -366,7 +372,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
       // listing cannot tell. Unless it shows that all is there, the full checks follow.
       const isComplete = nowMs >= nextWholeListingMs && (await seemsComplete(chain, objects));
       if (isComplete === undefined) nextWholeListingMs = nowMs + wholeListingPauseMs;
-      await checkDestination(objects, chain.expected, !isComplete);
+      await checkDestination(objects, chain.expectation, !isComplete);
       if (!isComplete) noteDamage(shipping, chain, await findLoss(chain, objects));
       failures.delete('look');
     } catch (error) {
@@ -380,7 +386,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
 async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
-    if (cuts.waiting.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
+    if (cuts.unwritten.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
 }
 
 /**
@@ -422,11 +428,11 @@ function noteDamage(
   const { origin, failures, cuts } = shipping;
   if (missing === undefined || chain.objects.signal.aborted) return;
   // The repair that is under way must not begin again.
-  if (failures.has('damage') && chain.awaited.size + chain.broken.size > 0) return;
+  if (failures.has('damage') && chain.awaitedUploads.size + chain.brokenPartitions.size > 0) return;
   const error = known ?? damagedObject(chain.objects, missing, 'is missing, or cannot be read');
   origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing, error } });
   failures.set('damage', error);
-  for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
+  for (const partitionId of chain.bases.keys()) chain.brokenPartitions.add(partitionId);
   chain.lastCut = undefined;
   chain.storedCut = undefined;
   forceNextCut(cuts);
@@ -444,11 +450,11 @@ function noteFailure(shipping: Shipping, work: ShipperTask, error: unknown): voi
   wake(shipping);
 }
 
-function sleep({ origin, signal, sleepers }: Shipping, pauseMs: number): Promise<void> {
-  return pause(origin.clock, pauseMs, { signal, wakeable: (end) => sleepers.add(end) });
+function sleep({ origin, signal, wakeCallbacks }: Shipping, pauseMs: number): Promise<void> {
+  return pause(origin.clock, pauseMs, { signal, onWakeable: (end) => wakeCallbacks.add(end) });
 }
 
-function wake({ sleepers }: Shipping): void {
-  for (const end of sleepers) end();
-  sleepers.clear();
+function wake({ wakeCallbacks }: Shipping): void {
+  for (const end of wakeCallbacks) end();
+  wakeCallbacks.clear();
 }

@@ -36,7 +36,7 @@ test('while the newest recovery point lacks an object, no older cut is given up 
   await freeSpace(chain);
   shipper.keepUp();
   await script.clock.run(minuteMs);
-  assert.deepEqual([chain.floor, store.objects.has(recordName(1))], [undefined, true]);
+  assert.deepEqual([chain.retentionFloor, store.objects.has(recordName(1))], [undefined, true]);
   assert.deepEqual(script.told, [piece, piece, piece], 'a sweep runs eight times within `keep`');
 });
 

@@ -39,11 +39,11 @@ export async function runMaintenance(
     // This comes first, so that bases (the full copies of the partitions) are renewed even in a
     // store that refuses to delete.
     chain.oldSequence = await oldSequenceOf({ ...chain, objects }, head);
-    // Retention takes two sweeps, so that every listed time can be restored. The first sets `floor`
-    // (the first cut to keep), and the next record stops listing older cuts. The second deletes
-    // their objects. But a full store accepts no record until something is deleted. So if no record
-    // has applied `floor` yet, the objects before it are deleted anyway.
-    const firstSequence = chain.floor?.sequence ?? head.spans[0]?.fromSequence;
+    // Retention takes two sweeps, so that every listed time can be restored. The first sets
+    // `retentionFloor` (the first cut to keep), and the next record stops listing older cuts. The
+    // second deletes their objects. But a full store accepts no record until something is deleted.
+    // So if no record has applied `retentionFloor` yet, the objects before it are deleted anyway.
+    const firstSequence = chain.retentionFloor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
     const missing = await missingObject(objects, head);
     // While the newest recovery point cannot be restored, no more cuts are expired, because only
@@ -51,7 +51,8 @@ export async function runMaintenance(
     if (missing !== undefined) onMissing(missing);
     else {
       const floor = await firstCutToKeep({ ...chain, objects }, head);
-      if (floor !== undefined && floor.sequence > (chain.floor?.sequence ?? 0)) chain.floor = floor;
+      if (floor !== undefined && floor.sequence > (chain.retentionFloor?.sequence ?? 0))
+        chain.retentionFloor = floor;
     }
   };
   const mergeOnce = async (head: Head): Promise<void> => {
@@ -62,17 +63,17 @@ export async function runMaintenance(
   const pauseMs = Math.min(sweepMs, mergeLimits.graceMs);
   let sweepAtMs = clock.monotonicMs();
   /**
-   * Whether the last sweep has set `floor` while none was pending. If no record has applied it by
-   * the next iteration, the store may be full, so the next sweep runs early.
+   * Whether the last sweep has set `retentionFloor` while none was pending. If no record has
+   * applied it by the next iteration, the store may be full, so the next sweep runs early.
    */
   let isFloorNew = false;
   for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
     if (chain.head === undefined) continue;
-    const wasFloorPending = chain.floor !== undefined;
+    const wasFloorPending = chain.retentionFloor !== undefined;
     if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasFloorPending)) {
       sweepAtMs = clock.monotonicMs() + sweepMs;
       await loggingFailure(chain, 'backup-not-swept', sweep(chain.head));
-      isFloorNew = !wasFloorPending && chain.floor !== undefined;
+      isFloorNew = !wasFloorPending && chain.retentionFloor !== undefined;
     }
     // An earlier release would treat merged records as lost.
     if (origin.mayMerge()) await loggingFailure(chain, 'backup-not-merged', mergeOnce(chain.head));
@@ -95,7 +96,7 @@ export function freeSpace(chain: Chain): Promise<void> {
 }
 
 function withFewAttempts({ objects }: Chain): Objects {
-  return { ...objects, mayRepeat: (_, count) => count < attemptsMax };
+  return { ...objects, mayRetry: (_, count) => count < attemptsMax };
 }
 
 function loggingFailure(chain: Chain, name: string, work: Promise<void>): Promise<void> {

@@ -21,7 +21,7 @@ interface WantedUpload extends WantedBase {
 
 export interface Upload extends WantedUpload {
   /** Resolves when `state` has left `holding`. */
-  readonly held: Promise<void>;
+  readonly whenPinned: Promise<void>;
   /**
    * In order: `holding` (the copy is being taken), `uploading`, `stored`. An upload ends early as
    * `failed`, or as `gone` if the partition's range or version changed before the copy was taken.
@@ -38,9 +38,9 @@ export interface Uploads {
   /**
    * The uploads that the backup does not refer to yet; at most one per partition and range version.
    */
-  readonly unused: Map<`${PartitionId} ${number}`, Upload>;
-  readonly holding: ConcurrencyLimit;
-  readonly sending: ConcurrencyLimit;
+  readonly unreferenced: Map<`${PartitionId} ${number}`, Upload>;
+  readonly pinLimit: ConcurrencyLimit;
+  readonly sendLimit: ConcurrencyLimit;
   /** Called when an upload has ended in any way. */
   readonly onEnd: () => void;
 }
@@ -48,9 +48,9 @@ export interface Uploads {
 export function newUploads(given: Pick<Uploads, 'origin' | 'objects' | 'onEnd'>): Uploads {
   return {
     ...given,
-    unused: new Map(),
-    holding: concurrencyLimit(uploadsMax),
-    sending: concurrencyLimit(uploadsMax),
+    unreferenced: new Map(),
+    pinLimit: concurrencyLimit(uploadsMax),
+    sendLimit: concurrencyLimit(uploadsMax),
   };
 }
 
@@ -60,29 +60,35 @@ export function uploadKeyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} 
 
 /** The unused upload of this partition and range version, which is begun if there is none. */
 export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Upload {
-  const existingUpload = uploads.unused.get(uploadKeyOf(wanted));
+  const existingUpload = uploads.unreferenced.get(uploadKeyOf(wanted));
   if (existingUpload !== undefined) return existingUpload;
-  const { promise: held, resolve } = Promise.withResolvers<void>();
-  const upload: Upload = { ...wanted, held, state: 'holding', base: undefined, failure: undefined };
-  uploads.unused.set(uploadKeyOf(wanted), upload);
+  const { promise: whenPinned, resolve } = Promise.withResolvers<void>();
+  const upload: Upload = {
+    ...wanted,
+    whenPinned,
+    state: 'holding',
+    base: undefined,
+    failure: undefined,
+  };
+  uploads.unreferenced.set(uploadKeyOf(wanted), upload);
   const run = async (): Promise<void> => {
     const { origin, objects } = uploads;
     const { partitionId, rangeVersion, index } = wanted;
-    const copy = await uploads.holding(() =>
-      origin.hold({ partitionId, rangeVersion, index }, objects.signal),
+    const copy = await uploads.pinLimit(() =>
+      origin.pinCopy({ partitionId, rangeVersion, index }, objects.signal),
     );
     upload.state = copy === undefined ? 'gone' : 'uploading';
     if (copy === undefined) return;
-    const { pieces: _, free, ...metadata } = copy;
-    const name = stateName(wanted.sequence, `p${partitionId}-${origin.unique()}`);
+    const { chunks: _, release, ...metadata } = copy;
+    const name = stateName(wanted.sequence, `p${partitionId}-${origin.uniqueSuffix()}`);
     const sizes = { pieceCount: 0, byteLength: 0 };
     const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;
     resolve();
     const storedSizes = await uploads
-      .sending(() => uploadPieces(objects, base, copy))
-      .finally(free);
-    await uploads.sending(() => awaitReadable(objects, base));
+      .sendLimit(() => uploadPieces(objects, base, copy))
+      .finally(release);
+    await uploads.sendLimit(() => awaitReadable(objects, base));
     upload.base = { ...base, ...storedSizes };
     upload.state = 'stored';
   };
@@ -118,7 +124,7 @@ async function uploadPieces(
   // A partition without snapshots is copied as its log, which cannot be compacted until the copy is
   // freed. So such an upload fails at once instead of retrying through an outage of the store.
   const objects =
-    base.content.kind === 'log' ? { ...baseObjects, mayRepeat: () => false } : baseObjects;
+    base.content.kind === 'log' ? { ...baseObjects, mayRetry: () => false } : baseObjects;
   let pieceCount = 0;
   let byteLength = 0;
   let buffered: Uint8Array[] = [];
@@ -132,7 +138,7 @@ async function uploadPieces(
     if (!(await putObject(objects, name, pieceCodec, piece)))
       throw damagedObject(objects, name, 'was written by another program');
   };
-  for await (const { bytes } of copy.pieces()) {
+  for await (const { bytes } of copy.chunks()) {
     if (bufferedBytes >= pieceBytesMin) await put(false);
     buffered.push(bytes);
     bufferedBytes += bytes.byteLength;

@@ -80,8 +80,8 @@ export async function keepProbing(chain: Chain, reporting: Reporting): Promise<v
 }
 
 /** The newest record, unless some partition needs a new base or is still uploading one. */
-function completeHead({ head, broken, awaited }: Chain): Head | undefined {
-  return broken.size + awaited.size > 0 ? undefined : head;
+function completeHead({ head, brokenPartitions, awaitedUploads }: Chain): Head | undefined {
+  return brokenPartitions.size + awaitedUploads.size > 0 ? undefined : head;
 }
 
 type Read = readonly [name: string, read: () => Promise<unknown>];
@@ -92,7 +92,7 @@ function* fullReads(chain: Chain, head: Head, objects: Objects): Generator<Read,
   if (isTooLongToList(chain, head)) return;
   const reader = new RecordReader(objects);
   for (let sequence = firstNeededSequence(head); sequence <= head.sequence; sequence++)
-    yield [recordName(sequence), () => reader.encoded(sequence)];
+    yield [recordName(sequence), () => reader.getEncoded(sequence)];
 }
 
 /** Reads up to the first object that is not intact. Returns whether all are. */
@@ -121,7 +121,7 @@ async function tryReads(
 function withRetries({ objects }: Chain, reporting: Reporting): Objects {
   return {
     ...objects,
-    mayRepeat(error) {
+    mayRetry(error) {
       reporting.onRead(error);
       return true;
     },

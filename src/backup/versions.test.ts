@@ -14,8 +14,8 @@ import { reviewVersions } from './versions.ts';
  */
 async function shop(versions: number[], more: Partial<HeldBase> = {}): Promise<Drafting> {
   const rig = await drafting();
-  const hold = rig.origin.hold.bind(rig.origin);
-  rig.origin.hold = async (wanted, signal) => {
+  const hold = rig.origin.pinCopy.bind(rig.origin);
+  rig.origin.pinCopy = async (wanted, signal) => {
     const held = await hold(wanted, signal);
     return held && { ...held, machineVersion: versions[wanted.partitionId - 1] ?? 0, ...more };
   };
@@ -31,19 +31,22 @@ async function shop(versions: number[], more: Partial<HeldBase> = {}): Promise<D
 async function needsOf({ chain, cuts, origin, script }: Drafting): Promise<string | undefined> {
   await reviewVersions(chain, cuts, new Map());
   await script.clock.settle();
-  const { needs } = origin.memory.summary();
+  const { needs } = origin.localState.summary();
   return needs?.map((each) => `newest ${each.ofNewestCut}, any ${each.ofAnyCut}`).join();
 }
 
 test('after a switch the base is renewed, and only older cuts still need the old version', async () => {
   const versions = [3, 2];
   const rig = await shop(versions);
-  assert.deepEqual([await needsOf(rig), rig.chain.uploads.unused.size], ['newest 2, any 2', 0]);
+  assert.deepEqual(
+    [await needsOf(rig), rig.chain.uploads.unreferenced.size],
+    ['newest 2, any 2', 0],
+  );
   versions[1] = 4;
   assert.equal(await needsOf(rig), 'newest 2, any 2');
-  assert.notEqual(rig.cuts.known, undefined);
+  assert.notEqual(rig.cuts.newestCut, undefined);
   await needsOf(rig);
-  assert.equal(rig.cuts.known, undefined, 'even an idle cluster takes a cut for the new base');
+  assert.equal(rig.cuts.newestCut, undefined, 'even an idle cluster takes a cut for the new base');
   rig.cut([3, 3]);
   await rig.ship();
   await rig.ship();
@@ -57,7 +60,10 @@ test('after a switch the base is renewed, and only older cuts still need the old
 test('a copy of a log needs the first version, and is not renewed for a switch', async () => {
   const content = { kind: 'log', baseIndex: 0, baseTerm: 0 } as const;
   const rig = await shop([2, 2], { content, machineVersion: 0 });
-  assert.deepEqual([await needsOf(rig), rig.chain.uploads.unused.size], ['newest 1, any 1', 0]);
+  assert.deepEqual(
+    [await needsOf(rig), rig.chain.uploads.unreferenced.size],
+    ['newest 1, any 1', 0],
+  );
 });
 
 test('the bases of other machines do not count, and without a cut nothing is known', async () => {

@@ -42,7 +42,8 @@ export async function reviewVersions(
   renewOutdated(chain, cuts, services);
   const needs = await needsOf(chain, services, knownBases);
   objects.signal.throwIfAborted();
-  if (!isDeepStrictEqual(needs, origin.memory.summary().needs)) origin.memory.note({ needs });
+  if (!isDeepStrictEqual(needs, origin.localState.summary().needs))
+    origin.localState.updateSummary({ needs });
 }
 
 function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
@@ -72,9 +73,9 @@ async function needsOf(
   if (services.size === 0) return [];
   for (const sequence of knownBases.keys())
     if (sequence !== firstSequence && sequence !== lastSequence) knownBases.delete(sequence);
-  const newestBases = await basesAt(chain, { head, sequence: lastSequence, known: knownBases });
+  const newestBases = await basesAt(chain, { head, sequence: lastSequence, knownBases });
   // Versions only rise, so the bases of the first cut have the oldest that any cut needs.
-  const oldestBases = await basesAt(chain, { head, sequence: firstSequence, known: knownBases });
+  const oldestBases = await basesAt(chain, { head, sequence: firstSequence, knownBases });
   if (newestBases === undefined) return undefined;
   const byMachine = Map.groupBy(services, ([, { machine }]) => machine);
   return [...byMachine].map(([machine, partitions]) => {
@@ -90,7 +91,7 @@ async function needsOf(
 
 async function basesAt(
   { objects }: Chain,
-  { head, sequence, known: knownBases }: { head: Head; sequence: number; known: KnownBases },
+  { head, sequence, knownBases }: { head: Head; sequence: number; knownBases: KnownBases },
 ): Promise<readonly Base[] | undefined> {
   if (sequence === head.sequence) knownBases.set(sequence, head.bases);
   if (!knownBases.has(sequence)) {

@@ -254,7 +254,7 @@ export class ByteWriter {
   }
 
   /** A view of the bytes from `start` on. Later writes do not change it. */
-  since(start: number): Uint8Array {
+  bytesSince(start: number): Uint8Array {
     return this.#bytes.subarray(start, this.#at);
   }
 

@@ -29,7 +29,7 @@ let shared = new ByteWriter(sharedBytes);
 export function encodeShared<Value>(codec: Pick<Codec<Value>, 'write'>, value: Value): Uint8Array {
   const start = shared.length;
   codec.write(shared, value);
-  const encoded = shared.since(start);
+  const encoded = shared.bytesSince(start);
   if (shared.length > 0.875 * sharedBytes) shared = new ByteWriter(sharedBytes);
   return encoded;
 }

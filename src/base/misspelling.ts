@@ -1,6 +1,6 @@
 // Tells a misspelt name from a name that means something else. Callers refuse a misspelling and
 // tolerate any other name, so a false alarm breaks a working program. The shorter a name is, the
-// fewer typos (`slips`, an edit distance) therefore count as a misspelling.
+// fewer typos (the edit distance) therefore count as a misspelling.
 
 /** The unit at the end of a known name. */
 const knownUnit = /(?<=[a-z])(?:Ms|Bytes|Ticks)$/;
@@ -16,10 +16,11 @@ const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes
 export function misspeltName(name: string, known: readonly string[]): string | undefined {
   if (known.includes(name)) return undefined;
   const typedName = normalized(name);
-  let nearest: { readonly name: string; readonly slips: number } | undefined;
+  let nearest: { readonly name: string; readonly editDistance: number } | undefined;
   for (const candidate of known) {
-    const slips = typoDistance(candidate, typedName);
-    if (slips < (nearest?.slips ?? Number.POSITIVE_INFINITY)) nearest = { name: candidate, slips };
+    const editDistance = typoDistance(candidate, typedName);
+    if (editDistance < (nearest?.editDistance ?? Number.POSITIVE_INFINITY))
+      nearest = { name: candidate, editDistance };
   }
   return nearest?.name;
 }

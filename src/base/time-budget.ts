@@ -18,7 +18,7 @@ export class TimeBudget {
    * Charges time to the budget, which is refilled only after a pause. So light work occasionally
    * pauses without need, which is cheaper than watching every turn of the event loop.
    */
-  spend(elapsedMs: number): void {
+  charge(elapsedMs: number): void {
     this.#leftMs -= elapsedMs;
     if (this.#leftMs > 0 || this.pause !== undefined) return;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -49,7 +49,7 @@ export function recipesOf(
     ...sharedRecipes(context),
     ...listMethods((list, request, options) => readPage(writer, list, request, options)),
     async close() {
-      await Promise.all([...context.stops].map((stop) => stop()));
+      await Promise.all([...context.stopCallbacks].map((stop) => stop()));
       closing.abort(new KommanderError('the client is closed', closed));
     },
   };
@@ -102,7 +102,8 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     },
     // Which errors a waiting call retries: an outage, so that a worker survives a restart of all
     // nodes, but not a needed upgrade, which takes an operator.
-    mayPass: ({ code, retryable }) => (retryable ? !upgradeCodes.has(code) : outageCodes.has(code)),
+    isTransient: ({ code, retryable }) =>
+      retryable ? !upgradeCodes.has(code) : outageCodes.has(code),
     warn: (message) => console.warn(message),
   };
 }

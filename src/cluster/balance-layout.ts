@@ -10,14 +10,14 @@ export type MoveKind = 'leader' | 'replica';
 export interface LedPartition extends PlacedPartition {
   readonly leader: NodeId;
   /** The partition's load as a whole number that ignores noise (`load.ts`); 0 if it is quiet. */
-  readonly heat: number;
+  readonly loadLevel: number;
   /** The partition counts towards the load of its nodes, but cannot be changed now. */
   readonly isFixed: boolean;
   /**
    * The nodes that the partition has lately left because of their load. It does not return merely
    * to even out numbers.
    */
-  readonly left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId }[];
+  readonly recentlyLeft: readonly { readonly kind: MoveKind; readonly nodeId: NodeId }[];
 }
 
 /** The cluster at one moment, without partition 0. */

@@ -24,7 +24,14 @@ function layoutOf(
   changesOf: (at: number) => Partial<LedPartition> = () => ({}),
 ): Layout {
   const members = { voters: 'abc'.split(''), learners: [], leader: 'a' };
-  const usual = { ...members, factor: 3, labels: [], heat: 0, isFixed: false, left: [] };
+  const usual = {
+    ...members,
+    replicationFactor: 3,
+    labels: [],
+    loadLevel: 0,
+    isFixed: false,
+    recentlyLeft: [],
+  };
   return {
     nodes: [...nodes].map((each) => (typeof each === 'string' ? node(each) : each)),
     partitions: Array.from({ length: count }, (_, at) => ({
@@ -63,8 +70,8 @@ function randomLayout(seed: number, hasTrouble: boolean): Layout {
       voters,
       learners,
       labels,
-      factor: below(5),
-      heat: below(2) * below(6),
+      replicationFactor: below(5),
+      loadLevel: below(2) * below(6),
       isFixed: isOdd(),
     };
   });
@@ -103,7 +110,8 @@ test('every plan ends, keeps the voters that are needed, and uses only nodes tha
       const { partition: before, kind } = move;
       const after = afterMove(move);
       const at = `seed ${seed}: ${move.reason}`;
-      const needed = before.factor || nodes.filter((each) => mayVote(each, before)).length;
+      const needed =
+        before.replicationFactor || nodes.filter((each) => mayVote(each, before)).length;
       assert.ok(!before.isFixed, at);
       assert.ok(after.voters.length >= Math.min(before.voters.length, needed), at);
       assert.ok(after.voters.includes(after.leader), at);
@@ -123,7 +131,7 @@ test('in the end, partitions have their factor, their labels and as many zones a
     const { nodes, partitions } = settle(randomLayout(seed, false));
     for (const partition of partitions) {
       const able = nodes.filter((each) => mayVote(each, partition));
-      const count = partition.factor || able.length;
+      const count = partition.replicationFactor || able.length;
       if (count === 0 || able.length < count) continue;
       const voters = votersOf(able, partition);
       assert.deepEqual(
@@ -136,8 +144,8 @@ test('in the end, partitions have their factor, their labels and as many zones a
 });
 
 test('two new nodes get their share of 64 partitions with the fewest copies, busy or not', () => {
-  for (const heat of [0, 1]) {
-    const end = settle(layoutOf('abcde', 64, () => ({ heat })));
+  for (const loadLevel of [0, 1]) {
+    const end = settle(layoutOf('abcde', 64, () => ({ loadLevel })));
     assert.equal(end.moves.filter(({ kind }) => kind === 'replica').length, 2 * 38);
     assert.deepEqual(
       leaderCounts(end).sort((a, b) => a - b),
@@ -148,7 +156,7 @@ test('two new nodes get their share of 64 partitions with the fewest copies, bus
 
 test('busy partitions go to different nodes, and quiet ones even out the numbers', () => {
   const end = settle(
-    layoutOf('abc', 9, (at) => ({ leader: 'aaabbbccc'.charAt(at), heat: at < 3 ? 3 : 0 })),
+    layoutOf('abc', 9, (at) => ({ leader: 'aaabbbccc'.charAt(at), loadLevel: at < 3 ? 3 : 0 })),
   );
   assert.deepEqual(leaderCounts({ ...end, partitions: end.partitions.slice(0, 3) }), [1, 1, 1]);
   assert.deepEqual(leaderCounts(end), [3, 3, 3]);
@@ -158,16 +166,16 @@ test('a load that varies by half in every sample soon moves nothing any more', (
   const random = seededRandom(1);
   const unit = (): number => random.unit();
   let layout = layoutOf('abcde', 20);
-  let loads: Heated[] = layout.partitions.map(() => ({ rates: undefined, heat: 0 }));
+  let loads: Heated[] = layout.partitions.map(() => ({ rates: undefined, loadLevel: 0 }));
   const moveCounts = Array.from({ length: 300 }, () => {
-    const sampled = loads.map(({ rates, heat }, at) => {
+    const sampled = loads.map(({ rates, loadLevel }, at) => {
       const sample = { writes: (10_000 / (at + 1)) * (0.5 + unit()), bytes: 0 };
-      return { heat, rates: averaged(rates, sample, 2) };
+      return { loadLevel, rates: averaged(rates, sample, 2) };
     });
-    loads = nextHeats(sampled).map((heat, at) => ({ heat, rates: sampled[at]?.rates }));
+    loads = nextHeats(sampled).map((loadLevel, at) => ({ loadLevel, rates: sampled[at]?.rates }));
     const partitions = layout.partitions.map((each, at) => ({
       ...each,
-      heat: loads[at]?.heat ?? 0,
+      loadLevel: loads[at]?.loadLevel ?? 0,
     }));
     const end = settle({ ...layout, partitions });
     layout = end;
@@ -178,8 +186,8 @@ test('a load that varies by half in every sample soon moves nothing any more', (
 });
 
 test('a partition does not return to a node that it has left because of load', () => {
-  const left = [{ kind: 'leader', nodeId: 'b' }] as const;
-  assert.deepEqual(leaderCounts(settle(layoutOf('abc', 6, () => ({ left })))), [3, 0, 3]);
+  const recentlyLeft = [{ kind: 'leader', nodeId: 'b' }] as const;
+  assert.deepEqual(leaderCounts(settle(layoutOf('abc', 6, () => ({ recentlyLeft })))), [3, 0, 3]);
 });
 
 test('the healthy voters with the highest priority lead, and those with priority 0 never', () => {
@@ -201,7 +209,7 @@ test('an unfinished move is continued if it helps, and given up otherwise', () =
 
 test('with factor 0, a partition gets the members of partition 0, and keeps other learners', () => {
   const nodes = [...'abcd'.split(''), node('e', { role: 'learner' }), node('f', { role: 'none' })];
-  assert.deepEqual(shown(layoutOf(nodes, 1, () => ({ factor: 0, learners: ['f'] }))), [
+  assert.deepEqual(shown(layoutOf(nodes, 1, () => ({ replicationFactor: 0, learners: ['f'] }))), [
     '>d the number of its voters is 3 and should be 4',
     '>e e is a learner of the cluster',
   ]);
@@ -227,11 +235,11 @@ function layoutWithHosts(seed: number, hasTrouble: boolean): Layout {
 function checkSteps(
   nodes: readonly PlacedNode[],
   partition: LedPartition,
-  wanted: ReadonlyMap<string, MemberRole>,
+  wantedRoles: ReadonlyMap<string, MemberRole>,
 ): void {
   const surplusOf = (voters: readonly string[]): number =>
     voters.length - onePerHost(votersOf(nodes, { ...partition, voters })).length;
-  const wishes = { wanted, sites: nodes, isReachable: () => true, isCaughtUp: () => true };
+  const wishes = { wantedRoles, sites: nodes, isReachable: () => true, isCaughtUp: () => true };
   let before = partition.voters;
   for (const { voters } of planMembers([{ ...partition, isJoint: false }], wishes)) {
     // A sole voter has no quorum that could become weaker.
@@ -255,9 +263,9 @@ test('plans end with one voter on each host, unless that would leave too few cop
       const able = nodes.filter((each) => mayVote(each, partition));
       const hostCount = onePerHost(able).length;
       const voters = votersOf(nodes, partition);
-      const possible = Math.min(partition.factor || hostCount, hostCount);
+      const possible = Math.min(partition.replicationFactor || hostCount, hostCount);
       assert.ok(onePerHost(voters).length >= possible, `seed ${seed}`);
-      const needed = partition.factor || 3;
+      const needed = partition.replicationFactor || 3;
       if (hostCount >= needed) assert.deepEqual(onePerHost(voters), voters, `seed ${seed}`);
       const copies = votersOf(able, first.partitions[at] ?? partition).length;
       assert.ok(voters.length >= Math.min(copies, needed), `seed ${seed}`);

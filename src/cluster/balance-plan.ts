@@ -85,7 +85,7 @@ function draftOf({ nodes, partitions }: Layout): LayoutDraft {
     votes,
     movable: new Set(),
     unchecked: { leader: new Set(), replica: new Set() },
-    sound: new Set(),
+    validCombinations: new Set(),
     tallies: {
       replica: { load: new Map(), number: votes },
       leader: { load: new Map(), number: new Map() },
@@ -94,7 +94,7 @@ function draftOf({ nodes, partitions }: Layout): LayoutDraft {
   // Partitions with learners (unfinished moves) come first, so that only one replica is being
   // copied at a time.
   const byUrgency = partitions.toSorted(
-    (a, b) => b.learners.length - a.learners.length || b.heat - a.heat,
+    (a, b) => b.learners.length - a.learners.length || b.loadLevel - a.loadLevel,
   );
   for (const partition of byUrgency) tallyPartition(draft, partition, 1);
   return draft;
@@ -108,8 +108,8 @@ function tallyPartition(
 ): void {
   for (const kind of ['replica', 'leader'] as const) {
     addTo(tallies[kind].number, holders(partition, kind), sign);
-    if (partition.heat > 0)
-      addTo(tallies[kind].load, holders(partition, kind), sign * partition.heat);
+    if (partition.loadLevel > 0)
+      addTo(tallies[kind].load, holders(partition, kind), sign * partition.loadLevel);
   }
   for (const set of [movable, unchecked.leader, unchecked.replica]) {
     if (sign < 0) set.delete(partition);
@@ -164,7 +164,7 @@ export function leadershipPriority({ state, electionPriority }: PlacedNode): num
 
 function bestLeader(
   draft: LayoutDraft,
-  { heat }: LedPartition,
+  { loadLevel }: LedPartition,
   voters: readonly PlacedNode[],
 ): NodeId | undefined {
   const { load, number } = draft.tallies.leader;
@@ -172,20 +172,20 @@ function bestLeader(
     -leadershipPriority(node),
     Number(node.state === 'unreachable'),
     -node.electionPriority,
-    heat * amountOf(load, node),
+    loadLevel * amountOf(load, node),
     amountOf(number, node),
   ])?.nodeId;
 }
 
 function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move | undefined {
-  const { voters, learners, factor, labels } = partition;
-  const shape = `${voters} ${learners} ${factor} ${labels}`;
-  if (draft.sound.has(shape)) return undefined;
+  const { voters, learners, replicationFactor, labels } = partition;
+  const shape = `${voters} ${learners} ${replicationFactor} ${labels}`;
+  if (draft.validCombinations.has(shape)) return undefined;
   const voterChange = voterRepair(draft, partition);
   if (voterChange !== undefined) return replicaMove(draft, partition, voterChange);
   const learnerChange = learnerRepair(draft, partition);
   if (learnerChange === undefined) {
-    draft.sound.add(shape);
+    draft.validCombinations.add(shape);
     return undefined;
   }
   // A learner that is to be removed may be the target of an interrupted move. Before giving that
@@ -241,13 +241,15 @@ function bestMoveFor(
   // Moving a load of `heat` changes the sum of squares by 2 × heat × (heat - loadGap). To even out
   // load, that must be clearly negative, and the most negative is best. To even out numbers, it
   // must not be positive, and the quietest partition is best.
-  const helps = ({ heat }: LedPartition): boolean =>
-    measure === 'load' ? heat > 0 && heat < loadGap - tolerated : heat === 0 || heat <= loadGap;
+  const helps = ({ loadLevel }: LedPartition): boolean =>
+    measure === 'load'
+      ? loadLevel > 0 && loadLevel < loadGap - tolerated
+      : loadLevel === 0 || loadLevel <= loadGap;
   const position = draft.nodes.indexOf(to);
   const partition = lowestRanked(
     held.filter((each) => helps(each) && isAllowed(draft, imbalance, each)),
-    ({ heat, leader, partitionId }) => [
-      measure === 'load' ? heat * (heat - loadGap) : heat,
+    ({ loadLevel, leader, partitionId }) => [
+      measure === 'load' ? loadLevel * (loadLevel - loadGap) : loadLevel,
       Number(leader === from.nodeId),
       tieBreaker(partitionId, position),
     ],
@@ -271,7 +273,8 @@ function isAllowed(
   partition: LedPartition,
 ): boolean {
   // A partition does not return to a node that it has lately left because of load.
-  if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
+  if (partition.recentlyLeft.some((each) => each.kind === kind && each.nodeId === to.nodeId))
+    return false;
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader')
     return isVoter && leadershipPriority(to) >= Math.max(1, leadershipPriority(from));

@@ -7,8 +7,8 @@ import { goodHealth, type Health, lagOf, nextHealth, nextHeats } from './load.ts
 test('bytes count as load, and a few writes do not', () => {
   const heats = (writes: number, bytes: number): number[] =>
     nextHeats([
-      { rates: { writes, bytes }, heat: 0 },
-      { rates: undefined, heat: 0 },
+      { rates: { writes, bytes }, loadLevel: 0 },
+      { rates: undefined, loadLevel: 0 },
     ]);
   assert.deepEqual(
     [heats(5, 500), heats(5, 5_000_000), heats(500, 500)],

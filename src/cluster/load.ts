@@ -40,7 +40,7 @@ export function averaged(before: Rates | undefined, sample: Rates, sampleElectio
 
 export interface Heated {
   readonly rates: Rates | undefined;
-  readonly heat: number;
+  readonly loadLevel: number;
 }
 
 /** The next heat of each partition: about its load in multiples of the mean. */
@@ -51,9 +51,9 @@ export function nextHeats(partitions: readonly Heated[]): number[] {
   const unit = Math.max(unitLoadMin, total / partitions.length);
   return partitions.map((each) => {
     const units = loadOf(each) / unit;
-    const low = each.heat === 1 ? quietBand.below : each.heat / heatBand;
-    const high = each.heat === 0 ? quietBand.above : each.heat * heatBand;
-    return units >= low && units <= high ? each.heat : Math.round(units);
+    const low = each.loadLevel === 1 ? quietBand.below : each.loadLevel / heatBand;
+    const high = each.loadLevel === 0 ? quietBand.above : each.loadLevel * heatBand;
+    return units >= low && units <= high ? each.loadLevel : Math.round(units);
   });
 }
 
@@ -65,14 +65,14 @@ export interface Delays {
 
 export interface Health {
   /** Consecutive samples in which the node lagged behind the others. */
-  readonly strikes: number;
+  readonly laggingSampleCount: number;
   /** The node counts as slow until this time. */
   readonly slowUntil: number;
   /** How long the node counts as slow after its last bad sample. */
   readonly probation: number;
 }
 
-export const goodHealth: Health = { strikes: 0, slowUntil: -Infinity, probation: 0 };
+export const goodHealth: Health = { laggingSampleCount: 0, slowUntil: -Infinity, probation: 0 };
 
 const healthLimits = {
   /** A node lags if its delay exceeds this multiple of the others' median, plus `delayMin`. */
@@ -106,10 +106,10 @@ export function lagOf(
  */
 export function nextHealth(health: Health, isLagging: boolean, now: number): Health {
   const { strikesMax, probationMin, probationMax } = healthLimits;
-  const strikes = isLagging ? health.strikes + 1 : 0;
-  if (strikes < strikesMax) return { ...health, strikes };
+  const laggingSampleCount = isLagging ? health.laggingSampleCount + 1 : 0;
+  if (laggingSampleCount < strikesMax) return { ...health, laggingSampleCount };
   let { probation } = health;
   if (now > health.slowUntil + probationMax) probation = probationMin;
   else if (now >= health.slowUntil) probation = Math.min(2 * probation, probationMax);
-  return { strikes, slowUntil: now + probation, probation };
+  return { laggingSampleCount, slowUntil: now + probation, probation };
 }

@@ -27,7 +27,7 @@ function members(voters: string, learners = '', partitionId = 1): PartitionMembe
 
 function wishes(wanted: Record<string, MemberRole>, lost = '', behind = 'abcdefg'): MemberWishes {
   return {
-    wanted: new Map(Object.entries(wanted)),
+    wantedRoles: new Map(Object.entries(wanted)),
     isReachable: (nodeId) => !lost.includes(nodeId),
     isCaughtUp: (_, nodeId) => !behind.includes(nodeId),
   };
@@ -159,8 +159,8 @@ test('on every way there are as many voters as before or as wanted, who votes ha
           if (voters.includes(nodeId)) return 'voter';
           return learners.includes(nodeId) ? 'learner' : 'none';
         };
-        const wanted = new Map(named.map((nodeId) => [nodeId, roleOf(end, nodeId)]));
-        const goal = roster.map((nodeId) => wanted.get(nodeId) ?? roleOf(begin, nodeId));
+        const wantedRoles = new Map(named.map((nodeId) => [nodeId, roleOf(end, nodeId)]));
+        const goal = roster.map((nodeId) => wantedRoles.get(nodeId) ?? roleOf(begin, nodeId));
         fc.pre(goal.includes('voter'));
         const votersMin = Math.min(
           begin.voters.length,
@@ -171,7 +171,7 @@ test('on every way there are as many voters as before or as wanted, who votes ha
         for (let round = 0; round < 20; round++) {
           const late = behind[round] ?? [];
           const step = nextMemberStep(present, {
-            wanted,
+            wantedRoles,
             isReachable: (nodeId) => !lost.includes(nodeId),
             isCaughtUp: (_, nodeId) => !late.includes(nodeId),
           });

@@ -70,7 +70,7 @@ export interface MemberStep {
 /** The wanted roles, and what the plan needs to know about the nodes. */
 export interface MemberWishes {
   /** Nodes that are not named keep their roles. */
-  readonly wanted: ReadonlyMap<NodeId, MemberRole>;
+  readonly wantedRoles: ReadonlyMap<NodeId, MemberRole>;
   /** Whether a node is connected. */
   readonly isReachable: (nodeId: NodeId) => boolean;
   /** Whether a learner of the partition has the entries that its leader has committed. */
@@ -149,7 +149,7 @@ export function nextMemberStep(
   if (joining.length === 0) {
     // All wanted voters have their votes, so the unwanted ones can go. A returning voter for which
     // the caller wants another role is also changed only now, when its substitute has a vote.
-    const dismissed = returning.filter((nodeId) => wishes.wanted.has(nodeId));
+    const dismissed = returning.filter((nodeId) => wishes.wantedRoles.has(nodeId));
     return stepOf(present, [...learnerChanges, ...[...leaving, ...dismissed].map(leave)], noNodes);
   }
   if (learnerChanges.length > 0) return stepOf(present, learnerChanges, noNodes);
@@ -200,15 +200,18 @@ function nextVoters(
 /** The partition's members when all wishes are fulfilled. @throws MEMBERSHIP_REFUSED */
 function wantedMembers(
   { partitionId, voters, learners, returning = noNodes }: PresentMembers,
-  { wanted, isReachable, sites = [] }: MemberWishes,
+  { wantedRoles, isReachable, sites = [] }: MemberWishes,
 ): { readonly voters: readonly NodeId[]; readonly learners: readonly NodeId[] } {
   const having = (role: MemberRole, present: readonly NodeId[]): NodeId[] => {
-    const kept = present.filter((nodeId) => !wanted.has(nodeId));
-    return [...kept, ...[...wanted.keys()].filter((nodeId) => wanted.get(nodeId) === role)].sort();
+    const kept = present.filter((nodeId) => !wantedRoles.has(nodeId));
+    return [
+      ...kept,
+      ...[...wantedRoles.keys()].filter((nodeId) => wantedRoles.get(nodeId) === role),
+    ].sort();
   };
   const members = { voters: having('voter', voters), learners: having('learner', learners) };
   const votersBefore = [...voters, ...returning];
-  const votersAfter = [...members.voters, ...returning.filter((nodeId) => !wanted.has(nodeId))];
+  const votersAfter = [...members.voters, ...returning.filter((nodeId) => !wantedRoles.has(nodeId))];
   for (const nodeId of members.voters.filter((each) => !votersBefore.includes(each))) {
     // A new voter must be the only one on its host. If the host has several voters already, it may
     // replace one of them.
@@ -224,7 +227,9 @@ function wantedMembers(
     voters.some((nodeId) => isReachable(nodeId) && !members.voters.includes(nodeId));
   // Before a reachable voter is dropped, the voters that are being readmitted get their votes back,
   // because the caller counts on them.
-  const awaited = losesWorkingVoter ? returning.filter((nodeId) => !wanted.has(nodeId)) : noNodes;
+  const awaited = losesWorkingVoter
+    ? returning.filter((nodeId) => !wantedRoles.has(nodeId))
+    : noNodes;
   if (members.voters.length > 0) return lastingMembers({ ...members, returning: awaited });
   throw membersRefused(
     partitionId,

@@ -120,17 +120,18 @@ export function placementShortage(
   nodes: readonly PlacedNode[],
   partition: PlacedPartition,
 ): string | undefined {
-  const { factor, labels } = partition;
+  const { replicationFactor, labels } = partition;
   const eligible = nodes.filter((node) => mayVote(node, partition));
   const which = labels.length === 0 ? '' : ` with the labels ${labels.join(', ')}`;
-  if (eligible.length < Math.max(1, factor))
-    return `too few voting nodes${which}: ${eligible.length} of ${Math.max(1, factor)}`;
+  if (eligible.length < Math.max(1, replicationFactor))
+    return `too few voting nodes${which}: ${eligible.length} of ${Math.max(1, replicationFactor)}`;
   if (!canElect(eligible)) return `all voting nodes${which} have election priority 0`;
   const hostCount = onePerHost(eligible).length;
-  if (hostCount < factor) return `too few hosts${which}: ${hostCount} for ${factor} voters`;
+  if (hostCount < replicationFactor)
+    return `too few hosts${which}: ${hostCount} for ${replicationFactor} voters`;
   const zoneCount = new Set(eligible.map((node) => node.zone ?? node)).size;
-  return zoneCount < factor
-    ? `too few zones${which}: ${zoneCount} for ${factor} voters`
+  return zoneCount < replicationFactor
+    ? `too few zones${which}: ${zoneCount} for ${replicationFactor} voters`
     : undefined;
 }
 

@@ -31,7 +31,7 @@ export interface PlacedNode extends Site {
 /** A placement, completed by the settings of the cluster. */
 export interface Demand {
   /** The replication factor. 0: all nodes, or one on each host. */
-  readonly factor: number;
+  readonly replicationFactor: number;
   readonly labels: readonly string[];
 }
 
@@ -55,7 +55,7 @@ export function addTo(tally: Tally, nodeIds: readonly NodeId[], amount: number):
 }
 
 export function demandOf(policy: Policy, { replicationFactor, labels }: Placement): Demand {
-  return { factor: replicationFactor ?? policy.replicationFactor ?? 0, labels };
+  return { replicationFactor: replicationFactor ?? policy.replicationFactor ?? 0, labels };
 }
 
 export function hasLabels(node: Pick<Site, 'labels'>, labels: readonly string[]): boolean {
@@ -108,13 +108,14 @@ export function bestVoters(
   partition: PlacedPartition,
   kept: readonly NodeId[] = [],
 ): PlacedNode[] {
-  const { factor, voters, learners, partitionId } = partition;
+  const { replicationFactor, voters, learners, partitionId } = partition;
   const eligible = nodes.filter((node) => mayVote(node, partition));
   const isVoter = ({ nodeId }: PlacedNode): boolean => voters.includes(nodeId);
   // With the factor 0, each host gets one voter. But present voters that share a host are kept down
   // to `keptVotersMin`, in case all nodes were given one host name by mistake.
   const keptCount = Math.min(keptVotersMin, eligible.filter(isVoter).length);
-  const count = factor || Math.max(onePerHost(eligible).length, keptCount) || voters.length;
+  const count =
+    replicationFactor || Math.max(onePerHost(eligible).length, keptCount) || voters.length;
   const chosen = nodes.filter(({ nodeId }) => kept.includes(nodeId));
   const candidates = new Set(nodes.filter((node) => mayVote(node, partition) || isVoter(node)));
   // Choosing a node rules out its siblings, unless both are voters already.
@@ -158,7 +159,8 @@ function unfitness(
   partition: PlacedPartition,
 ): number {
   if (!partition.voters.includes(node.nodeId)) return isAvailable(node) ? 0 : 3;
-  if (node.isLost && (partition.factor > 0 || siblingsOf(node, nodes).length > 0)) return 2;
+  if (node.isLost && (partition.replicationFactor > 0 || siblingsOf(node, nodes).length > 0))
+    return 2;
   return mayVote(node, partition) ? 0 : 1;
 }
 

@@ -20,7 +20,7 @@ export type WantedMembers =
 
 /** Checked `WantedMembers`. */
 export interface TargetMembers {
-  readonly named: ReadonlyMap<NodeId, WantedRole>;
+  readonly namedRoles: ReadonlyMap<NodeId, WantedRole>;
   readonly removesOthers: boolean;
 }
 
@@ -32,15 +32,15 @@ export function checkedWanted(wanted: unknown): TargetMembers {
   if (!isList && Symbol.iterator in wanted)
     throw invalid('it is neither a plain object nor an array');
   if (isList && wanted.length === 0) throw invalid('the list is empty');
-  const named = new Map<NodeId, WantedRole>();
+  const namedRoles = new Map<NodeId, WantedRole>();
   for (const [nodeId, given] of isList ? Array.from(wanted, pairOf) : Object.entries(wanted)) {
     const role = wantedRoles.find((each) => each === given);
     if (role === undefined)
       throw invalid(`the role of "${nodeId}" is not one of ${wantedRoles.join(', ')}`);
-    if (named.has(nodeId)) throw invalid(`"${nodeId}" appears twice`);
-    named.set(nodeId, role);
+    if (namedRoles.has(nodeId)) throw invalid(`"${nodeId}" appears twice`);
+    namedRoles.set(nodeId, role);
   }
-  return { named, removesOthers: isList };
+  return { namedRoles, removesOthers: isList };
 }
 
 function pairOf(entry: unknown): readonly [NodeId, unknown] {
@@ -57,18 +57,18 @@ function pairOf(entry: unknown): readonly [NodeId, unknown] {
  * @throws UNKNOWN_NODE
  */
 export function rolesAmong(
-  { named, removesOthers }: TargetMembers,
+  { namedRoles, removesOthers }: TargetMembers,
   members: readonly NodeId[],
 ): Map<NodeId, WantedRole> {
-  for (const [nodeId, role] of named) {
+  for (const [nodeId, role] of namedRoles) {
     if (role === 'removed' || members.includes(nodeId)) continue;
     throw new KommanderError(
       `"${nodeId}" is not a member of the cluster; the members are ${members.join(', ')}. Start a new node with the option join (--join) first`,
       { code: 'UNKNOWN_NODE', details: { nodeId } },
     );
   }
-  const concerned = members.filter((nodeId) => removesOthers || named.has(nodeId));
-  return new Map(concerned.map((nodeId) => [nodeId, named.get(nodeId) ?? 'removed']));
+  const concerned = members.filter((nodeId) => removesOthers || namedRoles.has(nodeId));
+  return new Map(concerned.map((nodeId) => [nodeId, namedRoles.get(nodeId) ?? 'removed']));
 }
 
 function invalid(what: string): KommanderError {

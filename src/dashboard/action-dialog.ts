@@ -104,21 +104,21 @@ function form(task: Task): TemplateResult {
     ${phase === 'choosing' && action.introduction ? html`<p class="introduction">${prose(action.introduction)}</p>` : nothing}
     ${phase === 'running' || isOver ? nothing : choices(task)}
     ${plan && phase !== 'done' ? planView(plan) : nothing}
-    ${phase === 'planned' && action.typed ? typedField(action.typed) : nothing}
+    ${phase === 'planned' && action.confirmationText ? typedField(action.confirmationText) : nothing}
     ${state.staleReason && !isOver ? notice('warning', 'There is no contact with the node.') : nothing}
     <div id="progress" role="status" tabindex="-1">${message && notice(outcome?.tone ?? tones[phase] ?? 'info', message)}</div>
     ${outcome?.parts.map(partView)}
     <footer>
       <button type="button" @click=${dismiss}>${isOver ? 'Close' : leave}</button>
-      <button class="primary ${action.typed ? 'critical' : ''}" ?hidden=${isOver} ?disabled=${!isReady}>${action.verb}</button>
+      <button class="primary ${action.confirmationText ? 'critical' : ''}" ?hidden=${isOver} ?disabled=${!isReady}>${action.buttonLabel}</button>
     </footer>
   </form>`;
 }
 
 function choices({ action, choice }: Task): TemplateResult | undefined {
   if (!action.choice || !state.cluster) return undefined;
-  const { label, among, whenNone } = action.choice;
-  const buttons = among(state.cluster).map(
+  const { label, candidates, emptyText } = action.choice;
+  const buttons = candidates(state.cluster).map(
     (
       nodeId,
     ) => html`<button type="button" aria-pressed=${nodeId === choice} @click=${() => begin(action, nodeId)}>
@@ -126,7 +126,7 @@ function choices({ action, choice }: Task): TemplateResult | undefined {
     </button>`,
   );
   return html`<fieldset>
-    <legend>${label}</legend>${buttons.length > 0 ? buttons : html`<p class="muted">${whenNone}</p>`}
+    <legend>${label}</legend>${buttons.length > 0 ? buttons : html`<p class="muted">${emptyText}</p>`}
   </fieldset>`;
 }
 

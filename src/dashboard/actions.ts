@@ -13,15 +13,15 @@ import { formatBytes, formatIdRanges, formatInteger, pluralize } from './words.t
 export interface Action {
   readonly title: string;
   /** On the button that confirms the plan. */
-  readonly verb: string;
+  readonly buttonLabel: string;
   readonly introduction?: string;
   readonly choice?: {
     readonly label: string;
-    readonly among: (cluster: ClusterOverview) => readonly string[];
-    readonly whenNone: string;
+    readonly candidates: (cluster: ClusterOverview) => readonly string[];
+    readonly emptyText: string;
   };
   /** The text that has to be typed, for what cannot be undone. */
-  readonly typed?: string;
+  readonly confirmationText?: string;
   /** The action is read-only, so a failure cannot leave a partial change. */
   readonly changesNothing?: true;
   /** Makes the plan, and changes nothing. */
@@ -55,11 +55,11 @@ export interface ActionOutcome {
 export function moveLeader(partitionId: number): Action {
   return {
     title: `Move the leader of partition ${partitionId}`,
-    verb: 'Move the leader',
+    buttonLabel: 'Move the leader',
     choice: {
       label: 'New leader',
-      whenNone: 'No other voter is connected.',
-      among(cluster) {
+      emptyText: 'No other voter is connected.',
+      candidates(cluster) {
         const { voters = [], leader } =
           cluster.partitions.find((each) => each.partitionId === partitionId) ?? {};
         return connected(cluster).filter((nodeId) => voters.includes(nodeId) && nodeId !== leader);
@@ -90,7 +90,7 @@ export function split(partitionId: number): Action {
   const path = `partitions/${partitionId}/split`;
   return {
     title: `Split partition ${partitionId}`,
-    verb: 'Split',
+    buttonLabel: 'Split',
     async plan(signal) {
       const { partition, partitions, voters } = await fetchJson<ChangeJson>(path, {
         body: { plan: true },
@@ -124,14 +124,14 @@ export function addNode({ nodes }: ClusterOverview): Action {
     .join();
   return {
     title: 'Add a node',
-    verb: 'Add the node',
+    buttonLabel: 'Add the node',
     introduction:
       'Start it with the security options of the others. It joins without a role, and appears below. ' +
       `\`kommander serve --node-id ID --data DIR --listen HOST:PORT --join ${join} --join-as none\``,
     choice: {
       label: 'Node without a vote',
-      whenNone: 'Waiting for a node to join…',
-      among: (cluster) =>
+      emptyText: 'Waiting for a node to join…',
+      candidates: (cluster) =>
         connected(cluster).filter((nodeId) => !cluster.partitions[0]?.voters.includes(nodeId)),
     },
     async plan(signal, nodeId) {
@@ -166,8 +166,8 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
   const body = { members: { [nodeId]: 'removed' } };
   return {
     title: `Remove node ${nodeId}`,
-    verb: 'Remove the node',
-    typed: nodeId,
+    buttonLabel: 'Remove the node',
+    confirmationText: nodeId,
     async plan(signal) {
       const { steps } = await fetchJson<StepsJson>('members', {
         body: { ...body, plan: true },
@@ -224,7 +224,7 @@ export function backUp({ nodeId, partitions, clusterId = '' }: ClusterOverview):
   };
   return {
     title: 'Back up the cluster',
-    verb: 'Back up',
+    buttonLabel: 'Back up',
     changesNothing: true,
     plan: () => Promise.resolve(plan),
   };

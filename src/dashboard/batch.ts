@@ -16,7 +16,7 @@ export interface BatchResult<Item> {
   readonly unchanged: Item[];
   readonly refused: { readonly item: Item; readonly reason: string }[];
   /** Items whose requests failed, but may have taken effect. */
-  readonly unsure: Item[];
+  readonly indeterminate: Item[];
   /** Why the rest was not tried. */
   stopReason?: string;
 }
@@ -42,7 +42,7 @@ const perItemErrorCodes: readonly unknown[] = [
 
 /** Never rejects. */
 export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<Item>> {
-  const result: BatchResult<Item> = { doneCount: 0, unchanged: [], refused: [], unsure: [] };
+  const result: BatchResult<Item> = { doneCount: 0, unchanged: [], refused: [], indeterminate: [] };
   try {
     for await (const group of batch.groups) {
       const remainingItems = group.values();
@@ -71,7 +71,7 @@ async function runWorker<Item>(
     } catch (error) {
       const isDefiniteRefusal = error instanceof Refusal && !error.mayHaveCommitted;
       if (isDefiniteRefusal) result.refused.push({ item, reason: error.message });
-      else result.unsure.push(item);
+      else result.indeterminate.push(item);
       if (!isDefiniteRefusal || !perItemErrorCodes.includes(error.code))
         result.stopReason ??= reasonOf(error);
     }

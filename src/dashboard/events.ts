@@ -33,7 +33,7 @@ type Change = readonly [tone: Tone, text: string, agoMs?: number];
 interface PollResults {
   readonly atMs: number;
   /** Undefined for the first answer. */
-  readonly before: ClusterOverview | undefined;
+  readonly previousReports: ClusterOverview | undefined;
   readonly beforeMs: number;
   readonly cluster: ClusterOverview;
 }
@@ -41,21 +41,22 @@ interface PollResults {
 /** The newest comes first. */
 export function withEvents(
   events: readonly ClusterEvent[],
-  { atMs, before, beforeMs, cluster }: PollResults,
+  { atMs, previousReports, beforeMs, cluster }: PollResults,
 ): readonly ClusterEvent[] {
   // A node that starts knows neither members nor partitions yet.
-  const isComparable = before && before.partitions.length > 0 && cluster.partitions.length > 0;
-  const changes = before
+  const isComparable =
+    previousReports && previousReports.partitions.length > 0 && cluster.partitions.length > 0;
+  const changes = previousReports
     ? [
-        ...findingChanges(before, cluster),
-        ...(isComparable ? nodeChanges(before, cluster, atMs - beforeMs) : []),
+        ...findingChanges(previousReports, cluster),
+        ...(isComparable ? nodeChanges(previousReports, cluster, atMs - beforeMs) : []),
       ]
     : [...cluster.nodes.flatMap(pastEventsOf), ...removals(cluster)];
   let all: ClusterEvent[] = [
     ...changes.map(([tone, text, agoMs = 0]) => ({ atMs: atMs - agoMs, tone, text })).reverse(),
     ...events,
   ];
-  for (const run of isComparable ? partitionChanges(before, cluster) : [])
+  for (const run of isComparable ? partitionChanges(previousReports, cluster) : [])
     all = withCoalesced(all, run, atMs);
   return all.sort((a, b) => b.atMs - a.atMs).slice(0, eventsMax);
 }

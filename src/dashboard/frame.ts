@@ -54,17 +54,17 @@ function sectionsView(cluster: ClusterOverview): TemplateResult {
 }
 
 export function pageView(page: Page): TemplateResult {
-  const { cluster, staleReason, reading } = state;
-  const isStale = staleReason !== undefined || (reading.error && reading.answer !== undefined);
+  const { cluster, staleReason, pageData } = state;
+  const isStale = staleReason !== undefined || (pageData.error && pageData.answer !== undefined);
   const isOverview = state.address.path.length === 0 || !cluster?.partitions.length;
   return html`${isOverview ? fullVerdict() : shortVerdict()}
-    ${reading.error && !staleReason ? failureView() : nothing}
+    ${pageData.error && !staleReason ? failureView() : nothing}
     ${cluster && html`<div class="sections ${isStale ? 'stale' : ''}">${contentOf(page, cluster)}</div>`}`;
 }
 
 function contentOf(page: Page, cluster: ClusterOverview): unknown {
   if (cluster.partitions.length === 0) return findingsView(cluster.findings);
-  if (mayShow(page)) return page.view(state.reading.answer, cluster);
+  if (mayShow(page)) return page.view(state.pageData.answer, cluster);
   const section = sections.find((each) => each === state.address.path[0]);
   return html`${heading({ title: page.title })}
     ${section && findingsView(findingsOf(cluster, section))}
@@ -101,7 +101,7 @@ function withoutSectionWarnings(cluster: ClusterOverview): ClusterOverview {
 }
 
 function failureView(): TemplateResult {
-  const { error, answeredMs } = state.reading;
+  const { error, answeredMs } = state.pageData;
   const since = answeredMs === undefined ? '' : ` What you see is from ${timeOfDay(answeredMs)}.`;
   return notice('warning', `No current answer: ${error}.${since} This page keeps trying.`);
 }

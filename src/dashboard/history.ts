@@ -30,7 +30,7 @@ interface PollResults {
    * The last report of each node. It may be older than the last poll: a slow node misses polls, and
    * must not drop out of the plots.
    */
-  readonly before: readonly NodeReport[];
+  readonly previousReports: readonly NodeReport[];
   readonly cluster: ClusterOverview;
 }
 
@@ -44,10 +44,10 @@ export function withPoint(points: readonly Point[], answers: PollResults): reado
   return [...kept, pointOf(answers)];
 }
 
-/** The reports that serve as `before` for the next answer. */
-export function lastReports({ before, cluster }: PollResults): readonly NodeReport[] {
+/** The reports that serve as `previousReports` for the next answer. */
+export function lastReports({ previousReports, cluster }: PollResults): readonly NodeReport[] {
   return cluster.nodes.flatMap(
-    ({ nodeId, report }) => report ?? before.filter((each) => each.nodeId === nodeId),
+    ({ nodeId, report }) => report ?? previousReports.filter((each) => each.nodeId === nodeId),
   );
 }
 
@@ -60,9 +60,9 @@ export function ticksOf(endMs: number, spanMs: number): number[] {
     .filter((atMs) => atMs >= endMs - spanMs);
 }
 
-function pointOf({ atMs, before, cluster }: PollResults): Point {
+function pointOf({ atMs, previousReports, cluster }: PollResults): Point {
   const pairs = cluster.nodes.flatMap(({ nodeId, report: to }) => {
-    const from = before.find((report) => report.nodeId === nodeId);
+    const from = previousReports.find((report) => report.nodeId === nodeId);
     return from && to && to.uptimeMs > from.uptimeMs ? [{ from, to }] : [];
   });
   if (pairs.length === 0) return { atMs };

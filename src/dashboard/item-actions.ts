@@ -48,7 +48,7 @@ export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readon
   const object = isOne ? `the ${kind.noun}` : pluralize(items.length, kind.noun);
   return batchAction(kind, verb, {
     title: `${verb.name} ${object}${isOne ? ` “${kind.nameOf(first)}”` : ''}`,
-    verb: `${verb.name} ${object}`,
+    buttonLabel: `${verb.name} ${object}`,
     count: items.length,
     groups: () => [items],
   });
@@ -58,8 +58,8 @@ export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: AllIt
   const { text, count, groups } = all;
   return batchAction(kind, verb, {
     title: `${verb.name} all ${count === undefined ? '' : `${formatInteger(count)} `}${text}`,
-    verb: `${verb.name} all`,
-    ...(verb.isFinal && { typed: verb.name.toLowerCase() }),
+    buttonLabel: `${verb.name} all`,
+    ...(verb.isFinal && { confirmationText: verb.name.toLowerCase() }),
     count,
     groups,
   });
@@ -90,14 +90,19 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
         onProgress(`${formatInteger(triedCount(result))}${total}… Keep this page open.`);
       },
     });
-    update({ chosen: new Set() });
+    update({ selectedKeys: new Set() });
     return outcomeOf(kind, verb, result);
   }
   return { ...words, plan: () => Promise.resolve({ steps: verb.effects, run }) };
 }
 
-function triedCount({ doneCount, unchanged, refused, unsure }: BatchResult<unknown>): number {
-  return doneCount + unchanged.length + refused.length + unsure.length;
+function triedCount({
+  doneCount,
+  unchanged,
+  refused,
+  indeterminate,
+}: BatchResult<unknown>): number {
+  return doneCount + unchanged.length + refused.length + indeterminate.length;
 }
 
 function outcomeOf<Item>(
@@ -105,7 +110,7 @@ function outcomeOf<Item>(
   verb: Verb<Item>,
   result: BatchResult<Item>,
 ): ActionOutcome {
-  const { doneCount, unchanged, refused, unsure, stopReason } = result;
+  const { doneCount, unchanged, refused, indeterminate, stopReason } = result;
   const were = (count: number): string =>
     pluralize(count, `${kind.noun} was`, `${kind.noun}s were`);
   const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({
@@ -120,7 +125,10 @@ function outcomeOf<Item>(
   const bare = (items: readonly Item[]): { item: Item }[] => items.map((item) => ({ item }));
   const parts = [
     part(`${were(refused.length)} refused`, refused),
-    part(`${pluralize(unsure.length, kind.noun)} may have been ${verb.participle}`, bare(unsure)),
+    part(
+      `${pluralize(indeterminate.length, kind.noun)} may have been ${verb.participle}`,
+      bare(indeterminate),
+    ),
     part(`${were(unchanged.length)} gone or in another state by then`, bare(unchanged)),
   ].filter(({ count }) => count > 0);
   const stop = stopReason === undefined ? '' : ` No others were tried. ${sentence(stopReason)}`;

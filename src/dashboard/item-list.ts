@@ -15,18 +15,18 @@ export interface ItemList<Item> {
   /** Absent if the items are not all in one state. */
   readonly all?: AllItems<Item> | undefined;
   /** The text to show if the list is empty. */
-  readonly none: string;
+  readonly emptyText: string;
   readonly footer?: unknown;
 }
 
 export function itemList<Item>(list: ItemList<Item>): TemplateResult {
-  const { kind, columns, items, none, footer } = list;
+  const { kind, columns, items, emptyText, footer } = list;
   const label = `${capitalized(kind.noun)}s`;
   const choosable = canAct() ? items.filter((item) => kind.verbs.some((it) => it.suits(item))) : [];
-  const choice = choosable.length > 0 ? choiceOf(kind, choosable) : undefined;
-  return html`<div class="card" ?inert=${state.reading.isOutdated}>
-      ${choice && barView(list)}
-      ${items.length > 0 ? listTable({ label, columns, items, keyOf: kind.keyOf, choice }) : html`<p class="none">${none}</p>`}
+  const checkboxes = choosable.length > 0 ? choiceOf(kind, choosable) : undefined;
+  return html`<div class="card" ?inert=${state.pageData.isOutdated}>
+      ${checkboxes && barView(list)}
+      ${items.length > 0 ? listTable({ label, columns, items, keyOf: kind.keyOf, checkboxes }) : html`<p class="none">${emptyText}</p>`}
     </div>
     ${footer}`;
 }
@@ -40,7 +40,7 @@ export function itemButtons<Item>(kind: Kind<Item>, item: Item): unknown {
 
 function barView<Item>({ kind, items, all }: ItemList<Item>): TemplateResult {
   // An item that has left the page is no longer chosen, since nobody sees it.
-  const chosen = items.filter((item) => state.chosen.has(kind.keyOf(item)));
+  const chosen = items.filter((item) => state.selectedKeys.has(kind.keyOf(item)));
   const buttons = kind.verbs.map((verb) => {
     if (chosen.length === 0)
       return all && items.every(verb.suits)
@@ -63,10 +63,10 @@ function choiceOf<Item>(
 ): { all: unknown; one: (item: Item) => unknown } {
   const box = (label: string, boxItems: readonly Item[]): TemplateResult => {
     const keys = boxItems.map(keyOf);
-    const count = keys.filter((key) => state.chosen.has(key)).length;
+    const count = keys.filter((key) => state.selectedKeys.has(key)).length;
     const toggle = (): void => {
-      const others = [...state.chosen].filter((key) => !keys.includes(key));
-      update({ chosen: new Set(count === keys.length ? others : [...others, ...keys]) });
+      const others = [...state.selectedKeys].filter((key) => !keys.includes(key));
+      update({ selectedKeys: new Set(count === keys.length ? others : [...others, ...keys]) });
     };
     return html`<label><input type="checkbox" aria-label=${label} .checked=${count === keys.length}
       .indeterminate=${count > 0 && count < keys.length} @change=${toggle} /></label>`;

@@ -14,7 +14,7 @@ export interface Column<Item> {
    * A `name` heads its row. A `state` needs no title on a phone, `text` takes the remaining width
    * and is cut after two lines, and `buttons` stand at the end.
    */
-  readonly look?: 'name' | 'state' | 'number' | 'text' | 'buttons';
+  readonly style?: 'name' | 'state' | 'number' | 'text' | 'buttons';
 }
 
 export interface List<Item> {
@@ -24,24 +24,26 @@ export interface List<Item> {
   /** By its key, a row keeps its elements, and so the focus, while other rows come and go. */
   readonly keyOf: (item: Item) => string;
   /** A first column of check boxes. */
-  readonly choice?: { readonly all: unknown; readonly one: (item: Item) => unknown } | undefined;
+  readonly checkboxes?:
+    | { readonly all: unknown; readonly one: (item: Item) => unknown }
+    | undefined;
 }
 
 export function listTable<Item>(list: List<Item>): TemplateResult {
-  const { label, items, keyOf, choice } = list;
+  const { label, items, keyOf, checkboxes } = list;
   const cells = new Map(items.map((item) => [item, list.columns.map(({ cell }) => cell(item))]));
-  const isUsed = ({ look }: Column<Item>, at: number): boolean =>
-    look === 'number' || [...cells.values()].some((rowCells) => rowCells[at] !== undefined);
+  const isUsed = ({ style }: Column<Item>, at: number): boolean =>
+    style === 'number' || [...cells.values()].some((rowCells) => rowCells[at] !== undefined);
   const columns = [...list.columns.entries()].filter(([at, column]) => isUsed(column, at));
   const titles = columns.map(
-    ([, { title, look = '' }]) => html`<th scope="col" class="is-${look}">${title}</th>`,
+    ([, { title, style = '' }]) => html`<th scope="col" class="is-${style}">${title}</th>`,
   );
   const row = (item: Item): TemplateResult => html`<tr>
-    ${choice ? html`<td class="choice">${choice.one(item)}</td>` : nothing}
+    ${checkboxes ? html`<td class="choice">${checkboxes.one(item)}</td>` : nothing}
     ${columns.map(([at, column]) => cellView(column, cells.get(item)?.[at]))}
   </tr>`;
-  return html`<table class="rows ${choice ? 'choosable' : ''}" aria-label=${label}>
-    <thead><tr>${choice ? html`<td class="choice">${choice.all}</td>` : nothing}${titles}</tr></thead>
+  return html`<table class="rows ${checkboxes ? 'choosable' : ''}" aria-label=${label}>
+    <thead><tr>${checkboxes ? html`<td class="choice">${checkboxes.all}</td>` : nothing}${titles}</tr></thead>
     <tbody>${repeat(items, keyOf, row)}</tbody>
   </table>`;
 }
@@ -58,8 +60,8 @@ export function countCell(
     : html`<a class=${look} href=${href}>${formatInteger(count)}</a>`;
 }
 
-function cellView<Item>({ title, look }: Column<Item>, content: unknown): TemplateResult {
-  if (look === 'name') return html`<th scope="row" class="is-name"><div>${content}</div></th>`;
-  const classes = `is-${look ?? 'plain'} ${content === undefined ? 'blank' : ''}`;
+function cellView<Item>({ title, style }: Column<Item>, content: unknown): TemplateResult {
+  if (style === 'name') return html`<th scope="row" class="is-name"><div>${content}</div></th>`;
+  const classes = `is-${style ?? 'plain'} ${content === undefined ? 'blank' : ''}`;
   return html`<td class=${classes} data-title=${title}><div>${content}</div></td>`;
 }

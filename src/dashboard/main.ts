@@ -33,14 +33,14 @@ function followAddress(): void {
   const address = addressOf(location.hash);
   const page = pageOf(address);
   const isSamePage = state.page && hrefOf(address.path) === hrefOf(state.address.path);
-  const { answer } = state.reading;
+  const { answer } = state.pageData;
   // A running action keeps its dialog, which will show its result.
   const task = state.task?.phase === 'running' ? state.task : state.task?.stop.abort();
   update({
     address,
     page,
-    reading: isSamePage && page.read && answer !== undefined ? { answer, isOutdated: true } : {},
-    chosen: new Set(),
+    pageData: isSamePage && page.read && answer !== undefined ? { answer, isOutdated: true } : {},
+    selectedKeys: new Set(),
     task: task ?? undefined,
     ...(!isSamePage && { isArriving: true, scrollPx: 0, cursorId: undefined }),
   });
@@ -48,7 +48,7 @@ function followAddress(): void {
 }
 
 function draw(): void {
-  const { page, signIn, address, reading, cluster } = state;
+  const { page, signIn, address, pageData, cluster } = state;
   if (page === undefined) return;
   const { tone, headline } = verdictOf(state);
   const isUrgent = address.path.length === 0 || tone === 'critical' || state.staleReason;
@@ -63,7 +63,7 @@ function draw(): void {
     if (!isWanted) dialog.close();
   }
   if (signIn) document.getElementById('token')?.focus();
-  const isWaiting = page.read && mayShow(page) && (reading.answer ?? reading.error) === undefined;
+  const isWaiting = page.read && mayShow(page) && (pageData.answer ?? pageData.error) === undefined;
   // `isArriving` is set from a navigation until the new page is first drawn with its data.
   if (!state.isArriving || !cluster || isWaiting) return;
   update({ isArriving: false });

@@ -52,7 +52,7 @@ export interface Margin {
   /** Its voters that work. */
   readonly voters: readonly string[];
   /** How many of them can fail before writes stop; negative if they have stopped. */
-  readonly spareCount: number;
+  readonly toleratedFailures: number;
 }
 
 /**
@@ -74,7 +74,7 @@ export function marginsOf(cluster: ClusterOverview, assumedDown: readonly string
       return {
         partition,
         voters: [...new Set([...voters, ...votersOutgoing])].filter(works).sort(),
-        spareCount: Math.min(spareOf(voters), spareOf(votersOutgoing)),
+        toleratedFailures: Math.min(spareOf(voters), spareOf(votersOutgoing)),
       };
     });
 }

@@ -22,7 +22,8 @@ export function nodesView(cluster: ClusterOverview): TemplateResult {
 function zonesView(cluster: ClusterOverview): TemplateResult {
   const absent = absentNodes(cluster);
   const working = (assumedDown: readonly string[]): number =>
-    marginsOf(cluster, assumedDown).filter(({ spareCount }) => spareCount >= 0).length;
+    marginsOf(cluster, assumedDown).filter(({ toleratedFailures }) => toleratedFailures >= 0)
+      .length;
   const workingCount = working([]);
   const zones = [...Map.groupBy(cluster.nodes, ({ zone }) => zone)]
     .sort(([a = ''], [b = '']) => a.localeCompare(b))

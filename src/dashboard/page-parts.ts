@@ -11,13 +11,13 @@ import { dateAndTime, formatAge, formatInteger } from './words.ts';
 interface Heading {
   readonly title: string;
   /** The pages above this one, as their titles and addresses. */
-  readonly above?: readonly (readonly [string, string])[];
+  readonly breadcrumbs?: readonly (readonly [string, string])[];
   readonly badge?: unknown;
   readonly tools?: unknown;
 }
 
-export function heading({ title, above = [], badge, tools }: Heading): TemplateResult {
-  const trail = above.map(([text, href]) => html`<a href=${href}>${text}</a>`);
+export function heading({ title, breadcrumbs = [], badge, tools }: Heading): TemplateResult {
+  const trail = breadcrumbs.map(([text, href]) => html`<a href=${href}>${text}</a>`);
   return html`<div class="heading">
     ${trail.length > 0 ? html`<nav aria-label="Pages above">${trail}</nav>` : nothing}
     <h1 tabindex="-1">${title}</h1>${badge}
@@ -39,7 +39,7 @@ export function emptyState(title: string, text: unknown): TemplateResult {
  * frame of the page reports the error.
  */
 export function loading(): TemplateResult | undefined {
-  return state.reading.error ? undefined : html`<p class="card none">Asking the cluster…</p>`;
+  return state.pageData.error ? undefined : html`<p class="card none">Asking the cluster…</p>`;
 }
 
 export interface Tab {

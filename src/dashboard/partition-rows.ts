@@ -21,13 +21,13 @@ export interface Row extends PartitionOverview {
 interface Column {
   readonly cell: (row: Row) => unknown;
   /** The sort key; the lowest comes first. */
-  readonly rank: (row: Row) => number | string;
-  /** Only labels the column as descending; `rank` has the direction built in. */
+  readonly sortKey: (row: Row) => number | string;
+  /** Only labels the column as descending; `sortKey` has the direction built in. */
   readonly isDescending?: true;
   /**
    * Classes: `number` aligns right, `wide` is left out on a phone, and `widest` also on a tablet.
    */
-  readonly look?: string;
+  readonly className?: string;
 }
 
 /** Labels for the reasons why a partition's log is not compacted further. */
@@ -45,25 +45,25 @@ const retentionReasons: Readonly<Record<string, string>> = {
 export const columns: Readonly<Record<string, Column>> = {
   Id: {
     cell: (row) => html`<b>${row.partitionId}</b> <small class="wide">${machineOf(row)}</small>`,
-    rank: (row) => row.partitionId,
+    sortKey: (row) => row.partitionId,
   },
   State: {
     cell: ({ tone, condition }) =>
       html`<span class="condition ${tone}">${icon(tone)}<span>${condition}</span></span>`,
-    rank: ({ tone }) => -['warning', 'critical'].indexOf(tone),
+    sortKey: ({ tone }) => -['warning', 'critical'].indexOf(tone),
     isDescending: true,
   },
   Leader: {
     cell: ({ leader }) => (leader ? nodeName(leader, short(leader)) : '–'),
-    rank: (row) => row.leader ?? '',
+    sortKey: (row) => row.leader ?? '',
   },
-  Replicas: { cell: replicas, rank: (row) => row.voters.length, look: 'wide' },
+  Replicas: { cell: replicas, sortKey: (row) => row.voters.length, className: 'wide' },
   Size: {
     cell: ({ stateBytes }) => (stateBytes === undefined ? '–' : formatBytes(stateBytes)),
     // An unknown size comes after an empty state.
-    rank: ({ stateBytes = -1 }) => -stateBytes,
+    sortKey: ({ stateBytes = -1 }) => -stateBytes,
     isDescending: true,
-    look: 'number wide',
+    className: 'number wide',
   },
   Lag: {
     cell: ({ lagEntries, isLagUnknown, laggingNode }) =>
@@ -71,26 +71,26 @@ export const columns: Readonly<Record<string, Column>> = {
         ? '–'
         : html`${isLagUnknown ? '?' : formatInteger(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
     // A replica that has confirmed nothing may be the furthest behind.
-    rank({ lagEntries, isLagUnknown, laggingNode }) {
+    sortKey({ lagEntries, isLagUnknown, laggingNode }) {
       if (!isLagUnknown) return -lagEntries;
       return laggingNode ? -Infinity : 1;
     },
     isDescending: true,
-    look: 'number',
+    className: 'number',
   },
   Log: {
     cell: (row) => (row.keptBy ? pluralize(row.logEntries, 'entry', 'entries') : '–'),
-    rank: (row) => -row.logEntries,
+    sortKey: (row) => -row.logEntries,
     isDescending: true,
-    look: 'number wide',
+    className: 'number wide',
   },
   'Since checkpoint': {
     cell: (row) => (row.keptBy ? formatBytes(row.bytesSinceCheckpoint) : '–'),
-    rank: (row) => -row.bytesSinceCheckpoint,
+    sortKey: (row) => -row.bytesSinceCheckpoint,
     isDescending: true,
-    look: 'number widest',
+    className: 'number widest',
   },
-  'Log kept by': { cell: retentionReasonOf, rank: retentionReasonOf, look: 'wide muted' },
+  'Log kept by': { cell: retentionReasonOf, sortKey: retentionReasonOf, className: 'wide muted' },
 };
 
 /**
@@ -102,7 +102,7 @@ export function rowsOf(
   all: readonly Row[],
   { filter, order }: { readonly filter: string; readonly order: string },
 ): readonly Row[] {
-  const rank = columns[order]?.rank ?? (() => 0);
+  const rank = columns[order]?.sortKey ?? (() => 0);
   const searchText = filter.trim();
   const isNode = cluster.nodes.some(({ nodeId }) => nodeId === searchText);
   const matches = (row: Row): boolean =>

@@ -40,7 +40,7 @@ export function partitionsView(
   cluster: ClusterOverview,
   failedJobs: string | undefined,
 ): TemplateResult {
-  const { order } = state;
+  const { sortColumn: order } = state;
   const { filter = '' } = state.address.query;
   const inputs = [cluster, filter, order];
   if (cluster !== sources[0]) all = rowsWithHealth(cluster);
@@ -85,9 +85,9 @@ export function partitionsView(
 }
 
 function titles(): TemplateResult[] {
-  return Object.entries(columns).map(([title, { look, isDescending }]) => {
+  return Object.entries(columns).map(([title, { className, isDescending }]) => {
     const direction = isDescending ? 'descending' : 'ascending';
-    return html`<div role="columnheader" class=${look} aria-sort=${title === state.order ? direction : nothing}>
+    return html`<div role="columnheader" class=${className} aria-sort=${title === state.sortColumn ? direction : nothing}>
       <button @click=${() => setOrder(title)}>${title}</button>
     </div>`;
   });
@@ -96,7 +96,7 @@ function titles(): TemplateResult[] {
 function rowView(row: Row, at: number, isActive: boolean): TemplateResult {
   return html`<div role="row" id="row-${at}" aria-rowindex=${at + 2} aria-selected=${isActive}
     .style=${`top: ${at * rowPx}px`} @click=${() => open(row)}>
-    ${Object.values(columns).map(({ cell, look }) => html`<div role="gridcell" class=${look}>${cell(row)}</div>`)}
+    ${Object.values(columns).map(({ cell, className }) => html`<div role="gridcell" class=${className}>${cell(row)}</div>`)}
     <div role="gridcell" class="link"><span class="wide">Why?</span> ›</div>
   </div>`;
 }
@@ -154,13 +154,13 @@ function findKey(machine: string | undefined): void {
 }
 
 function setFilter(filter: string): void {
-  setOrder(state.order);
+  setOrder(state.sortColumn);
   replaceAddress(hrefWith({ filter }));
 }
 
-function setOrder(order: string): void {
+function setOrder(sortColumn: string): void {
   list().scrollTop = 0;
-  update({ order, scrollPx: 0, cursorId: undefined });
+  update({ sortColumn, scrollPx: 0, cursorId: undefined });
 }
 
 function cursorAt(): number {

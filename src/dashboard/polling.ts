@@ -57,7 +57,7 @@ function tickPage(nowMs: number): void {
   const { dueMs, startMs = nowMs } = pageTimes;
   if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pagePause.msMax))
     void refreshPage();
-  else if (nowMs - startMs > lateMs && state.reading.error === undefined)
+  else if (nowMs - startMs > lateMs && state.pageData.error === undefined)
     notePageFailure('it is overdue');
 }
 
@@ -73,19 +73,19 @@ export async function refreshPage(): Promise<void> {
   pageTimes = { startMs };
   try {
     const answer = await page.read(AbortSignal.any([replaced, timeoutSignal()]), cluster);
-    if (!replaced.aborted) update({ reading: { answer, answeredMs: Date.now() } });
+    if (!replaced.aborted) update({ pageData: { answer, answeredMs: Date.now() } });
   } catch (error) {
     if (!replaced.aborted) notePageFailure(reasonOf(error));
   }
   if (replaced.aborted) return;
   const { usualMs, factor, msMax } = pagePause;
-  const workMs = state.reading.error === undefined ? Date.now() - startMs : 0;
+  const workMs = state.pageData.error === undefined ? Date.now() - startMs : 0;
   const pauseMs = Math.min(msMax, Math.max(page.pauseMs ?? usualMs, factor * workMs));
   pageTimes = { dueMs: Date.now() + pauseMs };
 }
 
 function notePageFailure(error: string): void {
-  update({ reading: { ...(!state.reading.isOutdated && state.reading), error } });
+  update({ pageData: { ...(!state.pageData.isOutdated && state.pageData), error } });
 }
 
 /**
@@ -107,7 +107,7 @@ export async function refresh(): Promise<void> {
     const { access } = await fetchJson<{ access: Access }>('access', { signal });
     const cluster = withKnownZones(await fetchJson<ClusterOverview>('cluster', { signal }));
     const nowMs = Date.now();
-    const answers = { atMs: nowMs, before: reports, cluster };
+    const answers = { atMs: nowMs, previousReports: reports, cluster };
     // After an outage, an empty point interrupts the lines of the plots.
     const gap = state.staleReason ? [{ atMs: nowMs - 1 }] : [];
     const points = withPoint([...state.points, ...gap], answers);
@@ -119,7 +119,7 @@ export async function refresh(): Promise<void> {
       reports: cluster.services ? withReports(state.reports, cluster) : [],
       events: withEvents(state.events, {
         ...answers,
-        before: state.cluster,
+        previousReports: state.cluster,
         beforeMs: state.answeredMs,
       }),
       nowMs,
@@ -166,8 +166,8 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
     reports: [],
     events: [],
     scrollPx: 0,
-    reading: {},
-    chosen: new Set(),
+    pageData: {},
+    selectedKeys: new Set(),
     task: undefined,
   });
 }

@@ -65,7 +65,7 @@ export function jobKind(name: string): Kind<FoundItem> {
 }
 
 export function pauseQueue(name: string, isPaused: boolean): Action {
-  const verb = isPaused ? 'Pause' : 'Resume';
+  const buttonLabel = isPaused ? 'Pause' : 'Resume';
   const steps = isPaused
     ? [
         'Workers finish the jobs that they have, and get no others.',
@@ -73,10 +73,14 @@ export function pauseQueue(name: string, isPaused: boolean): Action {
         downgradeWarning,
       ]
     : ['Workers get the jobs of the queue again.'];
-  return actionOf({ title: `${verb} the queue “${name}”`, verb }, steps, async (signal) => {
-    await callRecipe({ kind: 'queue.pause', name, isPaused }, signal);
-    return isPaused ? 'The queue is paused.' : 'The queue hands out jobs again.';
-  });
+  return actionOf(
+    { title: `${buttonLabel} the queue “${name}”`, buttonLabel },
+    steps,
+    async (signal) => {
+      await callRecipe({ kind: 'queue.pause', name, isPaused }, signal);
+      return isPaused ? 'The queue is paused.' : 'The queue hands out jobs again.';
+    },
+  );
 }
 
 export function drainQueue(name: string): Action {
@@ -86,7 +90,7 @@ export function drainQueue(name: string): Action {
     downgradeWarning,
   ];
   return actionOf(
-    { title: `Drain the queue “${name}”`, verb: 'Drain', typed: 'drain' },
+    { title: `Drain the queue “${name}”`, buttonLabel: 'Drain', confirmationText: 'drain' },
     steps,
     async (signal) => {
       let count = 0;
@@ -103,7 +107,7 @@ export function removeSchedule(name: string): Action {
     'It returns when a process sets it again.',
   ];
   return actionOf(
-    { title: `Remove the schedule “${name}”`, verb: 'Remove the schedule' },
+    { title: `Remove the schedule “${name}”`, buttonLabel: 'Remove the schedule' },
     steps,
     async (signal) => {
       await callRecipe({ kind: 'schedule.remove', name }, signal);

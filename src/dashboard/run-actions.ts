@@ -87,7 +87,7 @@ export function forceRetry(run: RunSummary, obstacle: string): Action {
     'The step that has failed, and those that were undone, run again all the same.',
   ];
   const verb = { ...retry, effects, apply: calling('retry', { force: true }) };
-  return { ...actionOn(runKind, verb, [run]), typed: 'force' };
+  return { ...actionOn(runKind, verb, [run]), confirmationText: 'force' };
 }
 
 function calling(name: string, options: object = {}): Verb<RunSummary>['apply'] {

@@ -15,11 +15,11 @@ export interface State extends Contact {
   /** The page for `address`. */
   page?: Page;
   /** What the visible page has fetched. */
-  reading: PageData;
+  pageData: PageData;
   /** The page has yet to be drawn with its first answer. */
   isArriving?: boolean;
   /** The keys of the rows whose boxes are checked. */
-  chosen: ReadonlySet<string>;
+  selectedKeys: ReadonlySet<string>;
   /** Set while the page asks for a token. */
   signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
   /** The history that the plots show. */
@@ -30,7 +30,7 @@ export interface State extends Contact {
   /** The time that the user points at in the plots. */
   pointedMs?: number | undefined;
   /** The title of the column that orders the partitions. */
-  order: string;
+  sortColumn: string;
   /** The scroll position of the list of partitions. */
   scrollPx: number;
   /** The partition that the keyboard is on. */
@@ -57,9 +57,9 @@ const current: State = {
   reports: [],
   events: [],
   address: { path: [], query: {} },
-  reading: {},
-  chosen: new Set(),
-  order: 'State',
+  pageData: {},
+  selectedKeys: new Set(),
+  sortColumn: 'State',
   scrollPx: 0,
 };
 export const state: Readonly<State> = current;

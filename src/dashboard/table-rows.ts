@@ -40,20 +40,20 @@ function quoted(name: string): string {
 }
 
 /**
- * `look` is a CSS class. It distinguishes NULL from the string `NULL`, and a number from a string
+ * `className` distinguishes NULL from the string `NULL`, and a number from a string
  * of digits.
  */
-export function shownCell(cell: SqlCell): { readonly look: string; readonly text: string } {
+export function shownCell(cell: SqlCell): { readonly className: string; readonly text: string } {
   const cut = (parts: readonly string[]): string =>
     parts.slice(0, rowLimits.cellLengthMax).join('') +
     (parts.length > rowLimits.cellLengthMax ? '…' : '');
-  if (cell === null) return { look: 'null', text: 'NULL' };
-  if (typeof cell === 'string') return { look: 'text', text: cut(Array.from(cell)) };
-  if (typeof cell === 'number') return { look: 'numeric', text: String(cell) };
-  if ('integer' in cell) return { look: 'numeric', text: cell.integer };
-  if ('real' in cell) return { look: 'numeric', text: cell.real.replace(/^-?\d+$/, '$&.0') };
+  if (cell === null) return { className: 'null', text: 'NULL' };
+  if (typeof cell === 'string') return { className: 'text', text: cut(Array.from(cell)) };
+  if (typeof cell === 'number') return { className: 'numeric', text: String(cell) };
+  if ('integer' in cell) return { className: 'numeric', text: cell.integer };
+  if ('real' in cell) return { className: 'numeric', text: cell.real.replace(/^-?\d+$/, '$&.0') };
   const bytes = Array.from(atob(cell.blob), (byte) =>
     byte.charCodeAt(0).toString(16).padStart(2, '0'),
   );
-  return { look: 'blob', text: `x'${cut(bytes)}'` };
+  return { className: 'blob', text: `x'${cut(bytes)}'` };
 }

@@ -4,9 +4,9 @@
 
 export interface TimeScale {
   /** 0 … 1, for a time between the first and the last. */
-  readonly placeOf: (timeMs: number) => number;
+  readonly positionOf: (timeMs: number) => number;
   /** The stretches that are not to scale, in their order. */
-  readonly folds: readonly { readonly fromMs: number; readonly untilMs: number }[];
+  readonly collapsedPeriods: readonly { readonly fromMs: number; readonly untilMs: number }[];
 }
 
 /**
@@ -30,16 +30,18 @@ export function timeScaleOf(times: readonly number[]): TimeScale {
     }
     keptMs += ms;
   }
-  const folds = stretches.filter(({ fromMs, untilMs }) => untilMs - fromMs >= foldedFromMs);
-  const foldMs = keptMs * Math.min(folding.share, 1 / folds.length);
-  const totalMs = Math.max(1, keptMs + folds.length * foldMs);
-  function placeOf(timeMs: number): number {
+  const collapsedPeriods = stretches.filter(
+    ({ fromMs, untilMs }) => untilMs - fromMs >= foldedFromMs,
+  );
+  const foldMs = keptMs * Math.min(folding.share, 1 / collapsedPeriods.length);
+  const totalMs = Math.max(1, keptMs + collapsedPeriods.length * foldMs);
+  function positionOf(timeMs: number): number {
     let ms = timeMs - (sortedTimes[0] ?? 0);
-    for (const { fromMs, untilMs } of folds) {
+    for (const { fromMs, untilMs } of collapsedPeriods) {
       const passed = Math.max(0, Math.min(1, (timeMs - fromMs) / (untilMs - fromMs)));
       ms -= passed * (untilMs - fromMs - foldMs);
     }
     return ms / totalMs;
   }
-  return { placeOf, folds };
+  return { positionOf, collapsedPeriods };
 }

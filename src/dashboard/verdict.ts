@@ -119,9 +119,12 @@ function marginText(cluster: ClusterOverview, problems: readonly Finding[]): str
   const haveWorkingLeaders = margins.every(({ partition, voters }) =>
     voters.includes(partition.leader ?? ''),
   );
-  const spareCount = margins.reduce((least, each) => Math.min(least, each.spareCount), Infinity);
+  const spareCount = margins.reduce(
+    (least, each) => Math.min(least, each.toleratedFailures),
+    Infinity,
+  );
   if (margins.length === 0 || !haveWorkingLeaders || spareCount < 0) return undefined;
-  const weakest = margins.filter((each) => each.spareCount === spareCount);
+  const weakest = margins.filter((each) => each.toleratedFailures === spareCount);
   // If all partitions have the same working voters, it does not matter which of them fail.
   const isUniform =
     weakest.length === margins.length &&

@@ -57,7 +57,7 @@ function close(): void {
 function panel(explanation: Explanation | undefined): TemplateResult {
   const { partition, findings = [] } = explanation ?? {};
   const { key } = state.address.query;
-  const problem = state.staleReason ?? state.reading.error;
+  const problem = state.staleReason ?? state.pageData.error;
   return html`
     <header>
       <h2 id="why-title">Partition ${partition?.partitionId}</h2>

@@ -186,7 +186,7 @@ function authenticated(
       method: 'POST',
       // With this header etcd fails at once when it has no leader, instead of after 7 seconds.
       headers: { 'grpc-metadata-hasleader': 'true', ...(token && { authorization: token }) },
-      ...(lines !== undefined && { isEnough: (text) => text.split('\n').length > lines }),
+      ...(lines !== undefined && { isComplete: (text) => text.split('\n').length > lines }),
       read: ({ text }): unknown => JSON.parse(text.split('\n')[(lines ?? 1) - 1] ?? ''),
     });
   }

@@ -73,7 +73,7 @@ interface Session {
   /**
    * Some interfaces are unused because there are too many, and the warning about it has been given.
    */
-  hasLeftOut: boolean;
+  hasSkippedInterfaces: boolean;
   isClosed: boolean;
 }
 
@@ -135,7 +135,7 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
         timer: undefined,
         stamp: 0,
         isReportDue: false,
-        hasLeftOut: false,
+        hasSkippedInterfaces: false,
         isClosed: false,
       };
       await start(session);
@@ -153,9 +153,9 @@ async function start(session: Session): Promise<void> {
   const sockets = await openMulticastSockets({
     ...settings,
     interfaces: presentInterfaces(session, refuseMissing),
-    isNamed: settings.interfaces !== undefined,
-    received: (bytes, from) => receive(session, bytes, from),
-    failed(where, error) {
+    isExplicit: settings.interfaces !== undefined,
+    onDatagram: (bytes, from) => receive(session, bytes, from),
+    onError(where, error) {
       counters.socketFailureCount += 1;
       context.observer({
         level: 'warn',
@@ -206,19 +206,19 @@ function presentInterfaces(
   const { self, observer } = session.context;
   const { family, interfaces: named } = session.settings;
   const ownHost = parseEndpoint(self.endpoint, { option: 'advertise' }).host;
-  const { interfaces, leftOut } = interfacesFor({ family, named, ownHost }, missing);
-  if (leftOut.length > 0 && !session.hasLeftOut) {
+  const { interfaces, skipped } = interfacesFor({ family, named, ownHost }, missing);
+  if (skipped.length > 0 && !session.hasSkippedInterfaces) {
     observer({
       level: 'warn',
       name: 'discovery-interfaces-left-out',
       fields: {
-        count: leftOut.length,
-        first: leftOut.slice(0, 8),
+        count: skipped.length,
+        first: skipped.slice(0, 8),
         advice: `only ${interfaces.length} interfaces are used: name those that reach other nodes`,
       },
     });
   }
-  session.hasLeftOut = leftOut.length > 0;
+  session.hasSkippedInterfaces = skipped.length > 0;
   return interfaces;
 }
 

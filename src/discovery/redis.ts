@@ -77,7 +77,7 @@ function redisRegistry(binding: RedisBinding, parts: RegistryParts, pollMs: numb
   const connection = redisConnection(binding, {
     urls,
     timeoutMs: settings.timeoutMs,
-    rights: `${redisCommands} ~${prefix}*`,
+    aclRules: `${redisCommands} ~${prefix}*`,
   });
 
   return {
@@ -87,17 +87,23 @@ function redisRegistry(binding: RedisBinding, parts: RegistryParts, pollMs: numb
       async announce(signal) {
         const values = [nodeId, endpoint, String(settings.ttlMs)];
         return String(
-          await connection.ask(['EVAL', announceScript, '2', ...keys, ...values], signal),
+          await connection.sendCommand(['EVAL', announceScript, '2', ...keys, ...values], signal),
         );
       },
       async withdraw(signal) {
-        await connection.ask(['EVAL', withdrawScript, '2', ...keys, nodeId, endpoint], signal);
+        await connection.sendCommand(
+          ['EVAL', withdrawScript, '2', ...keys, nodeId, endpoint],
+          signal,
+        );
       },
     },
     async list(signal) {
       const values = [`${prefix}node:`, String(entriesMax + 1)];
       return nodesOf(
-        await connection.ask(['EVAL', listScript, '1', `${prefix}nodes`, ...values], signal),
+        await connection.sendCommand(
+          ['EVAL', listScript, '1', `${prefix}nodes`, ...values],
+          signal,
+        ),
       );
     },
     close: () => connection.close(),

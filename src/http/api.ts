@@ -41,7 +41,7 @@ import type { TokenSource } from './tokens.ts';
 
 export interface HttpApiOptions<Given = unknown> {
   /**
-   * `host:port`; port 0 takes a free one. Absent: requests come only through `take` and `fetch`.
+   * `host:port`; port 0 takes a free one. Absent: requests come only through `handle` and `fetch`.
    */
   readonly listen?: Endpoint | undefined;
   /** The groups that the port has besides the operators' routes. */
@@ -86,7 +86,7 @@ export interface HttpApi<Given = unknown> {
    * Answers a request that the application's own server has received. Never rejects.
    * @param isDirect the request has passed through no middleware of that server
    */
-  readonly take: (
+  readonly handle: (
     request: IncomingMessage,
     response: ServerResponse,
     isDirect?: boolean,
@@ -185,30 +185,34 @@ async function openApi<Given>(
     connections,
     pathHeads: mounts.sharedPathHeads,
     hasTokens: options.tokens !== undefined,
-    carried: options.webSocket,
+    configuredMode: options.webSocket,
     checkCaller: (upgrade) => guard.checkUpgrade(upgrade),
-    take: (request) => routes.takeCarried(request),
+    handle: (request) => routes.handleCarried(request),
   });
   const fetchHandler = new FetchHandler({
     sharing,
     isGuarded: options.tokens !== undefined || options.tls?.mode === 'mtls' || !!options.insecure,
     stalledMs: limits.stalledAnswerMs,
     clock,
-    take: (request) => routes.takeCarried(request),
+    handle: (request) => routes.handleCarried(request),
   });
-  const take: RequestHandler = (request, response, { invite, isBehindMiddleware = false } = {}) => {
+  const handle: RequestHandler = (
+    request,
+    response,
+    { sendContinue, isBehindMiddleware = false } = {},
+  ) => {
     if (mounts.isClosing) response.setHeader('connection', 'close');
     if (asksForSocket(request))
       return sockets
         .accept(request, response, isBehindMiddleware)
         .catch((error: unknown) => routes.refuse(request, response, error));
     // The response may tell the client that it can switch to a WebSocket.
-    if (!mounts.isClosing) sockets.offer(request, response, isBehindMiddleware);
+    if (!mounts.isClosing) sockets.advertise(request, response, isBehindMiddleware);
     // Sets the CORS headers. True if that has answered the request, as for a preflight.
     if (shareWithOrigins(sharing, request, response)) return Promise.resolve();
-    return routes.take(request, response, invite);
+    return routes.handle(request, response, sendContinue);
   };
-  const server = newServer({ limits, tls, routes, connections, take });
+  const server = newServer({ limits, tls, routes, connections, handle });
   let endpoint = '';
   if (listen !== undefined) {
     await listenAt(server, { endpoint: listen, option: 'http', observer });
@@ -230,11 +234,11 @@ async function openApi<Given>(
     endpoint,
     url: listen && `${tls ? 'https' : 'http'}://${endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:')}`,
     attach: (attached) => mounts.attach(attached),
-    take(request, response, isDirect) {
+    handle(request, response, isDirect) {
       // Keeps that server from giving our clients' WebSocket upgrades to its other listeners.
       claimUpgrades(request.socket);
-      if (!asksForSocket(request)) mountedAnswers.note(request, response);
-      return take(request, response, { isBehindMiddleware: isDirect !== true });
+      if (!asksForSocket(request)) mountedAnswers.track(request, response);
+      return handle(request, response, { isBehindMiddleware: isDirect !== true });
     },
     fetch: (request, path) => fetchHandler.answer(request, path),
     followCertificates: (listener) => tls?.followState(listener),
@@ -263,7 +267,7 @@ async function openApi<Given>(
 type RequestHandler = (
   request: IncomingMessage,
   response: ServerResponse,
-  way?: { readonly invite?: () => void; readonly isBehindMiddleware?: boolean },
+  way?: { readonly sendContinue?: () => void; readonly isBehindMiddleware?: boolean },
 ) => Promise<void>;
 
 function newServer(parts: {
@@ -271,9 +275,9 @@ function newServer(parts: {
   readonly tls: TlsMaterial | undefined;
   readonly routes: Routes;
   readonly connections: HttpConnections;
-  readonly take: RequestHandler;
+  readonly handle: RequestHandler;
 }): Server {
-  const { limits, tls, connections, take } = parts;
+  const { limits, tls, connections, handle } = parts;
   const options = {
     headersTimeout: limits.headersTimeoutMs,
     requestTimeout: limits.requestTimeoutMs,
@@ -285,20 +289,20 @@ function newServer(parts: {
   server.on('connection', (socket) => connections.admit(socket));
   server.on('request', (request, response) => {
     connections.noteRequest(request, response);
-    void take(request, response);
+    void handle(request, response);
   });
-  // Only the route knows how large a body it takes. So the route calls `invite` to send "100
+  // Only the route knows how large a body it takes. So the route calls `sendContinue` to send "100
   // Continue". A client that is not invited may send its body or not, so its connection cannot be
   // used again.
   server.on('checkContinue', (request, response) => {
     const { shouldKeepAlive } = response;
     response.shouldKeepAlive = false;
     connections.noteRequest(request, response);
-    const invite = (): void => {
+    const sendContinue = (): void => {
       response.shouldKeepAlive = shouldKeepAlive;
       response.writeContinue();
     };
-    void take(request, response, { invite });
+    void handle(request, response, { sendContinue });
   });
   server.on('clientError', (error, socket) => answerInvalidRequest(parts, error, socket as Socket));
   return server;
@@ -307,7 +311,7 @@ function newServer(parts: {
 function idleWithin(routes: Routes, waitMs: number): Promise<void> {
   return new Promise<void>((resolve) => {
     const timer = setTimeout(resolve, waitMs);
-    void routes.idle().then(() => {
+    void routes.whenIdle().then(() => {
       clearTimeout(timer);
       resolve();
     });

@@ -43,7 +43,7 @@ export interface Caller {
    * of other prefixes nor get their results. They do not depend on the token, which may be replaced
    * between two attempts.
    */
-  scoped(id: string, key: string): string;
+  scopedId(id: string, key: string): string;
 }
 
 export const fullCaller: Caller = {
@@ -51,7 +51,7 @@ export const fullCaller: Caller = {
   check() {},
   checkService() {},
   checkWriter() {},
-  scoped: (id) => id,
+  scopedId: (id) => id,
 };
 
 /** @param refusal makes the error from a description of the problem, and logs the refusal */
@@ -74,7 +74,7 @@ export function limitedCaller(
     checkWriter() {
       if (prefixes.write.length === 0) throw refusal('the token may write no keys');
     },
-    scoped(id, key) {
+    scopedId(id, key) {
       const prefix = prefixes.write.find((each) => key.startsWith(each));
       // No writable prefix matches, as in a read-only transaction: scope the id to a readable one.
       if (prefix === undefined)
@@ -92,7 +92,7 @@ export function namedCaller(caller: Caller, id: string | undefined): Caller {
   return {
     ...caller,
     id,
-    scoped: (chosenId, key) => digestOf([['id', id], caller.scoped(chosenId, key)]),
+    scopedId: (chosenId, key) => digestOf([['id', id], caller.scopedId(chosenId, key)]),
   };
 }
 
@@ -112,7 +112,7 @@ export function signedCaller(claims: Claims, refusal: (problem: string) => Komma
       if (has(write) || (action === 'read' && has(read))) return;
       throw refusal(`the token may not ${action} ${keysText(key === undefined ? {} : { key })}`);
     },
-    scoped: (id) => digestOf([['signed', sub ?? [write]], id]),
+    scopedId: (id) => digestOf([['signed', sub ?? [write]], id]),
   };
 }
 

@@ -15,7 +15,7 @@ export class HttpConnections {
    * The sockets whose last request is answered, the longest idle first. With TLS, they wrap those
    * of `#open`.
    */
-  readonly #idle: Set<Socket> = new Set();
+  readonly #idleSockets: Set<Socket> = new Set();
   /** A client may send a request before the previous one is answered. */
   readonly #lastResponses: WeakMap<Socket, ServerResponse> = new WeakMap();
 
@@ -35,19 +35,21 @@ export class HttpConnections {
 
   /** The connection of the request is in use until the response is sent. */
   noteRequest({ socket }: IncomingMessage, response: ServerResponse): void {
-    if (!this.#lastResponses.has(socket)) socket.once('close', () => this.#idle.delete(socket));
+    if (!this.#lastResponses.has(socket))
+      socket.once('close', () => this.#idleSockets.delete(socket));
     this.#lastResponses.set(socket, response);
-    this.#idle.delete(socket);
+    this.#idleSockets.delete(socket);
     response.on('finish', () => {
-      if (this.#lastResponses.get(socket) === response && !socket.destroyed) this.#idle.add(socket);
+      if (this.#lastResponses.get(socket) === response && !socket.destroyed)
+        this.#idleSockets.add(socket);
     });
   }
 
   /** The connection of a WebSocket is idle while it carries no request. */
   noteSocket(socket: Socket, isIdle: boolean): void {
     // The connections of an application's server are not ours to close.
-    if (isIdle && this.#lastResponses.has(socket)) this.#idle.add(socket);
-    else this.#idle.delete(socket);
+    if (isIdle && this.#lastResponses.has(socket)) this.#idleSockets.add(socket);
+    else this.#idleSockets.delete(socket);
   }
 
   close(): void {
@@ -55,8 +57,8 @@ export class HttpConnections {
   }
 
   #tryCloseIdle(): boolean {
-    const [oldest] = this.#idle;
+    const [oldest] = this.#idleSockets;
     oldest?.destroy();
-    return oldest !== undefined && this.#idle.delete(oldest);
+    return oldest !== undefined && this.#idleSockets.delete(oldest);
   }
 }

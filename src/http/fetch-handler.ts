@@ -23,7 +23,7 @@ interface FetchHandlerOptions {
   /** A stream is aborted when its caller has read nothing for this many milliseconds. */
   readonly stalledMs: number;
   readonly clock: Clock;
-  readonly take: (request: CarriedRequest) => Promise<void>;
+  readonly handle: (request: CarriedRequest) => Promise<void>;
 }
 
 /** One request and what is known of its answer. */
@@ -97,7 +97,7 @@ export class FetchHandler {
     request.signal.addEventListener('abort', leave);
     if (request.signal.aborted) leave();
     const send = (answer: HttpAnswer): Promise<void> | undefined => this.#send(exchange, answer);
-    await this.#options.take({ ...head, body: request.body ?? noBytes, clientGone, send });
+    await this.#options.handle({ ...head, body: request.body ?? noBytes, clientGone, send });
     request.signal.removeEventListener('abort', leave);
     // If the caller is gone, there may be no answer yet, and its framework still waits for one.
     if (clientGone.signal.aborted) exchange.respond(new Response(null, { status: 499 }));

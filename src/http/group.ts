@@ -137,7 +137,7 @@ export interface BatchRunner {
 /** One operation of a batch. */
 export interface BatchPart {
   /** Its position in the request. */
-  readonly at: number;
+  readonly position: number;
   /** How many requests it counts as; at first 1. @see countAs */
   requestCount: number;
 }

@@ -102,7 +102,7 @@ export function idempotentWriteOptions(
 export function scopedOptions(caller: Caller, key: string, options: WriteOptions): WriteOptions {
   const { idempotencyKey } = options;
   if (idempotencyKey === undefined || caller === fullCaller) return options;
-  return { ...options, idempotencyKey: caller.scoped(idempotencyKey, key) };
+  return { ...options, idempotencyKey: caller.scopedId(idempotencyKey, key) };
 }
 
 function keyIn(header: string): string {

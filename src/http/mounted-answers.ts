@@ -17,15 +17,15 @@ export class MountedAnswers {
    * The servers that were seen listening. A server that has never listened gets its connections in
    * another way, and is not closing.
    */
-  readonly #listened = new WeakSet<Server>();
+  readonly #listeningServers = new WeakSet<Server>();
   readonly #open = new Map<ServerResponse, Server>();
   #timer: Timer | undefined;
 
-  note(request: IncomingMessage, response: ServerResponse): void {
+  track(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
     const server = serverOf(socket);
-    if (server?.listening) this.#listened.add(server);
-    if (server === undefined || !this.#listened.has(server) || response.destroyed) return;
+    if (server?.listening) this.#listeningServers.add(server);
+    if (server === undefined || !this.#listeningServers.has(server) || response.destroyed) return;
     if (!server.listening) releaseConnection(response);
     this.#open.set(response, server);
     response.once('close', () => {

@@ -28,7 +28,7 @@ export interface NodeBehindPort<Given> {
   readonly options: NodeOptions;
   readonly open: (options: NodeOptions) => Promise<KommanderNode>;
   /** What the groups of `api` need besides the node. */
-  readonly givenFor: (node: KommanderNode) => Given & Pick<Attached, 'keyCounts'>;
+  readonly dependenciesFor: (node: KommanderNode) => Given & Pick<Attached, 'keyCounts'>;
 }
 
 /**
@@ -38,7 +38,7 @@ export interface NodeBehindPort<Given> {
  */
 export async function openBehindPort<Given>(
   parts: NodeBehindPort<Given>,
-): Promise<{ readonly node: KommanderNode; readonly life: Life }> {
+): Promise<{ readonly node: KommanderNode; readonly lifecycle: Life }> {
   const { api, start, options } = parts;
   const { clock = systemClock, logger = () => {} } = options;
   const opening = parts.open({ ...options, logger: notingWaits(logger, start) });
@@ -46,7 +46,7 @@ export async function openBehindPort<Given>(
     await api.close();
     throw error;
   });
-  Object.assign(node, { http: { url: api.url, handler: api.take, fetch: api.fetch } });
+  Object.assign(node, { http: { url: api.url, handler: api.handle, fetch: api.fetch } });
   const unreadyReasons = readinessOf(node);
   // The first call starts the check of readiness, so the first probe need not wait for it.
   void unreadyReasons();
@@ -58,10 +58,10 @@ export async function openBehindPort<Given>(
     namedMachines: options.machines ?? {},
     log: { read: must((node as OwnNode)._readLog, 'every node of the library reads its log') },
     sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),
-    ...parts.givenFor(node),
+    ...parts.dependenciesFor(node),
   });
-  const life = lifeOf(node);
-  life.attach({
+  const lifecycle = lifeOf(node);
+  lifecycle.attach({
     async beforeClose() {
       await waitUnless(clock, api.drain(drainMsMax), () => isCutOff(node));
     },
@@ -70,7 +70,7 @@ export async function openBehindPort<Given>(
       await api.close();
     },
   });
-  return { node, life };
+  return { node, lifecycle };
 }
 
 function tellCertificates(node: OwnNode, state: CertificateState): void {

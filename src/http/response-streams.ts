@@ -49,7 +49,7 @@ export class ResponseStreams {
           body.end(new Error('the caller takes nothing of the answer'));
           clientGone.abort();
         });
-        await body.give(piece);
+        await body.write(piece);
         timer.cancel();
       }
       body.end();
@@ -110,7 +110,7 @@ class Body {
   }
 
   /** Resolves when the piece is taken, or the stream has ended. */
-  give(piece: Uint8Array): Promise<void> {
+  write(piece: Uint8Array): Promise<void> {
     return new Promise((resolve) => {
       this.#onTaken = resolve;
       if (this.#controller === undefined) resolve();

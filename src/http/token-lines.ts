@@ -75,7 +75,8 @@ export function parseTokens(text: string, origin: string): TokenLines {
     const mistake = likelyMistakeIn(grant.token);
     if (mistake === undefined) continue;
     warnings.push(`${origin}, line ${at + 1}: ${mistake.advice}`);
-    if (mistake.meant !== undefined) probablyMeant.push({ ...grant, token: mistake.meant });
+    if (mistake.probableToken !== undefined)
+      probablyMeant.push({ ...grant, token: mistake.probableToken });
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   checkPrefixedTokens([...written, ...probablyMeant], origin);
@@ -149,7 +150,7 @@ function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
 
 function likelyMistakeIn(
   token: string,
-): { readonly advice: string; readonly meant?: string } | undefined {
+): { readonly advice: string; readonly probableToken?: string } | undefined {
   if (misplacedLimit.test(token)) return { advice: misplacedAdvice };
   // The part before the comma is not accepted as read-only: its holder could append the rest, and
   // would have full access.
@@ -159,14 +160,14 @@ function likelyMistakeIn(
         '"read-only" is a part of this token and does not limit it: put a space before "read-only", and nothing else',
     };
   }
-  const meant = token
+  const probableToken = token
     .replace(/^\w*token\w*=(?=[^=])/i, '')
     .replace(/[,;]$/, '')
     .replace(/^(["'])(.*)\1$/, '$2');
-  if (meant === token) return undefined;
+  if (probableToken === token) return undefined;
   const advice =
     'quotes, a name with "=" or a comma are sent as a part of the token: write the token alone';
-  return tokenForm.test(meant) ? { advice, meant } : { advice };
+  return tokenForm.test(probableToken) ? { advice, probableToken } : { advice };
 }
 
 function percentDecoded(text: string): string | undefined {

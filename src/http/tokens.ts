@@ -20,7 +20,7 @@ const freshMs = 1_000;
 /** A file with one token per line, or such lines and what messages call them. */
 export type TokenSource =
   | { readonly file: string }
-  | { readonly token: string; readonly origin?: string };
+  | { readonly token: string; readonly sourceName?: string };
 
 /** The tokens that are accepted now. */
 export interface Tokens {
@@ -54,7 +54,7 @@ export function openTokens(
   }
 
   if ('token' in source) {
-    const digests = digestsIn(source.token, source.origin ?? 'KOMMANDER_HTTP_TOKEN');
+    const digests = digestsIn(source.token, source.sourceName ?? 'KOMMANDER_HTTP_TOKEN');
     return tokensOf(() => digests, clock);
   }
   const { file } = source;

@@ -20,7 +20,7 @@ export function failNode(layers: Layers, error: KommanderError): void {
     if (!isRemoval) layers.events.emit('replicationError', { partitionId: partition.id, error });
     failCallers(layers.replicas, partition, error);
   }
-  layers.life.fail();
+  layers.lifecycle.fail();
   if (isRemoval) layers.events.emit('removed', { version: layers.cluster.roster.version });
   // Closing the transport makes the followers elect a new leader after an election timeout. The
   // delay lets the last messages out.

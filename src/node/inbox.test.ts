@@ -34,7 +34,7 @@ test('a stopped replica receives no snapshots and ends the current transfer', as
   stopPartition(host.replicas, partition, new Error('a rule was broken'));
   let isWoken = false;
   const receive: Partial<SnapshotReceive> = {
-    isOver: false,
+    isFinished: false,
     wake() {
       isWoken = true;
     },
@@ -42,7 +42,7 @@ test('a stopped replica receives no snapshots and ends the current transfer', as
   partition.snapshots.receive = receive as SnapshotReceive;
   receiveFrame(host, 'a', beginningOfSnapshot());
   assert.equal(partition.snapshots.receive, undefined);
-  assert.equal(receive.isOver, true);
+  assert.equal(receive.isFinished, true);
   assert.ok(isWoken, 'whoever writes it ends');
 });
 

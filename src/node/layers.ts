@@ -20,5 +20,5 @@ export interface Layers extends Shared {
   stopTimer: () => void;
   /** Keeps the process alive until the timer is cancelled. */
   readonly keepAlive: Timer | undefined;
-  readonly life: Life;
+  readonly lifecycle: Life;
 }

@@ -126,7 +126,7 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 /** The public interface of an open node. */
 export function nodeOf(layers: Layers): KommanderNode {
   const methodsByPartitionId = partitionMethods(layers.control);
-  const close = (): Promise<void> => layers.life.close();
+  const close = (): Promise<void> => layers.lifecycle.close();
   const diagnosis = diagnosisMethods(layers.api);
   const node: OwnNode = {
     nodeId: layers.settings.nodeId,
@@ -203,7 +203,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       const lastReportedLeader =
         hasReplica(partition) || layers.node.state !== 'running'
           ? undefined
-          : partition.leadership.found;
+          : partition.leadership.discoveredLeader;
       return lastReportedLeader ?? leaderNode(layers.replicas, partition);
     },
     waitForLeader: (partitionId, options) =>
@@ -243,7 +243,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
-    _life: layers.life,
+    _life: layers.lifecycle,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: (partitionId, changes, options) =>
@@ -271,7 +271,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     forgetLeader: (partitionId) => {
       checkOpen(layers.replicas);
       const partition = partitionOf(layers.replicas, partitionId);
-      if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+      if (partition.stopError !== undefined) throw withoutEffect(partition.stopError);
       guard(layers.replicas, partition, () => forgetLeader(partition.raft));
       markDirty(layers.replicas, partition);
     },
@@ -294,13 +294,13 @@ export function nodeOf(layers: Layers): KommanderNode {
   // else, because they also run against a node in another thread.
   const owner: Owner = {
     node,
-    direct: directOf(layers.api),
+    directCalls: directOf(layers.api),
     machineOf,
     isMerged: (partitionId) => isMerged(layers.cluster.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(layers.replicas, partitionId)),
-    timeMs: () => Math.floor(layers.time.steady.wallMs()),
+    timeMs: () => Math.floor(layers.time.steadyClock.wallMs()),
     timing: { clock: layers.settings.clock, attemptMs: layers.settings.proposalTimeoutMs },
-    life: layers.life,
+    lifecycle: layers.lifecycle,
     parts: new Map(),
     metering: layers,
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
@@ -316,7 +316,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       map: () => layers.cluster.map,
       machineOf,
       routeAt: (hash) => routeAt(layers.api, hash),
-      awaitPlaced: (name, options) => awaitMachinePartitions(layers.control, name, options),
+      awaitPartitions: (name, options) => awaitMachinePartitions(layers.control, name, options),
     }),
   };
   return node;

@@ -25,14 +25,14 @@ export function checkMachineStores(layers: Layers): void {
   if (!isFirstMember(layers) || partitionOf(layers.replicas, 0).raft.currentTerm === 0) return;
   for (const {
     id: partitionId,
-    applying,
+    applyState,
     gaps,
     raft,
     storage,
   } of layers.replicas.partitions.values()) {
     // The last entry that the machine's store has applied. After a restore, as opposed to a
     // recovery, any index outside the gaps is accepted.
-    const index = applying.machineIndex;
+    const index = applyState.machineIndex;
     if (
       recoveredFrom(layers.cluster.genesis) === undefined &&
       storedIndex(gaps, index) !== undefined

@@ -46,7 +46,7 @@ export interface Presence {
   /** Changed in place when the layers are attached: the transport keeps this object. */
   readonly identity: NodeIdentity;
   /** The last report of discovery. */
-  discovered: readonly DiscoveredNode[];
+  discoveredNodes: readonly DiscoveredNode[];
   /** Set when a join begins, at which time the transport and the discovery are open. */
   newcomer: Newcomer | undefined;
   layers: Layers | undefined;
@@ -63,7 +63,7 @@ export function newPresence(
     transport,
     discovery,
     identity: { clusterId: noClusterId, nodeId, incarnation: 1, startId: drawNonce() },
-    discovered: [],
+    discoveredNodes: [],
     newcomer: undefined,
     layers: undefined,
     calls: undefined,
@@ -93,16 +93,18 @@ export async function enterCluster(
   const endpoint = await listen(presence);
   presence.newcomer = {
     ...{ settings, wal, transport, random, endpoint, acceptor },
-    storing: undefined,
+    pendingWrite: undefined,
     failure: undefined,
-    mayFound: settings.bootstrapExpect > 0,
-    chosen: undefined,
+    mayBootstrap: settings.bootstrapExpect > 0,
+    chosenRecord: undefined,
     hints: new Set(),
-    reached: new Map(),
+    respondents: new Map(),
     candidates: undefined,
   };
   await discover(presence, endpoint);
-  return findCluster(presence.newcomer, () => presence.discovered.map((node) => node.endpoint));
+  return findCluster(presence.newcomer, () =>
+    presence.discoveredNodes.map((node) => node.endpoint),
+  );
 }
 
 /** Connects the node to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
@@ -126,7 +128,7 @@ export async function attachLayers(
   presence.calls = calls;
   const endpoint = newcomer?.endpoint ?? (await listen(presence));
   connectMembers(layers.control, endpoint, endpoints);
-  if (newcomer !== undefined) noteDiscovered(layers.control, presence.discovered);
+  if (newcomer !== undefined) noteDiscovered(layers.control, presence.discoveredNodes);
   else await discover(presence, advertise ?? members?.get(nodeId) ?? endpoint);
 }
 
@@ -178,7 +180,7 @@ async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
   const self = { nodeId, endpoint, startId: presence.identity.startId };
   await presence.discovery.open(
     (nodes) => {
-      presence.discovered = nodes;
+      presence.discoveredNodes = nodes;
       if (presence.layers !== undefined) noteDiscovered(presence.layers.control, nodes);
     },
     { self, clock, observer },

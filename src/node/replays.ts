@@ -79,7 +79,7 @@ export interface Replays {
    */
   readonly lastRuntime: string | undefined;
   /** By the names of their snapshots. */
-  readonly notes: ReadonlyMap<string, StopNote>;
+  readonly stopNotes: ReadonlyMap<string, StopNote>;
 }
 
 interface ReplayContext {
@@ -92,7 +92,9 @@ export function storedReplays(meta: ReadonlyMap<string, Uint8Array>): Replays {
   const [runtime, notes] = [meta.get(metaKeys.runtime), meta.get(metaKeys.stopNotes)];
   return decodeMetadata('the notes of the last run', () => ({
     lastRuntime: runtime && utf8Text(runtime).trimEnd(),
-    notes: new Map(notes && decode(stopNotesCodec, notes).map((each) => [each.snapshotName, each])),
+    stopNotes: new Map(
+      notes && decode(stopNotesCodec, notes).map((each) => [each.snapshotName, each]),
+    ),
   }));
 }
 
@@ -119,8 +121,8 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
   const restoredIndexes = new Map<Partition, LogIndex>();
   await restoreAll(replicas, async (partition) => {
     // If the replica last stopped at an entry, an administrator may have asked to skip that entry.
-    if (replicas.skips.stops.has(partition.id)) await takeWantedSkip(replicas, partition);
-    restoredIndexes.set(partition, partition.applying.machineIndex);
+    if (replicas.skips.failedEntries.has(partition.id)) await takeWantedSkip(replicas, partition);
+    restoredIndexes.set(partition, partition.applyState.machineIndex);
     const note = noteOf(replays, partition);
     if (note === undefined) return;
     resumeCheckpoints(replicas, partition, note.progress);
@@ -152,9 +154,9 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
  * lie beyond the stored commit index, and are then replayed later.
  */
 function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
-  const { id, machine, versioning, applying, raft } = partition;
-  if (id === 0 || machine === undefined || versioning?.facts.isBuiltIn) return false;
-  return applying.machineIndex > restoredIndex || raft.log.lastIndex > applying.lastApplied;
+  const { id, machine, versionState, applyState, raft } = partition;
+  if (id === 0 || machine === undefined || versionState?.facts.isBuiltIn) return false;
+  return applyState.machineIndex > restoredIndex || raft.log.lastIndex > applyState.lastApplied;
 }
 
 /**
@@ -169,7 +171,7 @@ export async function storeMachines(
 ): Promise<void> {
   const partitions = [...replicas.partitions.values()];
   const pendingPartitions = partitions
-    .filter(({ machine, versioning }) => instanceOf(machine) && !versioning?.facts.isBuiltIn)
+    .filter(({ machine, versionState }) => instanceOf(machine) && !versionState?.facts.isBuiltIn)
     .filter((partition) => needsSnapshotAtStop(replicas, partition))
     .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
   const notes = new Map<Partition, StopNote>();
@@ -211,8 +213,8 @@ export async function storeMachines(
 }
 
 /** The note of the snapshot that is the base of the partition's log. */
-function noteOf({ notes }: Replays, { storage }: Partition): StopNote | undefined {
-  return notes.get(storage.durableBase?.stored?.name ?? '');
+function noteOf({ stopNotes }: Replays, { storage }: Partition): StopNote | undefined {
+  return stopNotes.get(storage.durableBase?.stored?.name ?? '');
 }
 
 function refusedIn(note: StopNote | undefined): number {

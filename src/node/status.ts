@@ -65,7 +65,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
     wal: layers.replicas.wal.stats(),
     diskFull: isDiskFull(layers.replicas),
     lagging: layers.replicas.lag.isOutdone,
-    memory: layers.replicas.memory.status,
+    memory: layers.replicas.memoryWatch.status,
     timerLatenessMsMax: layers.node.timerLatenessMsMax,
     ...(backup && { backup }),
     ...(layers.cluster.genesis.isReadOnly && { readOnly: true }),
@@ -93,7 +93,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
     term: raft.currentTerm,
     leader: leaderNode(layers.replicas, partition),
     commitIndex: raft.log.commitIndex,
-    lastApplied: partition.applying.lastApplied,
+    lastApplied: partition.applyState.lastApplied,
     lastIndex: raft.log.lastIndex,
     compactedIndex: raft.log.compactedIndex,
     confState: knowsMembers(layers, partition) ? raft.confState : emptyConfState,
@@ -108,12 +108,12 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
     stateBytes: stateBytesOf(layers.replicas, partition),
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
-    stopped: partition.stopped?.message,
+    stopped: partition.stopError?.message,
   };
 }
 
 function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersion'> {
-  const { version = 0, isPlain, isOnDemand, newestVersion } = partition.versioning?.facts ?? {};
+  const { version = 0, isPlain, isOnDemand, newestVersion } = partition.versionState?.facts ?? {};
   // `isPlain`: the state is that of a first version with `apply`. Its version is hidden if there is
   // no later one, or if the partition migrates only on demand.
   const isShown =

@@ -47,7 +47,7 @@ export function slotFor(given: Omit<Evaluation, 'openNode'>): NodeSlot {
 export class NodeSlot {
   #latestEvaluation: Evaluation;
   /** The node that is open or opening. Undefined before the first use, and after a failure. */
-  #current: { readonly of: Evaluation; readonly node: Promise<KommanderNode> } | undefined;
+  #current: { readonly evaluation: Evaluation; readonly node: Promise<KommanderNode> } | undefined;
   /** The calls that use the present node. */
   #calls = new Set<Promise<unknown>>();
   /** Resolves when every earlier node has released the directory. */
@@ -72,7 +72,7 @@ export class NodeSlot {
     queueMicrotask(() => {
       this.#isJustNamed = false;
     });
-    const { options } = this.#current?.of ?? {};
+    const { options } = this.#current?.evaluation ?? {};
     const obstacle = options && optionPreventingReload(options);
     if (options === undefined || obstacle === undefined) this.#latestEvaluation = evaluation;
     else if (process.env.NODE_ENV === 'development') this.#warnOnce(options, obstacle);
@@ -111,11 +111,11 @@ export class NodeSlot {
           : `, because sharedNode has moved its machines to ${this.#successor}; if these are two nodes, give their machines different names, or use openNode`;
       return Promise.reject(new KommanderError(`the node was closed${why}`, details));
     }
-    if (this.#current?.of === this.#latestEvaluation) return this.#current.node;
+    if (this.#current?.evaluation === this.#latestEvaluation) return this.#current.node;
     // Ignore a failed close: if it matters, opening the next node fails too.
     void this.#retire().catch(() => {});
-    const of = this.#latestEvaluation;
-    const present = { of, node: this.#released.then(() => openEvaluation(of)) };
+    const evaluation = this.#latestEvaluation;
+    const present = { evaluation, node: this.#released.then(() => openEvaluation(evaluation)) };
     this.#current = present;
     present.node.catch(() => {
       if (this.#current === present) this.#current = undefined;
@@ -142,7 +142,7 @@ export class NodeSlot {
     this.#calls = new Set();
     const closed = released.then(async () => {
       const node = await present?.node.catch(() => undefined);
-      const { clock = systemClock } = present?.of.options ?? {};
+      const { clock = systemClock } = present?.evaluation.options ?? {};
       const endMs = clock.monotonicMs() + drainMsMax;
       await waitUnless(clock, Promise.allSettled(calls), () => clock.monotonicMs() >= endMs);
       await node?.close();

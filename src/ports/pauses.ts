@@ -26,14 +26,14 @@ export function backoffMs(
 export async function pause(
   clock: Clock,
   pauseMs: number,
-  { signal, wakeable }: { readonly signal: AbortSignal; wakeable?: (wake: () => void) => void },
+  { signal, onWakeable }: { readonly signal: AbortSignal; onWakeable?: (wake: () => void) => void },
 ): Promise<void> {
   if (signal.aborted) return;
   const { promise, resolve } = Promise.withResolvers<void>();
   const wake = (): void => resolve();
   const timer = clock.setTimer(pauseMs, wake);
   signal.addEventListener('abort', wake);
-  wakeable?.(wake);
+  onWakeable?.(wake);
   await promise;
   timer.cancel();
   signal.removeEventListener('abort', wake);

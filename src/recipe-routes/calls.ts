@@ -48,7 +48,7 @@ export function recipeOperations(service: RecipeService): BatchOperations {
         async run(fields, part) {
           // A long poll is idle and has its own limits, so it does not count as a request.
           if ('waitMs' in fields) countAs(context, part, 0);
-          return { at: part.at, ...(await runCall(service, context, fields)) };
+          return { at: part.position, ...(await runCall(service, context, fields)) };
         },
       };
     },

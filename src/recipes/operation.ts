@@ -19,12 +19,12 @@ export interface Operation<Fields = never, Result = unknown> {
   /** For a command that has more options than every write has. @throws INVALID_ARGUMENT */
   readonly checkOptions?: (options: unknown) => void;
   /** The first version of `recipeMachine` that has the command. */
-  readonly since: Version;
+  readonly sinceVersion: Version;
   /**
    * For a command of version 3: its result if it would change nothing, so that a mistyped name or
    * id does not trigger the partition's migration to that version.
    */
-  readonly idle?: (state: State, fields: Fields) => { readonly result: Result } | undefined;
+  readonly noOpResult?: (state: State, fields: Fields) => { readonly result: Result } | undefined;
   /** Queries, and commands in version 1, get no `log`. */
   readonly run: (state: State, fields: Fields, log?: Log) => Result;
 }
@@ -47,7 +47,7 @@ export interface Operations {
   readonly freeing: readonly Operation[];
   readonly queries: readonly Operation[];
   /** The operations that only nodes and timers call. The server takes all others from clients. */
-  readonly own?: readonly Operation[];
+  readonly internal?: readonly Operation[];
 }
 
 /** An operation as it is written and sent. */
@@ -69,7 +69,7 @@ export function operation<Shape extends v.ObjectEntries, Result>(
   shape: Shape,
   run: (state: State, fields: v.InferOutput<v.ObjectSchema<Shape, undefined>>, log?: Log) => Result,
 ): Operation<v.InferOutput<v.ObjectSchema<Shape, undefined>>, Result> {
-  return { kind, since: 1, check: checkOf(v.object(shape)), run };
+  return { kind, sinceVersion: 1, check: checkOf(v.object(shape)), run };
 }
 
 /** A command that version 1 lacks. The first call of one migrates its partition to version 2. */
@@ -78,7 +78,7 @@ export function laterOperation<Shape extends v.ObjectEntries, Result>(
   shape: Shape,
   run: (state: State, fields: v.InferOutput<v.ObjectSchema<Shape, undefined>>, log: Log) => Result,
 ): Operation<v.InferOutput<v.ObjectSchema<Shape, undefined>>, Result> {
-  return { ...operation(kind, shape, run as () => Result), since: 2 };
+  return { ...operation(kind, shape, run as () => Result), sinceVersion: 2 };
 }
 
 /** Runs a command when the log's time has reached `atMs`. It replaces the timer with this id. */

@@ -84,7 +84,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   const { context } = running;
 
   async function close(): Promise<void> {
-    await Promise.all([...context.stops].map((stop) => stop()));
+    await Promise.all([...context.stopCallbacks].map((stop) => stop()));
     await running.close();
   }
 

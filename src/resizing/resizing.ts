@@ -75,13 +75,13 @@ export interface ResizeContext {
 }
 
 interface Resizing extends ResizeContext {
-  lookCount: number;
+  checkCount: number;
   /** The usage of the partitions that this node leads. */
-  led: ReadonlyMap<PartitionId, Usage>;
+  leaderUsage: ReadonlyMap<PartitionId, Usage>;
   /** The usage by which this node plans merges. */
-  surveyed: ReadonlyMap<PartitionId, Usage>;
+  surveyedUsage: ReadonlyMap<PartitionId, Usage>;
   /** These partitions are not split before the next survey. */
-  readonly postponed: Set<PartitionId>;
+  readonly postponedIds: Set<PartitionId>;
 }
 
 interface PlannedSplit {
@@ -96,10 +96,10 @@ export function startResizing(context: ResizeContext): void {
   if (limits.splitBytes === undefined && limits.splitWritesPerSecond === undefined) return;
   const state: Resizing = {
     ...context,
-    lookCount: 0,
-    led: new Map(),
-    surveyed: new Map(),
-    postponed: new Set(),
+    checkCount: 0,
+    leaderUsage: new Map(),
+    surveyedUsage: new Map(),
+    postponedIds: new Set(),
   };
   const run = async (): Promise<void> => {
     await checkPartitions(state).catch((error: unknown) => reportFailure(state, { error }));
@@ -112,7 +112,7 @@ export function startResizing(context: ResizeContext): void {
 }
 
 async function checkPartitions(state: Resizing): Promise<void> {
-  const { node, observer, signal, postponed } = state;
+  const { node, observer, signal, postponedIds } = state;
   const options = { signal, timeoutMs: changeMsMax };
   for (const { info, at, reason } of await planSplits(state)) {
     if (!isUnchanged(state, info)) continue;
@@ -125,15 +125,15 @@ async function checkPartitions(state: Resizing): Promise<void> {
         fields: { partitionId, newId, at, reason },
       });
     } catch (error) {
-      postponed.add(partitionId);
+      postponedIds.add(partitionId);
       reportFailure(state, { partitionId, reason, error });
     }
   }
-  state.lookCount += 1;
-  if (state.lookCount % looksPerSurvey !== 0) return;
-  postponed.clear();
+  state.checkCount += 1;
+  if (state.checkCount % looksPerSurvey !== 0) return;
+  postponedIds.clear();
   await survey(state);
-  const merges = planMerges(mapOf(state).partitions, state.surveyed, state.limits);
+  const merges = planMerges(mapOf(state).partitions, state.surveyedUsage, state.limits);
   for (const { target, source, reason } of merges.slice(0, resizesMax)) {
     if (!state.machine.mayMerge(target.partitionId)) continue;
     if (!isUnchanged(state, target) || !isUnchanged(state, source)) continue;
@@ -158,10 +158,10 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
     const { partitionId, rangeVersion } = info;
     const size = node.isLeader(partitionId) ? machine.sizeOf(info) : undefined;
     if (size === undefined) continue;
-    const usage = nextUsage(state.led.get(partitionId), { rangeVersion, atMs, ...size });
+    const usage = nextUsage(state.leaderUsage.get(partitionId), { rangeVersion, atMs, ...size });
     led.set(partitionId, usage);
     const splitFor = machine.splitterOf(info, usage);
-    if (splits.length === resizesMax || state.postponed.has(partitionId)) continue;
+    if (splits.length === resizesMax || state.postponedIds.has(partitionId)) continue;
     const choices = excessesOf(usage, limits).map((excess) => {
       const reason = `it has ${excess.amount} ${excess.unit}, more than ${excess.limit}`;
       return { info, at: splitFor(excess), reason };
@@ -169,7 +169,7 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
     const split = choices.find((each): each is PlannedSplit => typeof each.at === 'number');
     if (split !== undefined) splits.push(split);
     else if (choices[0] !== undefined) {
-      state.postponed.add(partitionId);
+      state.postponedIds.add(partitionId);
       const reason = `${choices[0].reason}, but ${choices[0].at}`;
       state.observer({
         level: 'warn',
@@ -179,7 +179,7 @@ async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
     }
     if (choices.length > 0 && ++sampledCount % samplesPerTurn === 0) await nextTurn();
   }
-  state.led = led;
+  state.leaderUsage = led;
   return splits;
 }
 
@@ -193,9 +193,9 @@ async function survey(state: Resizing): Promise<void> {
     const size = sizes.get(partitionId);
     if (size === undefined) continue;
     const now = { rangeVersion, atMs, ...size };
-    surveyed.set(partitionId, nextUsage(state.surveyed.get(partitionId), now));
+    surveyed.set(partitionId, nextUsage(state.surveyedUsage.get(partitionId), now));
   }
-  state.surveyed = surveyed;
+  state.surveyedUsage = surveyed;
 }
 
 /** The node's map, with only the partitions of the machine. */

@@ -126,9 +126,9 @@ export class DatabaseFile implements OwnStore {
     this.#instance.home?.stores.add(this);
     database.log.listener = {
       commitWanted: () => transaction.commit(),
-      failed: () => this.noteFailure(database.connection),
-      deleted: () => this.#beginWalRepair(),
-      held: (bytes) =>
+      onFailure: () => this.noteFailure(database.connection),
+      onDeleted: () => this.#beginWalRepair(),
+      onCheckpointBlocked: (bytes) =>
         bytes === undefined
           ? this.#health.end('held')
           : this.#health.begin(
@@ -215,7 +215,7 @@ export class DatabaseFile implements OwnStore {
     if (connection !== database?.connection || this.#isClosed) return;
     const { files, transaction } = database;
     // Applies the entries again if the error has undone or spoiled the open transaction.
-    transaction.mend();
+    transaction.redoIfRolledBack();
     const { failure } = connection;
     if (failure === undefined) return;
     // A query has found no space for a temporary file, or a migration's dry run has hit a lock.
@@ -228,7 +228,7 @@ export class DatabaseFile implements OwnStore {
   /** Handles the error of one of the library's own reads. @returns what to throw */
   noted(connection: Connection, error: unknown): unknown {
     if (!isDamage(error)) {
-      this.#database?.transaction.mend();
+      this.#database?.transaction.redoIfRolledBack();
       return error;
     }
     const failure = connection.fail(error);
@@ -239,7 +239,7 @@ export class DatabaseFile implements OwnStore {
   /** Handles the error of a snapshot or digest. Commands and queries can continue despite it. */
   noteIfDamage(error: unknown): void {
     if (isDamage(error)) this.#health.begin('damaged', this.#ensureSetting().files, error);
-    this.#database?.transaction.mend();
+    this.#database?.transaction.redoIfRolledBack();
   }
 
   /** Removes the files, unless they belong to another Raft log. A damaged database is set aside. */
@@ -287,8 +287,8 @@ export class DatabaseFile implements OwnStore {
       versions: this.#versions,
       files: disk.filesOf(this.#instance),
       logId: home?.logIds[0] ?? '',
-      formerLogIds: home?.logIds ?? [],
-      giveWay: () => nextTurn(this.#clock).then(() => this.check()),
+      previousLogIds: home?.logIds ?? [],
+      yieldTurn: () => nextTurn(this.#clock).then(() => this.check()),
     };
     return this.#setting;
   }

@@ -47,8 +47,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const { runner } = connection.scope;
     if (runner !== undefined)
       return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
-    return connection.timed(sql, () => {
-      const prepared = connection.prepared(sql, connection.scope.role);
+    return connection.timedAttempt(sql, () => {
+      const prepared = connection.prepareCached(sql, connection.scope.role);
       const run = (): unknown => execute(prepared, method, given.map(bound), rowFormat);
       return prepared.setsSequence ? guardingSequences(connection, run) : run();
     }) as never;
@@ -57,15 +57,17 @@ export function databaseOf(current: () => Connection | undefined): Database {
   function iterateDirectly(sql: string, given: BindValues, wanted: RowFormat): Iterator<object> {
     const connection = active();
     const rowFormat = { ...wanted };
-    const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
+    const prepared = connection.attempt(sql, () =>
+      connection.prepareUncached(sql, connection.scope.role),
+    );
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
       configuredStatement(prepared, rowFormat).iterate(...given.map(bound)),
     );
     return {
       next() {
-        const next = connection.timed(sql, () => rows.next());
-        // This use of `prepared` keeps its statement from the garbage collector.
+        const next = connection.timedAttempt(sql, () => rows.next());
+        // This use of `prepareCached` keeps its statement from the garbage collector.
         return next.done === true ? next : { value: rowIn(prepared, rowFormat, next.value) };
       },
       return: () => rows.return?.() as IteratorResult<object>,
@@ -118,7 +120,9 @@ export function databaseOf(current: () => Connection | undefined): Database {
         columns() {
           const connection = active();
           const { role } = connection.scope;
-          const { columnNames } = connection.attempt(sql, () => connection.prepared(sql, role));
+          const { columnNames } = connection.attempt(sql, () =>
+            connection.prepareCached(sql, role),
+          );
           return columnNames.map((name) => ({ name }));
         },
         setReadBigInts(isOn) {
@@ -207,10 +211,10 @@ function guardingSequences(connection: Connection, run: () => unknown): unknown 
   return connection.atomically(() => {
     const result = run();
     const sql = `SELECT name FROM sqlite_sequence WHERE CAST(seq AS INTEGER) = ${lastRowid}`;
-    const hasSequences = connection.own(
+    const hasSequences = connection.prepareInternal(
       "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'",
     );
-    const exhaustedSequence = hasSequences.get() && connection.own(sql).get();
+    const exhaustedSequence = hasSequences.get() && connection.prepareInternal(sql).get();
     if (exhaustedSequence === undefined) return result;
     throw new Error(
       `the sequence of "${String(exhaustedSequence.name)}" must be below ${lastRowid}`,

@@ -35,7 +35,7 @@ const hash = new Hash();
 export function watch(connection: Connection, tables: readonly Table[], summary: Summary): void {
   const known = new Map(summary.sums);
   summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
-  connection.sums = summary.sums.map(([, sum]) => sum);
+  connection.changeHashSums = summary.sums.map(([, sum]) => sum);
   const options = { varargs: true, useBigIntArguments: true };
   connection.raw.function(
     `${libraryPrefix}_changed`,
@@ -46,7 +46,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
       if (formerKey !== null && formerKey !== connection.scope?.sources.key)
         connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
       connection.noteChange(1 + Math.floor(addValues(hash.reset(), values) / pageBytes));
-      connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
+      connection.changeHashSums[at] = ((connection.changeHashSums[at] as number) + hash.high) | 0;
       connection.changeSum = (connection.changeSum + hash.high) | 0;
       return null;
     },
@@ -80,8 +80,8 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
 }
 
 /** Copies the connection's sums of change hashes into the summary, which a commit stores. */
-export function noteSums({ sums }: Connection, summary: Summary): void {
-  for (const [at, pair] of summary.sums.entries()) pair[1] = sums[at] as number;
+export function noteSums({ changeHashSums }: Connection, summary: Summary): void {
+  for (const [at, pair] of summary.sums.entries()) pair[1] = changeHashSums[at] as number;
 }
 
 /** Ends `watch`, for a migration, a split or a merge. */
@@ -113,7 +113,7 @@ export function* tableHashes(
       // Once a table has used up its equal part of `scanLimits`, its sum stands for the other rows.
       const share = Math.max(rowCount / scanLimits.rowsMax, byteCount / scanLimits.bytesMax);
       if (share * tables.length <= 1) continue;
-      tableHash.word(connection.sums[at] as number);
+      tableHash.addWord(connection.changeHashSums[at] as number);
       break;
     }
     hashes.push([table.name, tableHash.toString()]);
@@ -164,11 +164,11 @@ function addValues(target: Hash, values: readonly SQLOutputValue[]): number {
     byteCount += 8 + length;
     if (typeof value === 'bigint') {
       const number = Number(value);
-      target.primitive(Number.isSafeInteger(number) ? number : value);
+      target.addPrimitive(Number.isSafeInteger(number) ? number : value);
     } else if (isText ? length > 64 : ArrayBuffer.isView(value)) {
-      target.word(length);
-      if (length > 0) target.word(crc32(value as string | Uint8Array));
-    } else target.primitive(value);
+      target.addWord(length);
+      if (length > 0) target.addWord(crc32(value as string | Uint8Array));
+    } else target.addPrimitive(value);
   }
   return byteCount;
 }

@@ -41,7 +41,7 @@ export class SqliteJournal implements JournalTable {
         count(*) AS count
       FROM (SELECT ${kindOfRow} AS kind, json ->> 'name' AS name, * FROM _kommander_journal)
       GROUP BY kind, iif(kind = 'failed', position || ' ' || key, '') ORDER BY 3`;
-    for (const row of this.#connection.own(sql).all()) {
+    for (const row of this.#connection.prepareInternal(sql).all()) {
       tally.count(row as object as JournalRecord, row.bytes as number);
       if (row.kind === 'message') tally.messageCount = row.count as number;
     }
@@ -52,7 +52,7 @@ export class SqliteJournal implements JournalTable {
   /** Called when a split or merge has added or removed records, together with their keys. */
   recount(): void {
     const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
-    this.#summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;
+    this.#summary.journalBytes = this.#connection.prepareInternal(sql).get()?.bytes as number;
     this.forgetTally();
   }
 
@@ -64,12 +64,12 @@ export class SqliteJournal implements JournalTable {
   append(record: JournalRecord): void {
     const bytes = recordBytes(record);
     this.#connection
-      .own('INSERT INTO _kommander_journal VALUES (?, ?, ?, ?)')
+      .prepareInternal('INSERT INTO _kommander_journal VALUES (?, ?, ?, ?)')
       .run(record.position, record.key, bytes, JSON.stringify(record));
     this.#count(record, bytes, 1);
   }
 
-  *after(position: number, kind?: RecordKind): Iterable<JournalRecord> {
+  *recordsAfter(position: number, kind?: RecordKind): Iterable<JournalRecord> {
     const start = kind === undefined ? position : this.tally.startOf(position, kind);
     if (start === undefined) return;
     // A new statement instead of a cached one, so that several iterations can run at once.
@@ -82,22 +82,24 @@ export class SqliteJournal implements JournalTable {
 
   eventBytes(after: number, through: number): number {
     const sql = `SELECT total(bytes) AS bytes FROM _kommander_journal WHERE position > ? AND position <= ?${this.#kindCondition('event')}`;
-    return this.#connection.own(sql).get(after, through)?.bytes as number;
+    return this.#connection.prepareInternal(sql).get(after, through)?.bytes as number;
   }
 
   dropThrough(position: number, kind: RecordKind): void {
     const connection = this.#connection;
     const floor = this.tally.floors[kind];
     const rows = `FROM _kommander_journal WHERE position > ? AND position <= ?${this.#kindCondition(kind)}`;
-    const dropped = connection.own(`SELECT total(bytes) AS bytes ${rows}`).get(floor, position);
-    connection.own(`DELETE ${rows}`).run(floor, position);
+    const dropped = connection
+      .prepareInternal(`SELECT total(bytes) AS bytes ${rows}`)
+      .get(floor, position);
+    connection.prepareInternal(`DELETE ${rows}`).run(floor, position);
     this.#count({ kind, name: '', position }, dropped?.bytes as number, -1);
     this.tally.floors[kind] = position;
   }
 
   delete(record: JournalRecord): void {
     this.#connection
-      .own('DELETE FROM _kommander_journal WHERE position = ? AND key = ?')
+      .prepareInternal('DELETE FROM _kommander_journal WHERE position = ? AND key = ?')
       .run(record.position, record.key);
     this.#count(record, recordBytes(record), -1);
   }
@@ -106,9 +108,9 @@ export class SqliteJournal implements JournalTable {
     const sql = `DELETE FROM _kommander_journal
       WHERE position = ? AND key = ? AND ${kindOfRow} = 'message' RETURNING bytes`;
     for (const { position, key } of places)
-      for (const { bytes } of this.#connection.own(sql).all(position, key))
+      for (const { bytes } of this.#connection.prepareInternal(sql).all(position, key))
         this.#count({ kind: 'message', name: '', position }, Number(bytes), -1);
-    const [first] = this.after(0, 'message');
+    const [first] = this.recordsAfter(0, 'message');
     if (first !== undefined) this.tally.floors.message = first.position - 1;
   }
 

@@ -24,8 +24,10 @@ const posts = 'the "posts"';
 
 function checkedAfter(sql: string): string[] {
   const changes = new Changes(schema.definitions.values());
-  for (const statement of statementsOf(sql)) changes.note(statement);
-  return schema.references.filter((each) => changes.mayBreak(each)).map(({ child }) => child.table);
+  for (const statement of statementsOf(sql)) changes.recordStatement(statement);
+  return schema.references
+    .filter((each) => changes.mayViolate(each))
+    .map(({ child }) => child.table);
 }
 
 /** What SQLite finds when it checks everything. */

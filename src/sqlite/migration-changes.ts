@@ -36,8 +36,8 @@ export class Changes {
   readonly #definitions: { readonly table: string; readonly tokens: readonly Token[] }[] = [];
   /** A renamed table or column counts as the same under both names, before and after. */
   readonly #aliases = new Map<string, string>();
-  readonly #altered = new Set<string>();
-  readonly #removed = new Set<string>();
+  readonly #alteredTables = new Set<string>();
+  readonly #removedTables = new Set<string>();
   /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
   #isReplacing = false;
   #unparsedDefinitions: Iterable<string>;
@@ -48,33 +48,33 @@ export class Changes {
   }
 
   /** Notes a statement that is about to run. It does not matter how often it runs. */
-  note({ tokens, effect }: SqlStatement): void {
+  recordStatement({ tokens, effect }: SqlStatement): void {
     if (effect === 'read' || effect === 'none') return;
     if (effect === 'write') return this.#noteWrite(tokens);
     const verb = wordOf(tokens[0]);
     const name = objectOf(tokens, 'table');
     if (verb === 'create') this.#noteDefinition(tokens);
     if (name === undefined) return;
-    if (verb === 'drop') this.#removed.add(name.value);
+    if (verb === 'drop') this.#removedTables.add(name.value);
     if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
     else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
   }
 
   /** Whether the rows or the columns of a table may have changed. */
-  concerns(table: string): boolean {
+  mayAffect(table: string): boolean {
     this.#followTriggers();
-    return [...this.#changes.keys(), ...this.#altered].some((each) =>
+    return [...this.#changes.keys(), ...this.#alteredTables].some((each) =>
       this.#isSameName(each, table),
     );
   }
 
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
   hasRemoved(table: string): boolean {
-    return this.#removed.has(normalizedName(table));
+    return this.#removedTables.has(normalizedName(table));
   }
 
   /** Whether a row may violate this foreign key, which held before. */
-  mayBreak({ child, parent }: Reference): boolean {
+  mayViolate({ child, parent }: Reference): boolean {
     this.#followTriggers();
     if (parent === undefined) return this.#changes.size > 0;
     return (
@@ -115,8 +115,8 @@ export class Changes {
     const words = tokens.map(wordOf);
     const names = tokens.map(({ value }) => normalizedName(value));
     const last = names.at(-1) ?? '';
-    this.#altered.add(table);
-    if (words[0] === 'rename' && words[1] === 'to') this.#removed.add(table);
+    this.#alteredTables.add(table);
+    if (words[0] === 'rename' && words[1] === 'to') this.#removedTables.add(table);
     if (words[0] === 'rename')
       this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
     // A dropped column counts as updated, because it may be added again without its values.

@@ -31,7 +31,7 @@ export interface Stage {
    */
   readonly changes: Changes;
   /** Reads what one of the checks needs to know of the state before the step. */
-  readonly before?: Check | undefined;
+  readonly precheck?: Check | undefined;
   checks(): readonly Check[];
 }
 
@@ -76,10 +76,10 @@ export function runStages(
         const problem = check.problemOf(connection.attempt(check.sql, read));
         if (problem !== undefined) throw failedAfter(step, problem);
       };
-      if (stage.before !== undefined) runCheck(stage.before);
+      if (stage.precheck !== undefined) runCheck(stage.precheck);
       // A statement is noted in `changes` when it is prepared, so a cached one would be missed.
       connection.forgetStatements();
-      connection.within({ role: 'migration', sources, changes }, () =>
+      connection.runInScope({ role: 'migration', sources, changes }, () =>
         typeof step === 'string' ? database.exec(step) : step(database),
       );
       stage.checks().forEach(runCheck);

@@ -107,7 +107,7 @@ export class OwnTables {
   /** Creates the tables in an empty database. @throws MalformedBytesError, APPLY_FAILED */
   constructor(connection: Connection, logId: string) {
     this.#connection = connection;
-    const isEmpty = connection.own('SELECT 1 FROM sqlite_schema').get() === undefined;
+    const isEmpty = connection.prepareInternal('SELECT 1 FROM sqlite_schema').get() === undefined;
     this.summary = isEmpty ? firstSummary(logId) : storedSummary(connection);
     this.timers = this.#timerTable();
     this.journal = new SqliteJournal(connection, this.summary);
@@ -122,7 +122,7 @@ export class OwnTables {
   save(): void {
     this.#saveResults(this.#unsavedResults.map(withBytes));
     this.#forgetResults();
-    this.#connection.own(ownStatements.saveSummary).run(JSON.stringify(this.summary));
+    this.#connection.prepareInternal(ownStatements.saveSummary).run(JSON.stringify(this.summary));
   }
 
   /** The last entry of the last commit, which may be that of another process. */
@@ -135,7 +135,7 @@ export class OwnTables {
     const { logId, sums } = this.summary;
     const stored = storedSummary(this.#connection);
     const known = new Map(stored.sums);
-    this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
+    this.#connection.changeHashSums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums });
     this.#forgetResults();
     this.journal.forgetTally();
@@ -188,13 +188,15 @@ export class OwnTables {
     const bytes = encode(resultsCodec, results);
     // These would be dropped at once, and might be more than SQLite takes in one row.
     if (bytes.byteLength > resultLimits.bytesMax) {
-      connection.own('DELETE FROM _kommander_results').run();
+      connection.prepareInternal('DELETE FROM _kommander_results').run();
       Object.assign(summary, { resultBytes: 0, forgottenIndex: last.index });
       return;
     }
-    connection.own('INSERT INTO _kommander_results VALUES (?, ?)').run(last.index, bytes);
+    connection
+      .prepareInternal('INSERT INTO _kommander_results VALUES (?, ?)')
+      .run(last.index, bytes);
     summary.resultBytes += bytes.byteLength;
-    const oldest = connection.own(
+    const oldest = connection.prepareInternal(
       'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
     );
     // A Raft checkpoint makes many rows needless at once, and deleting them all would make one
@@ -206,7 +208,9 @@ export class OwnTables {
         (row.last > settledIndex && summary.resultBytes <= resultLimits.bytesMax)
       )
         return;
-      connection.own('DELETE FROM _kommander_results WHERE last_index = ?').run(row.last);
+      connection
+        .prepareInternal('DELETE FROM _kommander_results WHERE last_index = ?')
+        .run(row.last);
       summary.resultBytes -= row.bytes;
       summary.forgottenIndex = row.last;
     }
@@ -220,7 +224,9 @@ export class OwnTables {
     const unsaved = this.#unsavedResults.map(withBytes);
     const found = new Map(unsaved.map(({ index, bytes }) => [index, bytes]));
     const rows = this.#connection
-      .own('SELECT last_index, results FROM _kommander_results WHERE last_index >= ? ORDER BY 1')
+      .prepareInternal(
+        'SELECT last_index, results FROM _kommander_results WHERE last_index >= ? ORDER BY 1',
+      )
       .iterate(fromIndex);
     for (const row of rows) {
       for (const { index, bytes } of decodeResults(row.results as Uint8Array))
@@ -235,19 +241,21 @@ export class OwnTables {
     return {
       set: (timer) => {
         this.#firstTimer = undefined;
-        const known = connection.own('SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?');
+        const known = connection.prepareInternal(
+          'SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?',
+        );
         if (this.#timerCount !== undefined && known.get(timer.key, timer.id) === undefined)
           this.#timerCount += 1;
-        connection.own(ownStatements.setTimer).run(...timerRow(timer));
+        connection.prepareInternal(ownStatements.setTimer).run(...timerRow(timer));
       },
       delete: (key, id) => {
         this.#firstTimer = undefined;
-        const { changes } = connection.own(ownStatements.deleteTimer).run(key, id);
+        const { changes } = connection.prepareInternal(ownStatements.deleteTimer).run(key, id);
         if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
       },
       count: () => {
         const sql = 'SELECT count(*) AS count FROM _kommander_timers';
-        this.#timerCount ??= connection.own(sql).get()?.count as number;
+        this.#timerCount ??= connection.prepareInternal(sql).get()?.count as number;
         return this.#timerCount;
       },
       first: () => {
@@ -255,7 +263,7 @@ export class OwnTables {
         if (connection.failure !== undefined) return undefined;
         if (this.#firstTimer === undefined) {
           const sql = 'SELECT json FROM _kommander_timers ORDER BY due_ms, key, id LIMIT 1';
-          const row = connection.own(sql).get();
+          const row = connection.prepareInternal(sql).get();
           this.#firstTimer = { timer: row && (JSON.parse(row.json as string) as Timer) };
         }
         return this.#firstTimer.timer;
@@ -263,7 +271,7 @@ export class OwnTables {
       *all() {
         for (let last: Timer | undefined; ; ) {
           const sql = `SELECT json FROM _kommander_timers WHERE (key, id) ${last ? '>' : '>='} (?, ?) ORDER BY key, id LIMIT ${timersPerPage}`;
-          const rows = connection.own(sql).all(last?.key ?? '', last?.id ?? '');
+          const rows = connection.prepareInternal(sql).all(last?.key ?? '', last?.id ?? '');
           const page: Timer[] = rows.map((row) => JSON.parse(row.json as string) as Timer);
           yield* page;
           if (page.length < timersPerPage) return;
@@ -305,7 +313,9 @@ function withBytes({ index, bytes }: UnsavedResult): StoredResult {
 }
 
 function storedSummary(connection: Connection): Summary {
-  const stored = connection.own('SELECT json FROM _kommander_summary WHERE id = 1').get();
+  const stored = connection
+    .prepareInternal('SELECT json FROM _kommander_summary WHERE id = 1')
+    .get();
   return decodeSummary(utf8Bytes(String(stored?.json)));
 }
 

@@ -205,9 +205,9 @@ export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stag
     const changes = new Changes(before.definitions.values());
     const counters = isDryRun ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {
-      const possiblyBroken = references.filter((each) => changes.mayBreak(each));
+      const possiblyBroken = references.filter((each) => changes.mayViolate(each));
       const changedTables = (isDryRun && version.number === to ? tables : []).filter(({ name }) =>
-        stages.some((each) => each.changes.concerns(name)),
+        stages.some((each) => each.changes.mayAffect(name)),
       );
       return [
         temporaryCheck,
@@ -217,7 +217,7 @@ export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stag
         ...changedTables.flatMap(rowChecks),
       ];
     };
-    return { step: version.definition.migrate ?? '', changes, before: counters?.before, checks };
+    return { step: version.definition.migrate ?? '', changes, precheck: counters?.before, checks };
   });
   return stages;
 }

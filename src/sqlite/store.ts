@@ -81,13 +81,13 @@ export class SqliteStore implements ServiceStore {
   /** The connection on which the application's code runs. */
   #activeConnection: Connection | undefined;
   /**
-   * No entry up to this index is given to `applying` again, so their stored results are no longer
+   * No entry up to this index is given to `applyBatch` again, so their stored results are no longer
    * needed.
    */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
   /** Whether the entry that is being applied has run before, and was reported then. */
-  #isRepeating = false;
+  #isRerun = false;
   #isStarting = true;
 
   constructor(versions: Versions, instance: Instance<object>, canSplit: boolean) {
@@ -116,9 +116,12 @@ export class SqliteStore implements ServiceStore {
     instance.store = this.#file;
     instance.slowStatement = () => {
       const own = this.#file.found()?.connection;
-      const isBlank = own?.slowest === undefined && this.header.version === 0;
+      const isBlank = own?.slowestStatement === undefined && this.header.version === 0;
       const connection = isBlank ? this.#blankForQueries?.connection : own;
-      return connection?.slowest && describedStatement(connection.raw, connection.slowest.sql);
+      return (
+        connection?.slowestStatement &&
+        describedStatement(connection.raw, connection.slowestStatement.sql)
+      );
     };
   }
 
@@ -126,16 +129,16 @@ export class SqliteStore implements ServiceStore {
     return (
       this.#file.found()?.own.summary.header ??
       this.#file.lastHeader ??
-      this.#blank().own.summary.header
+      this.#blankDatabase().own.summary.header
     );
   }
 
   get timers(): TimerTable {
-    return (this.#file.found()?.tables ?? this.#blank().own).timers;
+    return (this.#file.found()?.tables ?? this.#blankDatabase().own).timers;
   }
 
   get journal(): JournalTable {
-    return (this.#file.found()?.tables ?? this.#blank().own).journal;
+    return (this.#file.found()?.tables ?? this.#blankDatabase().own).journal;
   }
 
   get splitObstacle(): string | undefined {
@@ -159,7 +162,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   get misfitCount(): number {
-    return this.#file.found()?.connection.misfitCount ?? 0;
+    return this.#file.found()?.connection.unpreparedCount ?? 0;
   }
 
   get migrationStep(): string | undefined {
@@ -170,7 +173,7 @@ export class SqliteStore implements ServiceStore {
     return this.#migrator.kindOf(version);
   }
 
-  applying(
+  applyBatch(
     entries: readonly CommittedEntry[],
     outcomeOf: OutcomeOf,
   ): unknown[] | Promise<unknown[]> {
@@ -195,46 +198,46 @@ export class SqliteStore implements ServiceStore {
     const database = this.#file.created();
     const { log, transaction } = database;
     // An error in a query may have rolled the open transaction back. If so, this restores it.
-    transaction.mend();
+    transaction.redoIfRolledBack();
     // The batch must wait while writes are paused, as at the end of a checkpoint (`hold`), or while
     // earlier entries wait for disk space for their commit (`stall`).
-    const obstacle = log.hold ?? transaction.stall;
+    const obstacle = log.writePause ?? transaction.diskFullWait;
     // After the wait, start over at `applying`. It undoes a failed batch at once, before a query
     // can see its partial changes.
-    if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
+    if (obstacle !== undefined) return obstacle.then(() => this.applyBatch(entries, outcomeOf));
     // A service step is an entry of the leader that fires timers or switches the version. It goes
     // through the migrator, because a switch migrates the tables.
     if (entries[0]?.type !== serviceStepType) return this.#applyBatch(entries, outcomeOf);
     const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
-    return this.#migrator.applying(database, batch);
+    return this.#migrator.applyBatch(database, batch);
   }
 
-  running<Result>(sources: CommandContext, run: () => Result): Result {
+  runCommand<Result>(sources: CommandContext, run: () => Result): Result {
     const database = this.#file.created();
     const { connection, own } = database;
     own.resetCounters();
     const scope: Scope = { role: 'command', sources };
-    const result = connection.atomically(() => this.#within(connection, scope, run));
+    const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
-      reportOtherKey(database, this.#isRepeating ? undefined : this.#instance, sources.entry);
+      reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);
     return result;
   }
 
-  reading<Result>({ timeMs }: QueryContext, read: () => Result): Result {
+  runQuery<Result>({ timeMs }: QueryContext, read: () => Result): Result {
     const database = this.#file.found();
     database?.transaction.useTemporaryFiles();
     this.#check();
     const { connection } =
-      database !== undefined && this.header.version > 0 ? database : this.#blank();
+      database !== undefined && this.header.version > 0 ? database : this.#blankDatabase();
     return this.#readOn(connection, { role: 'query', sources: { timeMs } }, read);
   }
 
   /** Under the clock of a test, a query runs to its end, so that the test stays deterministic. */
-  querying<Result>(job: QueryJob<Result>): Result | Promise<Result> {
+  runMovableQuery<Result>(job: QueryJob<Result>): Result | Promise<Result> {
     const { home } = this.#instance;
     if (home?.isRealTime !== true) {
       const run = job.prepare();
-      return this.reading(run, run.read);
+      return this.runQuery(run, run.read);
     }
     const database = this.#file.found();
     this.#check();
@@ -243,7 +246,7 @@ export class SqliteStore implements ServiceStore {
       file: this.#file,
       clock: home.clock,
       checkHeap: (byteCount) => this.#instance.checkHeap?.(byteCount),
-      within: (connection, scope, read) => this.#readOn(connection, scope, read),
+      runInScope: (connection, scope, read) => this.#readOn(connection, scope, read),
     });
     if (database !== undefined && this.header.version > 0) {
       this.#blankForQueries = undefined;
@@ -257,7 +260,7 @@ export class SqliteStore implements ServiceStore {
 
   #readOn<Result>(connection: Connection, scope: Scope, read: () => Result): Result {
     try {
-      return this.#within(connection, scope, read);
+      return this.#runInScope(connection, scope, read);
     } catch (error) {
       this.#file.noteFailure(connection);
       throw error;
@@ -305,7 +308,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   switchTo(version: Version, sources: Sources): void {
-    if (this.#migrator.standIn !== undefined) return this.#migrator.standIn(sources);
+    if (this.#migrator.migrationStub !== undefined) return this.#migrator.migrationStub(sources);
     const database = this.#file.created();
     // The first version is chosen by a command, which runs in the same entry and needs foreign keys
     // on.
@@ -343,7 +346,7 @@ export class SqliteStore implements ServiceStore {
   ): unknown {
     const { own, files, connection } = database;
     const { index } = entry;
-    this.#isRepeating = isRepeated;
+    this.#isRerun = isRepeated;
     this.#areForeignKeysOff = false;
     own.settledIndex = this.#settledIndex;
     const outcome = outcomeOf(entry, isRepeated);
@@ -361,11 +364,11 @@ export class SqliteStore implements ServiceStore {
     return outcome;
   }
 
-  #within<Result>(connection: Connection, scope: Scope, run: () => Result): Result {
+  #runInScope<Result>(connection: Connection, scope: Scope, run: () => Result): Result {
     const outer = this.#activeConnection;
     this.#activeConnection = connection;
     try {
-      return connection.within(scope, run);
+      return connection.runInScope(scope, run);
     } finally {
       this.#activeConnection = outer;
     }
@@ -377,7 +380,7 @@ export class SqliteStore implements ServiceStore {
     this.#file.found()?.transaction.checkCurrent();
   }
 
-  #blank(): BlankDatabase {
+  #blankDatabase(): BlankDatabase {
     const blank = blanks.get(this.#versions.newest) ?? blankOf(this.#versions);
     blanks.set(this.#versions.newest, blank);
     return blank;
@@ -489,7 +492,7 @@ export class SqliteStore implements ServiceStore {
         // The part is read through a connection of its own.
         const database = (await this.#file.attached()) ?? this.#file.created();
         await database.log
-          .reading(() => open.writePart(database, range))
+          .runRead(() => open.writePart(database, range))
           .catch((error: unknown) => {
             throw isFull(error, files) ? error : this.#file.noted(database.connection, error);
           });
@@ -525,7 +528,7 @@ export class SqliteStore implements ServiceStore {
   async #changeRange(change: open.RangeChange): Promise<void> {
     for (let isDone = false; !isDone; ) {
       const database = this.#file.created();
-      isDone = await database.log.exclusively(async () => {
+      isDone = await database.log.runExclusive(async () => {
         // The database was opened again while this change waited for its turn.
         if (database !== this.#file.found()) return false;
         database.transaction.commit();
@@ -543,7 +546,7 @@ export class SqliteStore implements ServiceStore {
    * `focus`, an outline of them.
    */
   *#digestOrOutline(focus: Uint8Array | undefined): Generator<Uint8Array> {
-    const { connection, own } = this.#file.found() ?? this.#blank();
+    const { connection, own } = this.#file.found() ?? this.#blankDatabase();
     this.#check();
     connection.check();
     let hashes: [string, string][];

@@ -51,7 +51,7 @@ export class TempStore {
   #fallbackCount = 0;
 
   /** Called before each transaction of entries. @returns whether it should use memory */
-  choose(): boolean {
+  shouldUseMemory(): boolean {
     const isUseful = this.isInMemory || this.#commandCount >= tempStoreLimits.commandCountMin;
     const isWanted = isUseful && this.#fileTransactionsLeft === 0;
     this.#fileTransactionsLeft = Math.max(0, this.#fileTransactionsLeft - 1);

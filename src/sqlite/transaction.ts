@@ -71,7 +71,7 @@ export class Transaction {
    * Set while the disk has no space to commit entries that are answered. Later entries wait for it.
    * Never rejects.
    */
-  stall: Promise<void> | undefined;
+  diskFullWait: Promise<void> | undefined;
   readonly #host: Host;
   readonly #pace: CommitPace;
   #database: open.OpenDatabase;
@@ -105,11 +105,13 @@ export class Transaction {
   }
 
   /**
-   * Applies a batch. The caller must first call `mend`, and wait for any `stall` to end. If `apply`
-   * throws, the connection has failed, and the batch is undone. @returns the outcomes
+   * Applies a batch. The caller must first call `redoIfRolledBack`, and wait for any `diskFullWait`
+   * to end. If `apply`
+   * throws, the connection has failed, and the batch is undone. @returns the
+   * outcomes
    */
   apply(entries: readonly CommittedEntry[], run: EntryApplier): unknown[] {
-    assert(this.stall === undefined, 'entries wait for the commit of earlier ones');
+    assert(this.diskFullWait === undefined, 'entries wait for the commit of earlier ones');
     const database = this.#database;
     const { connection, own, log } = database;
     const { version } = own.summary.header;
@@ -127,7 +129,7 @@ export class Transaction {
       // `#pace` decides whether the commit may wait. It may not while writes are paused (`hold`),
       // or after a change of the version: a query on another connection would then run the new code
       // on the old tables.
-      const mustCommitNow = own.summary.header.version !== version || log.hold !== undefined;
+      const mustCommitNow = own.summary.header.version !== version || log.writePause !== undefined;
       if (!this.#pace.tryPostpone() || mustCommitNow || this.#isLarge()) this.#commit();
       return outcomes;
     } catch (error) {
@@ -152,28 +154,28 @@ export class Transaction {
 
   /** @returns whether the file has all answered entries */
   tryCommit(): boolean {
-    this.mend();
+    this.redoIfRolledBack();
     const { connection } = this.#database;
-    if (!this.isOpen || this.stall !== undefined || connection.failure !== undefined)
+    if (!this.isOpen || this.diskFullWait !== undefined || connection.failure !== undefined)
       return !this.isOpen;
     if (!this.#try(() => this.#commit())) this.#beginStall();
     return !this.isOpen;
   }
 
   /** Runs the entries again if an error of a read has undone or spoiled the transaction. */
-  mend(): void {
+  redoIfRolledBack(): void {
     if (this.#entries.length === 0 || this.#isApplying || this.#awaitingCatchUp !== undefined)
       return;
     const { connection, files } = this.#database;
-    const { failure, isSpoiled, raw } = connection;
-    if (failure === undefined && raw.isTransaction && !isSpoiled) return;
+    const { failure, isUncommittable, raw } = connection;
+    if (failure === undefined && raw.isTransaction && !isUncommittable) return;
     this.#hasFailed ||= failure !== undefined && !isTransientError(failure, files);
     if (!this.#hasFailed) this.#redo();
   }
 
   /** Called before a read. @throws DISK_FULL the connection lacks entries that are answered */
   checkCurrent(): void {
-    this.mend();
+    this.redoIfRolledBack();
     if (this.#awaitingCatchUp !== undefined) throw this.#diskFullError();
   }
 
@@ -202,7 +204,7 @@ export class Transaction {
 
   /** Entries that cannot be committed now are applied from the node's log by the next start. */
   close(): void {
-    this.mend();
+    this.redoIfRolledBack();
     const { connection } = this.#database;
     try {
       if (this.isOpen && this.#awaitingCatchUp === undefined && connection.failure === undefined)
@@ -243,7 +245,7 @@ export class Transaction {
    */
   #begin(): void {
     const { tempStore } = this.#database.connection;
-    const usesMemory = this.#host.instance.home?.isRealTime === true && tempStore.choose();
+    const usesMemory = this.#host.instance.home?.isRealTime === true && tempStore.shouldUseMemory();
     open.beginWith(this.#database, usesMemory ? 'MEMORY' : 'FILE');
   }
 
@@ -322,7 +324,7 @@ export class Transaction {
   /** Runs the entries again and commits them, so that a later error need not run them once more. */
   #redo(): void {
     this.#database.connection.failure = undefined;
-    if (this.stall !== undefined) this.#catchUp();
+    if (this.diskFullWait !== undefined) this.#catchUp();
     else if (!this.#tryRedo()) this.#beginStall();
   }
 
@@ -359,7 +361,7 @@ export class Transaction {
     const { connection, log } = this.#database;
     this.#catchUp();
     if (connection.failure !== undefined) return;
-    this.stall = this.#awaitCommit();
+    this.diskFullWait = this.#awaitCommit();
     // The next attempt can then use the space that the write-ahead log already has.
     void log.checkpoint();
   }
@@ -393,7 +395,7 @@ export class Transaction {
       if (this.#tryRedo()) break;
       this.#catchUp();
     }
-    this.stall = undefined;
+    this.diskFullWait = undefined;
     this.#endCatchUpWait();
     health.end('full', 'locked');
   }

@@ -139,12 +139,12 @@ export class Upkeep {
     try {
       if (this.#unscannedTables.length === 0) {
         const sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
-        const rows = connection.own(sql).all();
+        const rows = connection.prepareInternal(sql).all();
         this.#unscannedTables = ['sqlite_schema', ...rows.map(({ name }) => name as string)];
       }
       do {
         const table = this.#unscannedTables.pop();
-        await log.reading(() => checkPages(diskForFullRead(files).scan, files.path, table));
+        await log.runRead(() => checkPages(diskForFullRead(files).scan, files.path, table));
       } while (this.#unscannedTables.length > 0 && restMs() < tickMs);
     } catch (error) {
       this.#noteError(error);
@@ -159,7 +159,7 @@ export class Upkeep {
     for (;;) {
       await nextTurn(this.#clock);
       // While the applying of entries is paused, this write must wait too.
-      while (log.hold !== undefined) await log.hold;
+      while (log.writePause !== undefined) await log.writePause;
       connection.check();
       log.commitEntries();
       // An open transaction is that of a split or merge, which calls `shrink` again when it ends.

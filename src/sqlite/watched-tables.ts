@@ -53,7 +53,7 @@ export function watchedTables(
         return reading(() => journal.tally);
       },
       append: (record) => writing(() => journal.append(record)),
-      after: (position, kind) => iterating(journal.after(position, kind)),
+      recordsAfter: (position, kind) => iterating(journal.recordsAfter(position, kind)),
       eventBytes: (after, through) => reading(() => journal.eventBytes(after, through)),
       dropThrough: (position, kind) => writing(() => journal.dropThrough(position, kind)),
       delete: (record) => writing(() => journal.delete(record)),

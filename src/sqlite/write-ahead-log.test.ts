@@ -40,7 +40,7 @@ async function checkpointed(
     rmSync(directory, { recursive: true });
   });
   write(300_000);
-  const size = () => log.exclusively(async () => statSync(`${path}-wal`).size);
+  const size = () => log.runExclusive(async () => statSync(`${path}-wal`).size);
   await log.checkpoint();
   return { log, size };
 }

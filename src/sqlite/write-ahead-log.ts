@@ -57,11 +57,11 @@ export interface LogListener {
   /** The open transaction of entries must be committed now (`commitEntries`). */
   commitWanted(): void;
   /** The connection has failed. */
-  failed(): void;
+  onFailure(): void;
   /** The log's file was deleted, so that `detach` is due. */
-  deleted(): void;
+  onDeleted(): void;
   /** @param bytes the log's size while another program blocks checkpoints; else undefined */
-  held(bytes: number | undefined): void;
+  onCheckpointBlocked(bytes: number | undefined): void;
 }
 
 /** While writes continue, a checkpoint repeats its pass until one has copied few pages. */
@@ -88,7 +88,7 @@ export function walSettings(
 
 export class WriteAheadLog {
   /** Set while writes are paused; resolves when they may resume. It never rejects. */
-  hold: Promise<unknown> | undefined;
+  writePause: Promise<unknown> | undefined;
   listener: LogListener | undefined;
   readonly #files: Files;
   readonly #connection: Connection;
@@ -116,7 +116,7 @@ export class WriteAheadLog {
   #areNamesSynced = false;
   /** Whether `checkedPages` has refused the file. From then on, SQLite copies and checks it. */
   #isSuspect = false;
-  readonly #running = new Set<Promise<unknown>>();
+  readonly #runningWork = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
 
   constructor(files: Files, connection: Connection) {
@@ -128,13 +128,13 @@ export class WriteAheadLog {
   }
 
   /** Tells long work to end, because `close` waits for it. */
-  get closing(): AbortSignal {
+  get closeSignal(): AbortSignal {
     return this.#closing.signal;
   }
 
   /** A number in the header of the database. */
   pragma(name: 'freelist_count' | 'page_count' | 'page_size' | 'auto_vacuum'): number {
-    return this.#connection.own(`PRAGMA ${name}`).get()?.[name] as number;
+    return this.#connection.prepareInternal(`PRAGMA ${name}`).get()?.[name] as number;
   }
 
   fileBytes(): number {
@@ -162,7 +162,7 @@ export class WriteAheadLog {
       this.#fail(error);
       return false;
     }
-    this.listener?.deleted();
+    this.listener?.onDeleted();
     return false;
   }
 
@@ -186,7 +186,7 @@ export class WriteAheadLog {
     const isTooLong =
       size > 2 * (this.#bytesAtCheckpointStart ?? size) ||
       freeBytesOf(this.#files) < walLimits.freeBytesMin;
-    if (isTooLong) this.holdUntil(checkpointing);
+    if (isTooLong) this.pauseWritesUntil(checkpointing);
   }
 
   /**
@@ -202,7 +202,7 @@ export class WriteAheadLog {
 
   /** Never rejects. A later checkpoint does what a full disk, a lock or a deleted log prevents. */
   checkpoint(): Promise<unknown> {
-    this.#checkpointing ??= this.exclusively(() => this.#checkpoint())
+    this.#checkpointing ??= this.runExclusive(() => this.#checkpoint())
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
         if (!isTransientError(error, this.#files)) this.#fail(error);
@@ -216,7 +216,7 @@ export class WriteAheadLog {
 
   /** After a rollback, frees the space that SQLite would keep for later transactions. */
   dropUncommitted(): void {
-    if (this.hold === undefined) this.#truncateToCommits();
+    if (this.writePause === undefined) this.#truncateToCommits();
   }
 
   #truncateToCommits(): void {
@@ -236,7 +236,7 @@ export class WriteAheadLog {
   }
 
   /** Runs `work` while no checkpoint or snapshot is running. */
-  async exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
+  async runExclusive<Result>(work: () => Promise<Result>): Promise<Result> {
     const unlock = await this.#acquireLock();
     return work().finally(unlock);
   }
@@ -245,9 +245,9 @@ export class WriteAheadLog {
    * Runs `work`, in which another process writes, while entries and checkpoints wait. It gets the
    * function that frees the space of a transaction which that process has not committed.
    */
-  lending(work: (dropUncommitted: () => void) => Promise<void>): Promise<void> {
+  runExternalWrite(work: (dropUncommitted: () => void) => Promise<void>): Promise<void> {
     const drop = (): void => this.#truncateToCommits();
-    return this.exclusively(() => this.#whileWritesWait(() => this.#track(() => work(drop))));
+    return this.runExclusive(() => this.#whileWritesWait(() => this.#track(() => work(drop))));
   }
 
   /**
@@ -263,12 +263,12 @@ export class WriteAheadLog {
   }
 
   /** Runs `work` on other files of the database, and makes `close` wait for it. */
-  beside(work: () => Promise<void>): Promise<void> {
+  runOnOtherFiles(work: () => Promise<void>): Promise<void> {
     return this.#track(work);
   }
 
   /** Runs `work`, which reads the database on a connection of its own. */
-  async reading<Result>(work: () => Promise<Result>): Promise<Result> {
+  async runRead<Result>(work: () => Promise<Result>): Promise<Result> {
     this.commitEntries();
     this.#readingCount += 1;
     return await this.#track(work).finally(() => {
@@ -345,7 +345,7 @@ export class WriteAheadLog {
     const files = this.#files;
     const { DatabaseSync, backup } = loadSqlite();
     const work = async (): Promise<void> => {
-      const isPossible = this.hasRoomForCopies() && this.isAttached();
+      const isPossible = this.hasSpaceForCopies() && this.isAttached();
       if (!isPossible || isWriteLocked(this.#connection)) throw new Error('it must be put off');
       await copyRowsTo(files, {
         source: files.path,
@@ -359,7 +359,7 @@ export class WriteAheadLog {
         this.#committedBytes = fstatSync(this.#logDescriptor).size;
       });
     };
-    return this.exclusively(() =>
+    return this.runExclusive(() =>
       this.#whileWritesWait(async () => {
         await removeFile(files, files.rewritePath);
         try {
@@ -377,8 +377,8 @@ export class WriteAheadLog {
    * older state, which the file must keep.
    */
   detach(reopen: () => void): Promise<void> {
-    return this.exclusively(async () => {
-      while (this.#running.size > 0) await Promise.allSettled(this.#running);
+    return this.runExclusive(async () => {
+      while (this.#runningWork.size > 0) await Promise.allSettled(this.#runningWork);
       this.#connection.check();
       this.commitEntries();
       const row = this.#connection.raw.prepare('PRAGMA main.wal_checkpoint(PASSIVE)').get();
@@ -392,7 +392,7 @@ export class WriteAheadLog {
   async close(): Promise<void> {
     this.#connection.refuse();
     this.#closing.abort(this.#connection.failure);
-    await Promise.allSettled(this.#running);
+    await Promise.allSettled(this.#runningWork);
     this.#closeFiles();
   }
 
@@ -408,7 +408,7 @@ export class WriteAheadLog {
 
   #fail(error: unknown): void {
     this.#connection.fail(error);
-    this.listener?.failed();
+    this.listener?.onFailure();
   }
 
   /** @returns how much of the file it has given */
@@ -433,7 +433,7 @@ export class WriteAheadLog {
     const files = this.#files;
     await removeFile(files, files.copyPath);
     this.#connection.check();
-    if (!this.hasRoomForCopies()) return false;
+    if (!this.hasSpaceForCopies()) return false;
     const isShrinkable = this.pragma('auto_vacuum') > 0;
     try {
       await this.#track(() => copyRowsTo(files, { source, target: files.copyPath, isShrinkable }));
@@ -446,23 +446,23 @@ export class WriteAheadLog {
   }
 
   /** Two copies must fit: the temporary one, and its copy in the snapshot store or log. */
-  hasRoomForCopies(): boolean {
+  hasSpaceForCopies(): boolean {
     return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
   }
 
   async #whileWritesWait(work: () => Promise<void>): Promise<void> {
     this.commitEntries();
     const working = work();
-    this.holdUntil(Promise.allSettled([working]));
+    this.pauseWritesUntil(Promise.allSettled([working]));
     await working;
   }
 
   /** Makes entries wait until `end`, which must not reject. Earlier ones must be committed. */
-  holdUntil(end: Promise<unknown>): void {
-    const hold: Promise<unknown> = Promise.all([this.hold, end]).then(() => {
-      if (this.hold === hold) this.hold = undefined;
+  pauseWritesUntil(end: Promise<unknown>): void {
+    const hold: Promise<unknown> = Promise.all([this.writePause, end]).then(() => {
+      if (this.writePause === hold) this.writePause = undefined;
     });
-    this.hold = hold;
+    this.writePause = hold;
   }
 
   async #checkpoint(): Promise<void> {
@@ -510,7 +510,7 @@ export class WriteAheadLog {
       const write = canComplete ? ['PRAGMA user_version = 0'] : [];
       const { busy, log, checkpointed } = await this.#runPassiveCheckpoint(write, () => {
         this.commitEntries();
-        this.holdUntil(hold);
+        this.pauseWritesUntil(hold);
       }).catch((error: unknown) => {
         // Only that write needs the lock.
         if (!isLocked(error)) throw error;
@@ -520,8 +520,9 @@ export class WriteAheadLog {
       const hasAllCommits = busy === 0 && log === checkpointed;
       this.#checkpointDueBytes =
         size > this.#logSizeLimitBytes ? size + walLimits.usualBytes : this.#logSizeLimitBytes;
-      if (size <= walLimits.heldBytes) this.listener?.held(undefined);
-      else if (!hasAllCommits && !wasReading && this.#readingCount === 0) this.listener?.held(size);
+      if (size <= walLimits.heldBytes) this.listener?.onCheckpointBlocked(undefined);
+      else if (!hasAllCommits && !wasReading && this.#readingCount === 0)
+        this.listener?.onCheckpointBlocked(size);
       return hasAllCommits;
     } finally {
       if (!this.#isClosed) this.#committedBytes = fstatSync(this.#logDescriptor).size;
@@ -583,8 +584,8 @@ export class WriteAheadLog {
   async #track<Result>(begin: () => Promise<Result>): Promise<Result> {
     this.#connection.check();
     const work = begin();
-    this.#running.add(work);
-    const result = await work.finally(() => this.#running.delete(work));
+    this.#runningWork.add(work);
+    const result = await work.finally(() => this.#runningWork.delete(work));
     this.#connection.check();
     return result;
   }

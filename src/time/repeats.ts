@@ -30,8 +30,8 @@ interface Kind {
   /** When a warning of this kind was last reported, on the monotonic clock. */
   reportedMs: number;
   /** The latest warning that is not reported yet. */
-  held: ObservedEvent | undefined;
-  /** The warnings before `held` that were omitted. */
+  pendingWarning: ObservedEvent | undefined;
+  /** The warnings before `pendingWarning` that were omitted. */
   unreportedCount: number;
 }
 
@@ -80,14 +80,15 @@ export function limitRepeats(
     const kind = kinds.get(name);
     if (kind === undefined) {
       const reportedMs = clock.monotonicMs();
-      kinds.set(name, { name, subject, reportedMs, held: undefined, unreportedCount: 0 });
+      kinds.set(name, { name, subject, reportedMs, pendingWarning: undefined, unreportedCount: 0 });
       if (!isSweeping) clock.setTimer(quietMs, sweep);
       isSweeping = true;
       report(event);
       return;
     }
-    if (kind.held !== undefined) kind.unreportedCount += 1 + unreportedCountOf(kind.held);
-    kind.held = event;
+    if (kind.pendingWarning !== undefined)
+      kind.unreportedCount += 1 + unreportedCountOf(kind.pendingWarning);
+    kind.pendingWarning = event;
   }
 
   /** Reports events that were delayed for `quietMs`, and removes kinds without new events. */
@@ -102,15 +103,15 @@ export function limitRepeats(
 
   function reportHeld(isDue: (kind: Kind) => boolean): void {
     for (const kind of [...kinds.values()].filter(
-      (each) => each.held !== undefined && isDue(each),
+      (each) => each.pendingWarning !== undefined && isDue(each),
     )) {
-      const event = kind.held as ObservedEvent;
+      const event = kind.pendingWarning as ObservedEvent;
       const unreportedCount = kind.unreportedCount + unreportedCountOf(event);
       kinds.delete(kind.name);
       kinds.set(kind.name, {
         ...kind,
         reportedMs: clock.monotonicMs(),
-        held: undefined,
+        pendingWarning: undefined,
         unreportedCount: 0,
       });
       report(

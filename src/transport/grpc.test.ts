@@ -132,7 +132,7 @@ rule('an endpoint that is not host:port is refused', {}, async (bench) => {
 });
 
 streamRule('frames are counted on both sides', {}, async (bench) => {
-  const [a, b] = await bench.connected('a', 'b');
+  const [a, b] = await bench.connectedPair('a', 'b');
   for (let i = 0; i < 10; i++) a.transport.send('b', Lane.control, numberedFrame(i));
   a.transport.send('nobody', Lane.control, numberedFrame(1));
   await b.until(() => b.received.length === 10);
@@ -148,7 +148,7 @@ streamRule(
   'the callback of a frame is called once when it was sent, and never when it was dropped',
   {},
   async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const items = Array.from({ length: 12 }, (_, i) => appendFrame(i + 1, 700_000).items).flat();
     const told: string[] = [];
     const frame = { timestamp: 1, items };
@@ -198,12 +198,12 @@ for (const [protocolVersionMax, lane] of [
     `snapshots go to a peer of protocol ${protocolVersionMax} in the lane ${lane}`,
     { protocolVersionMax },
     async (bench) => {
-      const [a, b] = await bench.connected('a', 'b');
+      const [a, b] = await bench.connectedPair('a', 'b');
       const [{ connectsSucceeded } = { connectsSucceeded: 0 }] = bench.transports.map((transport) =>
         transport.stats(),
       );
       assert.equal(connectsSucceeded, 2, 'no snapshot was sent yet');
-      while (!a.transport.send('b', Lane.snapshot, numberedFrame(1))) await bench.turn();
+      while (!a.transport.send('b', Lane.snapshot, numberedFrame(1))) await bench.nextTurn();
       await b.until(() => b.received.length === 1);
       assert.equal(b.received[0]?.lane, lane);
     },
@@ -211,7 +211,7 @@ for (const [protocolVersionMax, lane] of [
 }
 
 rule('a frame of many appends is split, and all of them arrive in order', {}, async (bench) => {
-  const [a, b] = await bench.connected('a', 'b');
+  const [a, b] = await bench.connectedPair('a', 'b');
   const items = Array.from({ length: 12 }, (_, i) => appendFrame(i + 1, 700_000).items).flat();
   assert.equal(a.transport.send('b', Lane.bulk, { timestamp: 1, items }), true);
   await b.until(() => b.items().length === items.length);
@@ -296,7 +296,7 @@ streamRule('each reason why a peer is unreachable is logged once', {}, async (be
   server.close();
   await once(server, 'close');
   a.transport.setPeer('b', `127.0.0.1:${port}`);
-  while ((bench.transports[0]?.stats().connectsFailed ?? 0) < 6) await bench.turn();
+  while ((bench.transports[0]?.stats().connectsFailed ?? 0) < 6) await bench.nextTurn();
   assert.deepEqual(reasons(), [`connect ECONNREFUSED 127.0.0.1:${port}`]);
   server.listen(port, '127.0.0.1');
   try {
@@ -317,7 +317,7 @@ streamRule(
       proxy.silence();
       a.transport.setPeer('b', proxy.endpoint);
       await a.until(() => a.reachability.at(-1)?.isReachable === false);
-      while ((bench.transports[0]?.stats().connectsFailed ?? 0) < 6) await bench.turn();
+      while ((bench.transports[0]?.stats().connectsFailed ?? 0) < 6) await bench.nextTurn();
       a.transport.setPeer('b', b.endpoint);
       await a.until(() => a.reachability.at(-1)?.isReachable === true);
     } finally {
@@ -348,7 +348,7 @@ rule(
     await b.transport.close();
     const a = await bench.node({ nodeId: 'a' });
     a.transport.setPeer('b', b.endpoint);
-    while ((bench.transports[1]?.stats().connectsFailed ?? 0) < 24) await bench.turn();
+    while ((bench.transports[1]?.stats().connectsFailed ?? 0) < 24) await bench.nextTurn();
     const pauses = clock.delays.filter((delayMs) => delayMs < 1_000);
     assert.ok(pauses.length >= 23);
     for (const pauseMs of pauses) assert.ok(pauseMs >= 1 && pauseMs <= 16, `pause of ${pauseMs}`);
@@ -369,7 +369,7 @@ streamRule(
     const a = await bench.node({ nodeId: 'a' });
     a.transport.setPeer('b', gone.endpoint);
     await a.until(() => a.reachability.at(-1)?.isReachable === false);
-    while ((bench.transports[1]?.stats().connectsFailed ?? 0) < 2) await bench.turn();
+    while ((bench.transports[1]?.stats().connectsFailed ?? 0) < 2) await bench.nextTurn();
     const b = await bench.node({ nodeId: 'b', incarnation: 2, listen: gone.endpoint });
     b.transport.setPeer('a', a.endpoint);
     await a.until(() => a.reachability.at(-1)?.isReachable === true);
@@ -428,7 +428,7 @@ rule(
       let refusedInARow = 0;
       while (refusedInARow < 200) {
         refusedInARow = a.transport.send('b', Lane.bulk, frame) ? 0 : refusedInARow + 1;
-        await bench.turn();
+        await bench.nextTurn();
       }
       const bytesSent = bench.transports[0]?.stats().bytesSent ?? 0;
       // The queue, and the default HTTP/2 window of the server: 64 KiB.
@@ -436,7 +436,7 @@ rule(
       assert.ok(bytesSent <= 1_000_000 + 65_536 + 50_100, `${bytesSent} bytes were taken`);
       assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), true);
       stalled.read();
-      while (stalled.receivedBytes < bytesSent) await bench.turn();
+      while (stalled.receivedBytes < bytesSent) await bench.nextTurn();
       assert.equal(a.transport.send('b', Lane.bulk, frame), true);
     } finally {
       await stalled.close();

@@ -56,7 +56,7 @@ export class NetworkServer {
     this.#listener = listener;
     this.#gate = new PeerGate(node, {
       onHandshake,
-      keep: (link) => listener.keep(link),
+      markAsPeer: (link) => listener.markAsPeer(link),
       socketOffer: takeSocket && hexOf(drawProofNonce()),
     });
     if (takeSocket !== undefined)
@@ -76,7 +76,7 @@ export class NetworkServer {
     const { clock, observer } = this.#node.context;
     const routes = nodeRouteServer({ clock, observer, admit: this.#admit });
     const answerCall = (request: HttpRequest, response: HttpResponse): void => {
-      this.#calls.take(request, response, () => void routes.take(request, response));
+      this.#calls.handle(request, response, () => void routes.handle(request, response));
     };
     http2.on('session', (session) => this.#watch(session));
     // The error also reaches the listener of the session, which reports it.
@@ -89,8 +89,8 @@ export class NetworkServer {
         return stream.close(http2Constants.NGHTTP2_REFUSED_STREAM);
       const path = String(headers[':path']);
       if (path === streamPath) takeGrpcStream(gate, stream, headers);
-      else if (isPeerRoute(path)) rest.take(stream, headers);
-      else if (path === introduceRoute || path === askRoute) requests.take(stream, headers);
+      else if (isPeerRoute(path)) rest.handle(stream, headers);
+      else if (path === introduceRoute || path === askRoute) requests.handle(stream, headers);
       else {
         const request = new Http2ServerRequest(stream, headers, {}, rawHeaders);
         answerCall(request, new Http2ServerResponse(stream));
@@ -105,13 +105,13 @@ export class NetworkServer {
   }
 
   /** Whether the peer has inbound control and bulk connections to this node. */
-  hears(peer: NodeId): boolean {
+  hasInboundFrom(peer: NodeId): boolean {
     return this.#gate.lanes.hasPeer(peer);
   }
 
   /** Resolves when the pending RPC calls of clients are answered, or after a second. */
-  answered(): Promise<void> {
-    return this.#calls.answered();
+  whenAnswered(): Promise<void> {
+    return this.#calls.whenAnswered();
   }
 
   /** Ends every inbound session, also those of other programs. */

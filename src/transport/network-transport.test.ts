@@ -31,7 +31,7 @@ async function openNode(t: TestContext) {
   node.transport.setPeer('b', '127.0.0.1:1');
   clock.advance(1);
   const accept = (lane: Lane, protocolVersion: number): void =>
-    must(connections.get(lane), 'it is being connected').accepted(
+    must(connections.get(lane), 'it is being connected').onAccepted(
       {
         ...{ clusterId: 'contract', nodeId: 'b', incarnation: 1 },
         protocolVersion,
@@ -50,7 +50,7 @@ async function openNode(t: TestContext) {
 
 test('the snapshot lane is closed when the peer returns with a version that does not have it', async (t) => {
   const { clock, connections, accept, sendSnapshot } = await openNode(t);
-  for (const events of [...connections.values()]) events.lost('the peer went away');
+  for (const events of [...connections.values()]) events.onLost('the peer went away');
   clock.advance(100);
   assert.equal(connections.size, 3);
   accept(Lane.control, 1);
@@ -62,7 +62,7 @@ test('the snapshot lane is closed when the peer returns with a version that does
 
 test('a snapshot lane that cannot connect is reported, and the peer stays reachable', async (t) => {
   const { connections, node } = await openNode(t);
-  must(connections.get(Lane.snapshot), 'it is connected').lost('no way');
+  must(connections.get(Lane.snapshot), 'it is connected').onLost('no way');
   const [event] = node.events.filter(({ name }) => name === 'peer-unreachable');
   assert.deepEqual(event?.fields, {
     ...{ peer: 'b', endpoint: '127.0.0.1:1' },

@@ -234,8 +234,8 @@ rule(
       while (!condition()) {
         sentCount += 1;
         assert.equal(b.transport.send('a', Lane.bulk, numberedFrame(sentCount)), true);
-        await bench.turn();
-        await bench.turn();
+        await bench.nextTurn();
+        await bench.nextTurn();
       }
     };
     const renewed = (node: BenchNode): boolean =>
@@ -517,7 +517,7 @@ test('nodes that send over gRPC and nodes that send over REST work together', {
     outboxBytesMax: 0,
   });
   try {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     assert.equal(a.transport.send('b', Lane.bulk, appendFrame(1, 100)), true);
     assert.equal(b.transport.send('a', Lane.bulk, appendFrame(2, 100)), true);
     await a.until(() => a.received.length === 1);

@@ -96,7 +96,7 @@ function engineOfStore(path: string, { engine: name }: StoreFormat): EngineChoic
     );
   }
   const obstacle = name === 'rocksdb' ? rocksDbObstacle(thisMachine()) : undefined;
-  const isUnsafe = obstacle?.bars === 'newStores';
+  const isUnsafe = obstacle?.rulesOut === 'newStores';
   const reason = 'the directory was written by it';
   return {
     engine: name,

@@ -24,7 +24,7 @@ import { blockBytes as snapshotBlockBytes } from './snapshots/snapshot-format.ts
 
 const segmentBytes = 65_536;
 const firstSegment = '0000000001.segment';
-const survivor = { isDead: false, before: async () => {}, after: async () => {} };
+const survivor = { isDead: false, beforeStep: async () => {}, afterStep: async () => {} };
 
 const newDisk = (): SimulatedFiles => simulatedFiles(seededRandom(1), 'lost');
 const walOn = (files: Files): Wal => segmentWal({ path: 'simulated', segmentBytes, files });

@@ -130,7 +130,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     checkFreeSpace(Math.ceil((await directory.logBytes()) * 1.25));
     if (!interruption.isClosed) {
       interruption.isClosed = true;
-      await Promise.allSettled([...store.reading]);
+      await Promise.allSettled([...store.pendingReads]);
       await store.handle.close();
     }
     const before = store.lastBatch;
@@ -164,9 +164,9 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       if (store.interruption !== undefined) await resume(store, store.interruption);
     },
     async write(store, batch, after) {
-      store.putting = putBatch(store, batch, after);
+      store.pendingBatch = putBatch(store, batch, after);
       try {
-        const byteLength = await store.putting;
+        const byteLength = await store.pendingBatch;
         store.loggedBytes += byteLength ?? 0;
         // Reopening needs space to turn RocksDB's write-ahead logs into tables. As those logs grow,
         // more space is set aside for that in the background (`rocksdb/reserve.ts`).
@@ -174,7 +174,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
           startGrowingReserve(store, location);
         return byteLength;
       } finally {
-        store.putting = undefined;
+        store.pendingBatch = undefined;
       }
     },
     read: readLog,
@@ -190,11 +190,11 @@ async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Ent
     if (store.interruption !== undefined) throw new Error('the store was not opened again');
   }
   const task = readRetryingAfterWrite(store, range);
-  store.reading.add(task);
+  store.pendingReads.add(task);
   try {
     return await task;
   } finally {
-    store.reading.delete(task);
+    store.pendingReads.delete(task);
   }
 }
 
@@ -203,13 +203,13 @@ async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Ent
  * missing. The read is then retried after the batch.
  */
 async function readRetryingAfterWrite(store: OpenStore, range: ReadRange): Promise<Entry[]> {
-  const { putting } = store;
+  const { pendingBatch } = store;
   try {
     return await readNow(store, range);
   } catch (error) {
-    if (putting === undefined || !isKommanderError(error, 'WAL_CORRUPT')) throw error;
+    if (pendingBatch === undefined || !isKommanderError(error, 'WAL_CORRUPT')) throw error;
   }
-  await Promise.allSettled([putting]);
+  await Promise.allSettled([pendingBatch]);
   return readNow(store, range);
 }
 

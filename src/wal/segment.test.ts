@@ -60,7 +60,7 @@ for (const segmentBytes of sized([65_536], [undefined, 65_536])) {
 const segmentBytes = 65_536;
 
 /** A process that never dies. */
-const survivor = { isDead: false, before: async () => {}, after: async () => {} };
+const survivor = { isDead: false, beforeStep: async () => {}, afterStep: async () => {} };
 
 function openWal(files: SimulatedFiles): Wal {
   return segmentWal({ path: 'simulated', segmentBytes, files: files.attach(survivor) });
@@ -445,7 +445,7 @@ function fullAtTimes(what: 'bytes' | 'names'): FilesOwner & { isFull: boolean } 
   const disk = {
     ...survivor,
     isFull: false,
-    async before(step: FileStep, growth: number): Promise<void> {
+    async beforeStep(step: FileStep, growth: number): Promise<void> {
       const isRefused = what === 'bytes' ? growth > 0 : step === 'names';
       if (disk.isFull && isRefused) throw Object.assign(new Error('ENOSPC'), { code: 'ENOSPC' });
     },

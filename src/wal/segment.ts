@@ -73,8 +73,8 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     write: writeBatch,
     read: ({ segments }, range) => readEntries(segments, range),
     async close({ segments, cleaner }, isHealthy) {
-      await cleaner.reading;
-      await segments.preparing?.catch(() => {});
+      await cleaner.pendingRead;
+      await segments.pendingPreallocation?.catch(() => {});
       await segments.directoryChanges;
       try {
         if (isHealthy) await markCleanShutdown(segments);

@@ -62,7 +62,7 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
   const entries = script && (await link.entriesOf(script, 0, script));
   if (script === undefined || entries === undefined) return undefined;
   const replay = new Replay(workflow, script);
-  for (const entry of entries) replay.note(entry);
+  for (const entry of entries) replay.addEntry(entry);
   await replay.advance();
   return replay;
 }
@@ -71,9 +71,12 @@ function problemIn(replay: Replay): string | undefined {
   // `mismatch()` says why the code cannot continue with the history, and `unclear()` names a signal
   // whose receiver is ambiguous. `mistake` is a misuse of `flow`, which counts only if the run has
   // not already failed or been cancelled (`stop`).
-  const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
+  const mistake = replay.records.stop === undefined ? replay.usageError : undefined;
   return (
-    replay.mismatch() ?? replay.waits.unclear() ?? mistake?.error.message ?? changedInputOf(replay)
+    replay.historyMismatch() ??
+    replay.signalWaits.stuckReason() ??
+    mistake?.error.message ??
+    changedInputOf(replay)
   );
 }
 

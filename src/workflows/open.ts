@@ -56,7 +56,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
 
   async function start(name: Start, given: unknown): Promise<Started> {
     const { value: input } = storableCopy('the input', given);
-    const worker = [...workers].find((each) => each.hasPlaceFor(name.workflow));
+    const worker = [...workers].find((each) => each.hasSlotFor(name.workflow));
     return await withRefusalExplained(
       name,
       worker?.start(name, input) ?? service.start({ ...name, input }),

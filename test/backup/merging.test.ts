@@ -248,7 +248,7 @@ test('a bundle that reaches beyond another does not replace it', async (t) => {
     [5, 6, 7, 8],
   ]) {
     const row = { fromSequence: Math.min(...sequences), throughSequence: Math.max(...sequences) };
-    const records = await Promise.all(sequences.map((sequence) => reader.encoded(sequence)));
+    const records = await Promise.all(sequences.map((sequence) => reader.getEncoded(sequence)));
     await putObject(objects, bundleOf(row, 1).name, bundleCodec, records);
   }
   await mergeAll(script, mergingOf(objects), head);

@@ -268,10 +268,10 @@ test('a replica gives up a state that nobody fetches', async (t) => {
 });
 
 test('a replica of an earlier release is not taken for an empty one', async () => {
-  const ask = async () => ({ columns: ['1'], lines: new Uint8Array(), byteCount: 0 });
+  const runSql = async () => ({ columns: ['1'], lines: new Uint8Array(), byteCount: 0 });
   const pieces = exportPartition(
     undefined as never,
-    { partitionId: 1, ask },
+    { partitionId: 1, runSql },
     { table: 't', hasRowids: false },
   );
   await assert.rejects(pieces.next(), { code: 'UPGRADE_NEEDED' });

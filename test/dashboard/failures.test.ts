@@ -117,7 +117,12 @@ function eventsOf(answers: readonly ClusterOverview[]): string[] {
   let events: readonly ClusterEvent[] = [];
   for (const [at, cluster] of answers.entries()) {
     const atMs = 1_000 * at;
-    events = withEvents(events, { atMs, beforeMs: atMs - 1_000, before: answers[at - 1], cluster });
+    events = withEvents(events, {
+      atMs,
+      beforeMs: atMs - 1_000,
+      previousReports: answers[at - 1],
+      cluster,
+    });
   }
   return events.map(({ atMs, text }) => `${atMs / 1_000} ${text}`).reverse();
 }

@@ -43,11 +43,11 @@ function verdictText(cluster: ClusterOverview): string {
 test('a point has what happened since the last reports, on the nodes that ran all that time', () => {
   const first = overview({ nodes: [nodeAfter('a', 1_000, [1, 1]), nodeAfter('b', 9_000, [])] });
   const missed = overview({ nodes: [{ nodeId: 'a' }, { nodeId: 'b' }] });
-  const known = lastReports({ atMs: 0, before: [], cluster: first });
-  const before = lastReports({ atMs: 0, before: known, cluster: missed });
+  const known = lastReports({ atMs: 0, previousReports: [], cluster: first });
+  const previousReports = lastReports({ atMs: 0, previousReports: known, cluster: missed });
   const a = nodeAfter('a', 3_000, [1, 1, 7, 7, 7, 7, 60_000]);
   const cluster = overview({ nodes: [a, nodeAfter('b', 500, [1]), nodeAfter('c', 9_000, [1])] });
-  assert.partialDeepStrictEqual(withPoint([], { atMs: 0, before, cluster }), [
+  assert.partialDeepStrictEqual(withPoint([], { atMs: 0, previousReports, cluster }), [
     {
       writes: 2,
       failures: 0.5,
@@ -62,7 +62,7 @@ test('a point has what happened since the last reports, on the nodes that ran al
 test('the history is bounded, also when the clock is set back', () => {
   const atMs = historyMsMax + 1;
   const points = [{ atMs: 0 }, { atMs: 1 }, { atMs: atMs + 1 }];
-  assert.deepEqual(withPoint(points, { atMs, before: [], cluster: overview({}) }), [
+  assert.deepEqual(withPoint(points, { atMs, previousReports: [], cluster: overview({}) }), [
     { atMs: 1 },
     { atMs },
   ]);

@@ -32,7 +32,7 @@ test('a batch goes on past the refusal of an item', async () => {
     },
   });
   const refused = [{ item: 3, reason: 'unsafe' }];
-  assert.deepEqual(account, { doneCount: 98, unchanged: [5], refused, unsure: [] });
+  assert.deepEqual(account, { doneCount: 98, unchanged: [5], refused, indeterminate: [] });
 });
 
 test('a batch stops at an outage, and tells whether its last items may have changed', async () => {
@@ -45,13 +45,13 @@ test('a batch stops at an outage, and tells whether its last items may have chan
     [new Refusal({ code: 'NO_LEADER', message: 'no leader' }), 0],
   ] as const) {
     const apply = (): Promise<boolean> => Promise.reject(error);
-    const { unsure, refused, stopReason } = await runBatch({
+    const { indeterminate, refused, stopReason } = await runBatch({
       ...usual,
       groups: [items, items],
       apply,
     });
     assert.deepEqual(
-      [unsure.length, refused.length],
+      [indeterminate.length, refused.length],
       [unsureCount, batchConcurrency - unsureCount],
     );
     assert.ok(stopReason);
@@ -75,14 +75,14 @@ test('a batch that is stopped counts all that it has begun', async () => {
 test('a wait of days leaves most of a timeline to the steps around it', () => {
   const dayMs = 86_400_000;
   const times = [0, 300, 500, 500 + dayMs, 1_000 + dayMs];
-  const { placeOf, folds } = timeScaleOf(times);
-  assert.deepEqual(folds, [{ fromMs: 500, untilMs: 500 + dayMs }]);
+  const { positionOf, collapsedPeriods } = timeScaleOf(times);
+  assert.deepEqual(collapsedPeriods, [{ fromMs: 500, untilMs: 500 + dayMs }]);
   assert.deepEqual(
-    times.map((ms) => Math.round(1_200 * placeOf(ms))),
+    times.map((ms) => Math.round(1_200 * positionOf(ms))),
     [0, 300, 500, 700, 1_200],
   );
-  assert.deepEqual(timeScaleOf([0, dayMs, 3 * dayMs]).folds, []);
-  assert.equal(timeScaleOf([7]).placeOf(7), 0);
+  assert.deepEqual(timeScaleOf([0, dayMs, 3 * dayMs]).collapsedPeriods, []);
+  assert.equal(timeScaleOf([7]).positionOf(7), 0);
 });
 
 const periods = [

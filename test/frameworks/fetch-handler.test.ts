@@ -70,7 +70,7 @@ test('an endless body is refused at the limit of its route', async () => {
 });
 
 test('a body that breaks off or finds no room gives its bytes back', async () => {
-  const held = { bytes: 0, bytesMax: 10 };
+  const bodyBudget = { bytes: 0, bytesMax: 10 };
   async function* failing(error: Error, length: number) {
     yield* [new Uint8Array(length), new Uint8Array(length)];
     throw error;
@@ -81,8 +81,8 @@ test('a body that breaks off or finds no room gives its bytes back', async () =>
     ['QUEUE_FULL', new Error('gone'), 6],
   ] as const) {
     const body = ReadableStream.from(failing(error, length));
-    await assert.rejects(streamedBody(body, { bytesMax: 100, held }), { code });
-    assert.equal(held.bytes, 0);
+    await assert.rejects(streamedBody(body, { bytesMax: 100, bodyBudget }), { code });
+    assert.equal(bodyBudget.bytes, 0);
   }
 });
 

@@ -10,8 +10,11 @@ import { counter, importOf, Project } from './project.ts';
 /** The `step` of the counter, as the bundle has it. */
 async function frozenStep(project: Project): Promise<unknown> {
   await project.freeze();
-  const { written } = load(project.builds().current, createRequire(project.path('shop.ts')));
-  return written.commands?.add?.({ total: '' }, undefined, undefined as never);
+  const { sourceDefinition } = load(
+    project.builds().current,
+    createRequire(project.path('shop.ts')),
+  );
+  return sourceDefinition.commands?.add?.({ total: '' }, undefined, undefined as never);
 }
 
 test('classes and functions keep their names, also if two modules use one name', async (t) => {

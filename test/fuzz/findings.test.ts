@@ -218,9 +218,9 @@ test('a record with the right checksum and numbers that no store writes is none'
 test('a run that means nothing is reported as damage of its segment', () => {
   const run = new Uint8Array(40);
   writeUint32(run, 4, crc32(run.subarray(8)));
-  const before = { crc: 0, batch: 0 };
+  const previousEnd = { crc: 0, batch: 0 };
   assert.throws(
-    () => scanSegment(oneRecord(StreamKind.run, run), { number: 1, name: 'x', before }),
+    () => scanSegment(oneRecord(StreamKind.run, run), { number: 1, name: 'x', previousEnd }),
     { code: 'WAL_CORRUPT', message: /partitionId 1, record run, file x/ },
   );
 });
@@ -233,8 +233,17 @@ test('no length in a footer reaches beyond the records', async () => {
       [
         1,
         {
-          ...{ hardState: undefined, base: undefined, dropped: undefined, compaction: undefined },
-          ...{ cutIndex: 1, moved: [], runs: [{ firstIndex: 1, term: 1, entryCount: 1, ...run }] },
+          ...{
+            hardState: undefined,
+            base: undefined,
+            discardedAt: undefined,
+            compaction: undefined,
+          },
+          ...{
+            cutIndex: 1,
+            movedRuns: [],
+            runs: [{ firstIndex: 1, term: 1, entryCount: 1, ...run }],
+          },
         },
       ],
     ]),
@@ -260,8 +269,13 @@ test('runs of a footer that do not ascend are reported as damage', async () => {
       [
         1,
         {
-          ...{ hardState: undefined, base: undefined, dropped: undefined, compaction: undefined },
-          ...{ cutIndex: 0, moved: [], runs: [run] },
+          ...{
+            hardState: undefined,
+            base: undefined,
+            discardedAt: undefined,
+            compaction: undefined,
+          },
+          ...{ cutIndex: 0, movedRuns: [], runs: [run] },
         },
       ],
     ]),

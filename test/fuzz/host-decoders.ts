@@ -277,7 +277,7 @@ export const hostDecoders: readonly Decoder[] = [
     name: 'leader-question',
     covers: ['node/replica/membership/members-answer.ts#decodeMembersRequest'],
     form: 'bytes',
-    samples: [encodeMembersRequest({ settles: true, successor: 'b' })],
+    samples: [encodeMembersRequest({ checksSettled: true, successor: 'b' })],
     decode: decodeMembersRequest,
     encode: encodeMembersRequest,
     throws: ['MalformedBytesError'],

@@ -131,7 +131,11 @@ function segmentOf(batches: readonly (readonly StreamRecord[])[]): Uint8Array {
 }
 
 const before = { crc: 0, batch: 0 };
-const scanned = scanSegment(segment, { number: segmentNumber, name: 'sample', before });
+const scanned = scanSegment(segment, {
+  number: segmentNumber,
+  name: 'sample',
+  previousEnd: before,
+});
 
 const { body: footer, trailer } = encodeFooter(scanned.summary, {
   ...{ lastCrc: scanned.lastCrc, lastBatch: scanned.lastBatch, segmentNumber },
@@ -409,7 +413,11 @@ export const storeDecoders: readonly Decoder[] = [
     form: 'bytes',
     samples: [segment],
     decode(bytes) {
-      const { endOffset } = scanSegment(bytes, { number: segmentNumber, name: 'fuzzed', before });
+      const { endOffset } = scanSegment(bytes, {
+        number: segmentNumber,
+        name: 'fuzzed',
+        previousEnd: before,
+      });
       leftoversIn(bytes, endOffset, { number: segmentNumber, lastBatch: 0 });
       if (tryReadRecord(bytes, endOffset, segmentNumber) !== undefined)
         lostBatch(bytes, { name: 'fuzzed', number: segmentNumber, offset: endOffset });

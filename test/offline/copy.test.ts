@@ -167,11 +167,9 @@ test('every difference between two stores is found (slow)', async (t) => {
 
 test('a store is one only when all is written and compared: until then it is refused, and a failure leaves nothing (slow)', async (t) => {
   const path = temporaryDirectory(t);
-  const [source, draft, target] = ['source', 'draft', 'target'].map((name) => join(path, name)) as [
-    string,
-    string,
-    string,
-  ];
+  const [source, tempPath, target] = ['source', 'draft', 'target'].map((name) =>
+    join(path, name),
+  ) as [string, string, string];
   await fillStore(source, async (wal) => {
     for (let index = 1; index <= 50; index += 5)
       await wal.write(batchOf({ entries: entriesFrom(index, 1, 5) }, true));
@@ -183,27 +181,27 @@ test('a store is one only when all is written and compared: until then it is ref
   async function* watched(): AsyncGenerator<StoreItem> {
     for await (const item of reader.items()) {
       yield item;
-      const wal = rocksdbWal({ path: draft });
+      const wal = rocksdbWal({ path: tempPath });
       await assert.rejects(wal.open(), (error) => {
         assert.ok(isKommanderError(error, 'WAL_VERSION'));
         refusals.push(error.message);
         return true;
       });
       await wal.close();
-      await assert.rejects(openClosedStore(draft), (error) =>
+      await assert.rejects(openClosedStore(tempPath), (error) =>
         isKommanderError(error, 'WAL_VERSION'),
       );
     }
   }
   const check = (found: StoreSurvey): string[] => storeDifferences(expected, found);
-  await buildStore({ engine, draft, source, items: watched(), check });
+  await buildStore({ engine, tempPath, source, items: watched(), check });
   assert.ok(refusals.length >= 10);
   assert.match(refusals[0] ?? '', /unfinished log store: remove it/);
 
   // A second run finds the first one's directory.
-  const again = buildStore({ engine, draft, source, items: reader.items(), check });
+  const again = buildStore({ engine, tempPath, source, items: reader.items(), check });
   await assert.rejects(again, (error) => isKommanderError(error, 'INVALID_ARGUMENT'));
-  await placeStore(draft, target);
+  await placeStore(tempPath, target);
   assert.deepEqual(storeDifferences(expected, await surveyed(target)), []);
 
   async function* failing(): AsyncGenerator<StoreItem> {
@@ -211,12 +209,12 @@ test('a store is one only when all is written and compared: until then it is ref
     throw new Error('the power is gone');
   }
   await assert.rejects(
-    buildStore({ engine, draft, source, items: failing(), check }),
+    buildStore({ engine, tempPath, source, items: failing(), check }),
     /power is gone/,
   );
   const wrong = buildStore({
     engine,
-    draft,
+    tempPath,
     source,
     items: reader.items(),
     check: () => ['it differs'],
@@ -234,7 +232,7 @@ test('a store is one only when all is written and compared: until then it is ref
   }
   await assert.rejects(
     buildStore({
-      ...{ engine, draft, source, items: withState() },
+      ...{ engine, tempPath, source, items: withState() },
       check: ({ damageCount }) => (damageCount === 1 ? ['a snapshot is missing'] : []),
     }),
     (error) => isKommanderError(error, 'WAL_FAILED') && /snapshot is missing/.test(error.message),

@@ -54,7 +54,7 @@ export function newWriters(
     writers.acknowledgedCount += 1;
     partitions.set(history, partition);
     history.acknowledged = { text, index };
-    note(order.acknowledged({ partition, index, lastIndexBefore }));
+    note(order.checkAck({ partition, index, lastIndexBefore }));
     return true;
   }
 

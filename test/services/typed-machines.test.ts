@@ -183,7 +183,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     awaitMessages: async () => {},
     keysOf: () => assert.fail(),
     metering: undefined as never,
-    life: undefined as never,
+    lifecycle: undefined as never,
     parts: new Map(),
     indexOf: () => 1,
   };

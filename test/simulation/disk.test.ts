@@ -30,7 +30,7 @@ function newDisk(seed: number, nowMs: () => number): RocksDbDisk {
 }
 
 const realProcess = (): ProcessClock =>
-  processClock({ time: systemClock, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+  processClock({ time: systemClock, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
 
 walContract(
   { test: (name, body) => test(`on a simulated disk: ${name}`, body) },
@@ -50,7 +50,7 @@ function place(seed: number) {
   const disk = newDisk(seed, () => time.monotonicMs());
   let clock: ProcessClock | undefined;
   const begin = async (): Promise<Wal> => {
-    clock = processClock({ time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+    clock = processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
     const wal = rocksdbWal({ path: 'simulated', ...disk.attach(clock) });
     await drive(wal.open());
     return wal;
@@ -85,7 +85,7 @@ function entriesBatch(index: number, count: number): WalBatch {
 }
 
 async function factOn(at: ReturnType<typeof place>): Promise<number | undefined> {
-  const clock = processClock({ time: at.time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+  const clock = processClock({ time: at.time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
   const wal = rocksdbWal({ path: 'simulated', ...at.disk.attach(clock) });
   const { meta } = await at.drive(wal.open());
   await at.drive(wal.close());
@@ -273,7 +273,7 @@ test('whoever waits to read a store that could not be opened again is told when 
     if (outcome === 'NODE_CLOSED') toldCount += 1;
     else assert.equal(outcome, 'read');
     at.disk.state = 'good';
-    const clock = processClock({ time: at.time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+    const clock = processClock({ time: at.time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
     const again = rocksdbWal({ path: 'simulated', ...at.disk.attach(clock) });
     const { partitions } = await at.drive(again.open());
     assert.equal(partitions[0]?.lastIndex, 10, 'the store is free, and has what was acknowledged');

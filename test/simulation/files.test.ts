@@ -14,9 +14,9 @@ function openFiles() {
   const syncs: (() => void)[] = [];
   const owner: FilesOwner = {
     isDead: false,
-    before: (step) =>
+    beforeStep: (step) =>
       step === 'sync' ? new Promise((resolve) => syncs.push(resolve)) : Promise.resolve(),
-    after: async () => {},
+    afterStep: async () => {},
   };
   const disk = simulatedFiles(seededRandom(1), 'lost');
   return { disk, files: disk.attach(owner), endSync: (number: number) => syncs[number]?.() };

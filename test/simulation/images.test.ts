@@ -25,7 +25,7 @@ for (const [engine, newDisk] of Object.entries(disks)) {
     const disk = newDisk(time);
     /** A process finds a number, and writes another one before it is killed. */
     const live = async (written: number): Promise<number | undefined> => {
-      const clock = processClock({ time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+      const clock = processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
       const wal = disk.wal(clock);
       let found: number | undefined;
       const work = wal.open().then(async ({ meta }) => {

@@ -74,8 +74,8 @@ test('a process that is gone writes nothing, and the next one begins with what i
       store,
       random: seededRandom(2),
       isDead: () => isDead,
-      pass: async () => {},
-      written: () => {},
+      faultPoint: async () => {},
+      onWritten: () => {},
     });
     return { inner, machine };
   };
@@ -97,13 +97,13 @@ test('a log that tells an entry twice, or leaves one out, is found; what is befo
   for (const index of [2, 3, 5, 8]) place = noteApplied(order, place, entryAt(index), index);
   const log = watchedLog(order);
   log.begin(2);
-  log.told(entryAt(3), 1);
-  assert.throws(() => log.told(entryAt(3), 1), /same entries in the same order/);
-  assert.throws(() => log.told(entryAt(8), 1), /same entries in the same order/);
-  log.jump(6);
-  assert.equal(log.place.index, 5);
-  log.told(entryAt(8), 1);
-  assert.equal(log.place.index, 8);
+  log.checkDelivered(entryAt(3), 1);
+  assert.throws(() => log.checkDelivered(entryAt(3), 1), /same entries in the same order/);
+  assert.throws(() => log.checkDelivered(entryAt(8), 1), /same entries in the same order/);
+  log.skipToSnapshot(6);
+  assert.equal(log.lastApplied.index, 5);
+  log.checkDelivered(entryAt(8), 1);
+  assert.equal(log.lastApplied.index, 8);
 });
 
 test('a snapshot that rots is known to be rotten until it is gone, and cannot be read', async () => {
@@ -112,7 +112,7 @@ test('a snapshot that rots is known to be rotten until it is gone, and cannot be
       random: seededRandom(seed),
       state: () => 'good',
       syncMsMax: () => 0,
-      unsynced: 'lost',
+      unsyncedPolicy: 'lost',
     });
     const clock = { defer: queueMicrotask, setTimer: () => ({ cancel() {} }) };
     const snapshots = fileSnapshots(files.attach(clock));
@@ -125,7 +125,7 @@ test('a snapshot that rots is known to be rotten until it is gone, and cannot be
     }
     assert.equal(files.tryRot('p3-'), undefined);
     const name = files.tryRot('p2-') ?? '';
-    assert.deepEqual([name, files.rotten()], ['p2-i5-t1-own', [name]]);
+    assert.deepEqual([name, files.corruptedSnapshots()], ['p2-i5-t1-own', [name]]);
     const readAll = async (of: string): Promise<void> => {
       const reader = await snapshots.open(of, facts.get(of) ?? assert.fail('it is there'));
       await reader.read(0, 1_000);
@@ -133,7 +133,7 @@ test('a snapshot that rots is known to be rotten until it is gone, and cannot be
     await assert.rejects(readAll(name), { code: 'SNAPSHOT_CORRUPT' });
     await readAll('p1-i5-t1-own');
     await snapshots.remove(name);
-    assert.deepEqual(files.rotten(), []);
+    assert.deepEqual(files.corruptedSnapshots(), []);
   }
 });
 

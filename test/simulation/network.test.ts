@@ -33,11 +33,11 @@ async function pair(seed = 1) {
     time,
     random: seededRandom(seed),
     coverage,
-    sending: () => {},
-    arriving: undefined,
+    onSend: () => {},
+    onArrive: undefined,
   });
   const open = async (nodeId: string): Promise<End> => {
-    const clock = processClock({ time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+    const clock = processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
     const transport = network.transport(nodeId, clock);
     const end: End = { transport, clock, received: [], reachability: [] };
     await transport.open({
@@ -149,7 +149,7 @@ test('what is on its way when its sender dies still arrives; what is for a proce
   at.network.setQuality('a', 'b', { ...healthyLink, delayMs: 50 });
   at.a.transport.send('b', Lane.bulk, frame(1));
   at.a.clock.kill();
-  at.network.died('a', 'kill');
+  at.network.onProcessEnd('a', 'kill');
   await at.time.run(100);
   assert.deepEqual(
     at.b.received.map(({ timestamp }) => timestamp),
@@ -163,7 +163,7 @@ test('what is on its way when its sender dies still arrives; what is for a proce
   assert.deepEqual(at.b.reachability, [true, false, true]);
   next.transport.send('b', Lane.bulk, frame(2));
   at.b.clock.kill();
-  at.network.died('b', 'power');
+  at.network.onProcessEnd('b', 'power');
   await at.time.run(2_000);
   assert.deepEqual(next.reachability, [true], 'a machine without power resets no connection');
   await at.time.run(5_000);

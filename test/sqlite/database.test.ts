@@ -240,7 +240,7 @@ test('rows are ordinary objects, whatever their columns are called', async () =>
 test('a cached SELECT * follows the columns through a migration, and through its undoing', () => {
   const connection = new Connection(':memory:');
   const db = databaseOf(() => connection);
-  connection.within({ role: 'migration', sources: { timeMs: 0 } }, () => {
+  connection.runInScope({ role: 'migration', sources: { timeMs: 0 } }, () => {
     db.exec('CREATE TABLE t (a); INSERT INTO t VALUES (1)');
     const rows = [db.get('SELECT * FROM t')];
     const undone = (): never => {

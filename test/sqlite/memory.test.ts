@@ -108,7 +108,7 @@ test('a large command begins again with files, and the replica equals one that n
 
 function sumsOf(replica: Pick<ReturnType<typeof sqliteReplica>, 'machine'>): readonly number[] {
   return (must(instanceOf(replica.machine)?.store, 'it is open') as DatabaseFile).created()
-    .connection.sums;
+    .connection.changeHashSums;
 }
 
 test('a statement that may sort or copy many rows runs only with files', async (t) => {

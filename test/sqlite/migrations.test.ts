@@ -318,7 +318,7 @@ test('checkpoints wait for a switch, and one that follows keeps it', async (t) =
   let checkpointing: Promise<unknown> | undefined;
   let versionAtTurn: Promise<number> | undefined;
   during(t, 'DROP TABLE', () => {
-    versionAtTurn = log.exclusively(() => versionOf(replica));
+    versionAtTurn = log.runExclusive(() => versionOf(replica));
     checkpointing = log.checkpoint();
   });
   await replica.switchTo(2);

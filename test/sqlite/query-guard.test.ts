@@ -48,7 +48,7 @@ const guard = new Guard(connection, new Trust(connection), clock, () => checkHea
 type Read = (database: Database) => unknown;
 
 function unguarded(read: Read): unknown {
-  return connection.within({ role: 'query', sources: { timeMs: 0 } }, () => read(db));
+  return connection.runInScope({ role: 'query', sources: { timeMs: 0 } }, () => read(db));
 }
 
 /** @param msPerLook the time that passes whenever the guard looks at the clock */
@@ -56,7 +56,7 @@ function guarded(read: Read, msPerLook = 0, budgetMs = 10): unknown {
   stepMs = msPerLook;
   guard.beginRun(budgetMs, true);
   try {
-    return connection.within({ role: 'query', sources: { timeMs: 0 }, runner: guard }, () =>
+    return connection.runInScope({ role: 'query', sources: { timeMs: 0 }, runner: guard }, () =>
       read(db),
     );
   } catch (error) {
@@ -158,7 +158,7 @@ test('a statement gives the same rows with ticks, and is stopped when its time i
     assert.deepEqual(guarded(read), unguarded(read), name);
     assert.equal(guarded(read, 1), 'stopped', name);
     assert.notEqual(guard.stop?.select, undefined, name);
-    guard.trust = new Trust(connection);
+    guard.quickStatements = new Trust(connection);
   }
 });
 
@@ -166,7 +166,7 @@ test('a pause stops no query that has read few rows, unless it is long', () => {
   const read: Read = () => db.all('SELECT id FROM posts WHERE id < 100');
   assert.deepEqual(guarded(read, 12), unguarded(read));
   assert.equal(guarded(read, guardLimits.pauseMs + 1), 'stopped');
-  guard.trust = new Trust(connection);
+  guard.quickStatements = new Trust(connection);
 });
 
 test('many quick statements are stopped between two of them, and catching that does not help', () => {
@@ -217,7 +217,7 @@ test('what cannot be stopped runs only while it is known to be quick', (t) => {
   assert.deepEqual(guarded(counted), { count: 3_000 });
   connection.raw.exec('UPDATE posts SET title = title WHERE id <= 101');
   assert.equal(guarded(counted), 'stopped');
-  guard.trust = new Trust(connection);
+  guard.quickStatements = new Trust(connection);
   noteTime(1);
   assert.deepEqual(guarded(counted), { count: 3_000 });
   guarded(searching('7'));

@@ -30,7 +30,7 @@ function within<Result>(role: Role, work: (db: Database) => Result, day = 11): R
     },
     random: () => ++drawCount / 1_000,
   };
-  return connection.within({ role, sources }, () => work(db));
+  return connection.runInScope({ role, sources }, () => work(db));
 }
 
 const roles = ['query', 'command', 'migration'] as const;
@@ -76,7 +76,7 @@ test('a query gets the plan of SQLite itself, and a command that of earlier rele
   const plain = new (loadSqlite().DatabaseSync)(':memory:');
   plain.exec(schema);
   const planFor = (role: Role, sql: string): string[] =>
-    planOf(connection.raw, connection.fresh(sql, role).statement.sourceSQL);
+    planOf(connection.raw, connection.prepareUncached(sql, role).statement.sourceSQL);
   const ofView = "SELECT * FROM counts WHERE due > date('now')";
   for (const sql of [ofView, "SELECT id FROM t WHERE due < datetime('now')"]) {
     assert.deepEqual(planFor('query', sql), planOf(plain, sql));

@@ -42,35 +42,35 @@ export function comparedReplica(members = 'abc'): ComparedReplica {
   const progress = new Map([...replicaIds.values()].map((id) => [id, {}]));
   const confState = { voters: [...progress.keys()] };
   const hasher = { hashes: [] as number[] };
-  const applying = { lastApplied: 0 };
+  const applyState = { lastApplied: 0 };
   const partition = {
-    ...{ id: 1, applying, gaps: [], membership: {}, reads: { rounds: [] } },
+    ...{ id: 1, applyState, gaps: [], membership: {}, reads: { rounds: [] } },
     raft: { id: 1, role: Role.follower, progress, confState },
     machine: { stateDigest() {}, [instanceKey]: { hasher } },
     proposals: { pending: [] },
     // A comparison of states is always under way, so none is begun.
-    outcomes: { ...newOutcomes(), isAsking: true },
+    outcomes: { ...newOutcomes(), isComparisonPending: true },
   } as unknown as Partition;
   const [clock, events] = [virtualClock(), [] as ObservedEvent[]];
   const meta = new Map<string, Uint8Array>();
   const settings = { nodeId: 'a', clock, electionTicks: 10, rebuildReplicas: true };
   const node = { state: 'running', tickCount: 0 };
   const others = Array.from(members.slice(1));
-  const table = new Map(others.map((nodeId) => [nodeId, { isConnected: true, heardAtTick: 0 }]));
+  const table = new Map(others.map((nodeId) => [nodeId, { isConnected: true, lastSeenTick: 0 }]));
   const replicas = {
     ...{ settings, node, massEvents: new Map(), writer: { meta } },
     peers: { settings, node, replicaIds, table },
     partitions: new Map([[1, partition]]),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),
-    turns: { dirty: new Set(), watched: new Set(), isScheduled: true },
+    turns: { dirty: new Set(), tickedPartitions: new Set(), isScheduled: true },
     observe: (event: ObservedEvent) => events.push(event),
   } as unknown as Replicas;
   return {
     ...{ replicas, partition, clock, events, meta },
     apply(...outcomes) {
       hasher.hashes = outcomes.flatMap(([index, mark, result = 0]) => [index, mark, result]);
-      applying.lastApplied = outcomes.at(-1)?.[0] ?? applying.lastApplied;
+      applyState.lastApplied = outcomes.at(-1)?.[0] ?? applyState.lastApplied;
       const entries = outcomes.map(([index, , , term = 1]) => ({ index, term }) as CommittedEntry);
       return recordOutcomes(replicas, partition, entries);
     },

@@ -37,8 +37,8 @@ export async function drafting(keepMs = 604_800_000): Promise<Drafting> {
   const scripted = originOf(script);
   const origin: Origin = {
     ...scripted,
-    async hold(wanted, signal) {
-      const held = must(await scripted.hold(wanted, signal), 'a script always has a copy');
+    async pinCopy(wanted, signal) {
+      const held = must(await scripted.pinCopy(wanted, signal), 'a script always has a copy');
       return { ...held, index: wanted.index };
     },
     timestampOf: () => timestampAt(clock.wallMs()),
@@ -53,14 +53,14 @@ export async function drafting(keepMs = 604_800_000): Promise<Drafting> {
       clock.stall(1_000);
       const { map = sampleLayout.map } = more;
       const byId = new Map([...map.entries.keys()].map((id, at) => [id, indexes[at] ?? 0]));
-      const kept = origin.memory.keep({
+      const kept = origin.localState.addCut({
         map,
         indexes: byId,
         timestamp: timestampAt(clock.wallMs()),
       });
-      rig.cuts.known = { ...kept, seenNumber: 1, seenMs: 0, sinceMs: undefined, ...more };
-      rig.cuts.waiting.push(rig.cuts.known);
-      return rig.cuts.known;
+      rig.cuts.newestCut = { ...kept, seenNumber: 1, seenMs: 0, sinceMs: undefined, ...more };
+      rig.cuts.unwritten.push(rig.cuts.newestCut);
+      return rig.cuts.newestCut;
     },
     async ship() {
       const draft = await draftRecord(rig.chain, rig.cuts);

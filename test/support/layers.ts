@@ -68,5 +68,5 @@ export function connect({ peers }: Layers, peer: NodeId): void {
   const release = { generation: ownGeneration, holdGeneration: ownGeneration };
   tryNoteConnected(peers, peer);
   const record = must(peers.table.get(peer), 'only a member is connected');
-  record.told = { ...release, rosterVersion: 0, mapVersion: 0 };
+  record.gossipedVersions = { ...release, rosterVersion: 0, mapVersion: 0 };
 }

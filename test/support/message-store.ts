@@ -47,7 +47,7 @@ export function messageStore(more: object = {}): MessageStore {
     },
     recorded: (kind) =>
       Array.from(
-        store.journal.after(0, kind),
+        store.journal.recordsAfter(0, kind),
         ({ data }) => JSON.parse(data) as Record<string, unknown>,
       ),
   };

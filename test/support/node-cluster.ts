@@ -149,7 +149,7 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
     const seat = cluster.seat(nodeId);
     assert(seat.node === undefined, 'a seat has one node');
     lives += 1;
-    const clock = processClock({ time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+    const clock = processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
     const transport = network.transport();
     seat.clock = clock;
     seat.transport = transport;

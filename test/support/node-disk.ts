@@ -66,7 +66,7 @@ export function nodeDisk(): NodeDisk {
     random: seededRandom(1),
     state: () => disk.snapshotState,
     syncMsMax: () => 0,
-    unsynced: 'lost',
+    unsyncedPolicy: 'lost',
   });
   let generation = 0;
   let isHeld = false;

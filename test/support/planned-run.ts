@@ -31,7 +31,7 @@ export class PlannedRun {
   constructor(body: Body, { isFirstVersion = false, removed = [] as string[] } = {}) {
     const workflow = defineWorkflow({ name: 'w', removed }, body);
     const service = { late: async (given: Late) => void this.handedIn.push(given) };
-    const host = { link: { clock: this.clock, service }, reporter: { ofRun() {} } };
+    const host = { link: { clock: this.clock, service }, reporter: { reportRunError() {} } };
     const version = isFirstVersion ? 1 : serviceVersion;
     const hold = { host, claim: this.claim, version, wake() {} } as unknown as Hold;
     const replay = new Replay(workflow, this.claim);
@@ -46,7 +46,7 @@ export class PlannedRun {
 
   /** Gives the function further entries, and begins nothing. */
   async hear(...entries: HistoryEntry[]): Promise<this> {
-    for (const entry of entries) this.replay.note(entry);
+    for (const entry of entries) this.replay.addEntry(entry);
     await this.replay.advance();
     return this;
   }
@@ -62,7 +62,7 @@ export class PlannedRun {
     for (;;) {
       planner.plan();
       steps.showInWrite();
-      if (unsaved.hasRoom) steps.beginFresh();
+      if (unsaved.hasCapacity) steps.startPending();
       planner.limitSteps();
       await this.clock.settle();
       const outcome = steps.takeOutcome();
@@ -73,7 +73,7 @@ export class PlannedRun {
     const changes = unsaved.changes.map(({ name, kind, state, target }) =>
       name === '' ? `${kind} ${target ?? ''}`.trim() : `${name} ${state}`,
     );
-    return `${planner.parting()?.status ?? 'held'}: ${changes.join(', ')}`.trim();
+    return `${planner.releaseStatus()?.status ?? 'held'}: ${changes.join(', ')}`.trim();
   }
 }
 

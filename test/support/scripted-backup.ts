@@ -52,7 +52,7 @@ export function objectsOf(
   store: BackupStore,
   signal: AbortSignal = new AbortController().signal,
 ): Objects {
-  return { store, title: 'the store', clock, timeoutMs: 60_000, signal, mayRepeat: () => false };
+  return { store, title: 'the store', clock, timeoutMs: 60_000, signal, mayRetry: () => false };
 }
 
 /** Continues whatever backup the store has. */
@@ -93,25 +93,25 @@ export function originOf(script: Omit<Script, 'clock'> & { readonly clock: Clock
   return {
     clock,
     clusterId,
-    memory: newMemory(),
+    localState: newMemory(),
     observe: ({ name }) => void told.push(name),
-    unique: () => String(++script.nameCount),
+    uniqueSuffix: () => String(++script.nameCount),
     isForeignName: () => false,
     versions: async () => new Map(),
     mayMerge: () => script.mayMerge,
-    system: () => ({ index: 1, term: 1, timestamp: now(), gaps: [] }),
+    systemPosition: () => ({ index: 1, term: 1, timestamp: now(), gaps: [] }),
     takeCut: async () => ({ map, indexes: new Map([[1, timesMs.length]]), timestamp: now() }),
-    async hold() {
+    async pinCopy() {
       const index = timesMs.length;
       const bytes = Buffer.from(String(index));
       const parts = [{ name: 'machine', byteLength: bytes.byteLength }];
       return {
         ...{ index, term: 1, timestamp: now(), gaps: [], machineVersion: 0 },
         content: { kind: 'state', machineIndex: index, parts },
-        async *pieces() {
+        async *chunks() {
           yield { bytes };
         },
-        free() {},
+        release() {},
       };
     },
     async *entries({ afterIndex, throughIndex }) {
@@ -129,17 +129,17 @@ function newMemory(): Memory {
   let cuts: KeptCut[] = [];
   return {
     summary: () => summary,
-    note(changes) {
+    updateSummary(changes) {
       summary = { ...summary, ...changes };
     },
     cuts: () => cuts,
-    keep(cut) {
+    addCut(cut) {
       const kept = { ...cut, stamp: { term: 1, count: (cuts[0]?.stamp.count ?? 0) + 1 } };
       cuts = [kept];
       return kept;
     },
     sync: async () => {},
-    gather: async () => ({ places: new Map(), isMajority: true }),
+    mergeFromPeers: async () => ({ destinations: new Map(), isMajority: true }),
   };
 }
 

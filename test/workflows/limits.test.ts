@@ -104,9 +104,9 @@ for (const [size, count] of [
     });
     const replay = new Replay(endless, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
     for (let at = 0; at < count; at++)
-      replay.note({ name: `${at}`, kind: 'step', state: 'done', size });
+      replay.addEntry({ name: `${at}`, kind: 'step', state: 'done', size });
     await replay.advance();
-    assert.match(replay.mistake?.error.message ?? '', /divide the work among several runs/);
+    assert.match(replay.usageError?.error.message ?? '', /divide the work among several runs/);
   });
 
 // The runner of the tests would take the rejection for its own.

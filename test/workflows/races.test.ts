@@ -27,12 +27,17 @@ async function listeningAfter(
   await replay.advance();
   for (const name of outcomes) {
     const kind = (['sleep', 'step'] as const).find((it) => name.startsWith(it)) ?? 'signal';
-    replay.note({ name, kind, state: 'done', size: 1 });
+    replay.addEntry({ name, kind, state: 'done', size: 1 });
     await replay.advance();
   }
-  const problems = [replay.mistake, replay.thrown, replay.mismatch(), replay.waits.unclear()];
+  const problems = [
+    replay.usageError,
+    replay.thrown,
+    replay.historyMismatch(),
+    replay.signalWaits.stuckReason(),
+  ];
   assert.deepEqual(problems, Array(4).fill(undefined));
-  return replay.listening();
+  return replay.receivingWaits();
 }
 
 type Wrap = (begin: () => Promise<unknown>, flow: Flow) => Promise<unknown>;

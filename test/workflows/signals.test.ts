@@ -297,10 +297,10 @@ test('the sleeps that have lost their races do not count as open', async () => {
   });
   const replay = new Replay(chatty, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
   for (let at = 0; at < taskLimits.openMax + 10; at++)
-    replay.note({ name: `${at}`, kind: 'signal', state: 'done', size: 0 });
+    replay.addEntry({ name: `${at}`, kind: 'signal', state: 'done', size: 0 });
   await replay.advance();
   assert.deepEqual(
-    [replay.mistake, replay.listening()],
+    [replay.usageError, replay.receivingWaits()],
     [undefined, { waits: [`${taskLimits.openMax + 10}`] }],
   );
 });

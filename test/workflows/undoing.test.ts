@@ -436,11 +436,11 @@ test('a step whose result only its worker has counts as at risk until it is undo
   const order = defineWorkflow('w', (flow) => flow.step('charge', () => {}, { undo() {} }));
   const replay = new Replay(order, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
   const unstored = new Map<string, unknown>();
-  const undos = new Undos(replay, { record: (change) => replay.note(change) }, unstored);
+  const undos = new Undos(replay, { record: (change) => replay.addEntry(change) }, unstored);
   await replay.advance();
   assert.equal(undos.stepAtRisk(), undefined);
   unstored.set('charge', new URL('charge:7'));
   assert.equal(undos.stepAtRisk(), 'charge');
-  replay.note({ name: 'undo:charge', kind: 'step', state: 'done', size: 0 });
+  replay.addEntry({ name: 'undo:charge', kind: 'step', state: 'done', size: 0 });
   assert.equal(undos.stepAtRisk(), undefined);
 });

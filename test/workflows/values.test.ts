@@ -160,6 +160,6 @@ test('a worker warns of a bounded number of places at a time', (t) => {
   const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
   const reporter = new Reporter({ ...systemClock, monotonicMs: () => 0 }, undefined);
   for (let at = 0; at < 2 * warningLimits.placesMax; at++)
-    reporter.ofRun({ error: new Error('no'), run: `w${at}/a`, isNotable: true });
+    reporter.reportRunError({ error: new Error('no'), run: `w${at}/a`, isWarning: true });
   assert.equal(warnings.callCount(), warningLimits.placesMax);
 });

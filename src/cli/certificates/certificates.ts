@@ -100,7 +100,7 @@ export async function writeCertificates(
 interface CertificateWithKey {
   readonly certificate: X509Certificate;
   readonly privateKey: KeyObject;
-  readonly isKept: boolean;
+  readonly isReused: boolean;
 }
 
 async function openAuthority(directory: string, notBeforeMs: number): Promise<CertificateWithKey> {
@@ -214,7 +214,7 @@ async function readPair(directory: string, name: string): Promise<CertificateWit
     if (isSystemError(error)) throw error;
     throw invalid('out', `${files.pem} or ${files.key} is damaged: remove both`, error);
   }
-  if (certificate.checkPrivateKey(privateKey)) return { certificate, privateKey, isKept: true };
+  if (certificate.checkPrivateKey(privateKey)) return { certificate, privateKey, isReused: true };
   throw invalid('out', `${files.key} is not the key of ${files.pem}: remove both`);
 }
 
@@ -233,7 +233,7 @@ async function writePair(
     await rm(keyFile);
     throw error;
   }
-  return { certificate: new X509Certificate(pem), privateKey, isKept: false };
+  return { certificate: new X509Certificate(pem), privateKey, isReused: false };
 }
 
 /** Writes a new file: all of it, or nothing when the disk is full. */
@@ -256,7 +256,7 @@ async function namesIn(directory: string): Promise<readonly string[]> {
 
 function describeCertificate(
   name: string,
-  { certificate, isKept }: CertificateWithKey,
+  { certificate, isReused: isKept }: CertificateWithKey,
 ): DirectoryCertificate {
   return { name, isKept, notAfter: certificate.validToDate };
 }

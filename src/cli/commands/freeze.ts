@@ -95,7 +95,7 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
     return owner === undefined ? name : `${owner}=${name}`;
   });
   const orders = ordersOf(foundServices, { ...flags, ...(replace && { replace }) });
-  const planned = await plansFor({ esbuild, searches: { lostTriggers, lostCounter } }, orders);
+  const planned = await plansFor({ esbuild, rebuildChecks: { lostTriggers, lostCounter } }, orders);
   const needed = flags.prune ? await withoutUnneededBuilds(planned, command) : planned;
   const plans = await withKeptBuilds(needed, flags.keep ?? []);
   const services = plans.map(({ service, contents, isNew, changes, migrations }): ServiceJson => {

@@ -23,7 +23,11 @@ export interface LeaseFlags {
 
 /** How a command gets its lease, and what it does with it. */
 export interface Holder<Held extends Lease> {
-  readonly obtain: (client: Client, leaseMs: number, waitOptions: PatienceOptions) => Promise<Held>;
+  readonly acquire: (
+    client: Client,
+    leaseMs: number,
+    waitOptions: PatienceOptions,
+  ) => Promise<Held>;
   /** For `--no-wait`. If the lease is not available, it resolves with a string that says why. */
   readonly tryObtain?: (client: Client, leaseMs: number) => Promise<Held | string>;
   readonly program: (held: Held) => Omit<Program, 'graceMs'>;
@@ -58,7 +62,7 @@ export async function runHolding<Held extends Lease>(
         ? holder
             .tryObtain(client, leaseMs)
             .then((found) => (typeof found === 'string' ? throwNotAvailable(found) : found))
-        : holder.obtain(client, leaseMs, { ...limit, signal }),
+        : holder.acquire(client, leaseMs, { ...limit, signal }),
     );
     if (held !== undefined) process.exitCode = await runProgram(command, holder, held, leaseMs);
   } catch (error) {

@@ -48,7 +48,7 @@ export function addLockCommand(program: Command): void {
           return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
         }
         await runHolding(command, {
-          obtain: (client, leaseMs, waitOptions) =>
+          acquire: (client, leaseMs, waitOptions) =>
             client.lock(name, { leaseMs }).acquire(waitOptions),
           tryObtain: async (client, leaseMs) =>
             (await client.lock(name, { leaseMs }).tryAcquire()) ?? 'the lock is held',
@@ -78,7 +78,7 @@ export function addElectionCommands(program: Command): void {
     .argument('<COMMAND...>')
     .action((name: string, value: string, words: string[]) =>
       runHolding(campaign, {
-        obtain: (client, leaseMs, waitOptions) =>
+        acquire: (client, leaseMs, waitOptions) =>
           client.election(name, { leaseMs }).campaign(value, waitOptions),
         program: () => ({ words, variables: {} }),
       }),

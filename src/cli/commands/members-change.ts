@@ -36,7 +36,7 @@ export interface Change {
   readonly target: Target;
   /** Undefined means all partitions. */
   readonly partitions: readonly number[] | undefined;
-  readonly isPlan: boolean;
+  readonly isDryRun: boolean;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
 }
@@ -150,12 +150,12 @@ async function settledMembers(change: Change, named: Roles): Promise<MemberList>
   }
   for (const { node, phase, reachable } of memberList) {
     if (phase !== 'joining' || !Object.hasOwn(request.members, node)) continue;
-    const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
+    const effect = change.isDryRun ? 'the steps may be others afterwards' : 'waiting for it';
     note(
       change.command,
       `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}`,
     );
-    if (!change.isPlan)
+    if (!change.isDryRun)
       await requestUntilDone(change, { members: { [node]: 'none' }, partitions: [] });
   }
   await awaitNewNodes(
@@ -231,7 +231,7 @@ async function planAndApply(
   if (text === '') return showUnchanged(change);
   const { command } = change;
   warnOfTwoVoters(change, steps);
-  if (change.isPlan)
+  if (change.isDryRun)
     return show(command, { outcome: 'planned', steps, removed, kept: retainedNodes }, () => text);
   if (!isJson(command)) print(text);
   for (const request of requests)

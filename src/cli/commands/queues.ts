@@ -61,7 +61,7 @@ export function addQueueCommands(program: Command): void {
     .option('--no-wait', 'end at once if no job is ready')
     .action((name: string, words: string[]) =>
       runHolding(take, {
-        obtain: (client, leaseMs, patience) => client.queue(name, { leaseMs }).take(patience),
+        acquire: (client, leaseMs, patience) => client.queue(name, { leaseMs }).take(patience),
         tryObtain: async (client, leaseMs) =>
           (await client.queue(name, { leaseMs }).tryTake()) ?? 'no job is ready',
         program: ({ id, attempt, value }) => ({

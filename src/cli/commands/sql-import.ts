@@ -50,7 +50,7 @@ export async function importRows(command: Command, options: Import): Promise<voi
   try {
     for (let stalledCount = 0; counts.doneCount !== counts.rowCount; ) {
       const { doneCount } = counts;
-      await importRest(command, source, { asked: options, counts }).catch((error: unknown) => {
+      await importRest(command, source, { requested: options, counts }).catch((error: unknown) => {
         if (!isKommanderError(error)) throw error;
         stalledCount = counts.doneCount > doneCount ? 0 : stalledCount + 1;
         if (!outdatedCodes.includes(error.code) || stalledCount === futileRoundsMax)
@@ -68,7 +68,7 @@ export async function importRows(command: Command, options: Import): Promise<voi
 async function importRest(
   command: Command,
   source: RowSource,
-  { asked: options, counts }: { readonly asked: Import; readonly counts: Counts },
+  { requested: options, counts }: { readonly requested: Import; readonly counts: Counts },
 ): Promise<void> {
   const { service, table, idempotencyKey } = options;
   const target = targetOf(command);
@@ -80,7 +80,7 @@ async function importRest(
     const onRow = (count: number): void => {
       if (count % 1_000 === 0) progress(rowsText(count));
     };
-    return surveyOf(source, { described: tableDescription, idempotencyKey, skipBy, onRow });
+    return surveyOf(source, { tableDescription, idempotencyKey, skipBy, onRow });
   });
   const { rowCount, doneCount } = survey;
   if (counts.rowCount === undefined) noteRemarks(command, source);
@@ -97,7 +97,7 @@ async function importRest(
     return writeBatches(source, {
       target,
       service,
-      described: tableDescription,
+      tableDescription,
       survey,
       skipBy,
       onBatch,
@@ -105,8 +105,8 @@ async function importRest(
   });
 }
 
-function noteRemarks(command: Command, { remarks }: RowSource): void {
-  const { emptyCount, unguardedCount, joinedCount } = remarks;
+function noteRemarks(command: Command, { ambiguityCounts }: RowSource): void {
+  const { emptyCount, unguardedCount, joinedCount } = ambiguityCounts;
   if (emptyCount > 0) note(command, `leaving out ${rowsText(emptyCount)} with only empty fields`);
   if (joinedCount > 0)
     note(command, `in ${rowsText(joinedCount)}, quotes join lines that could be rows themselves`);

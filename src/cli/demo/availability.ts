@@ -17,7 +17,7 @@ export class Availability {
   }
 
   /** A write of the partition was acknowledged. */
-  acknowledged(partition: number, nowMs: number): void {
+  recordAck(partition: number, nowMs: number): void {
     const lastMs = this.#lastAcknowledgedMs.get(partition);
     if (lastMs === undefined) return;
     this.#longestMs = Math.max(this.#longestMs, nowMs - lastMs);

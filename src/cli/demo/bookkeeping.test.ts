@@ -63,33 +63,33 @@ test('another write at the index of an acknowledged one means that the log was r
 
 test('the memory for indeterminate writes is bounded', () => {
   const ledger = ledgerOf(...Array.from({ length: 1_000 }, () => '?'));
-  assert.equal(ledger.indeterminate.length, 256);
+  assert.equal(ledger.indeterminateSequences.length, 256);
   assert.equal(judge(ledger, { sequence: 1_000, index: 3 }), undefined);
 });
 
 test('a write that begins after another was acknowledged gets a higher index in its partition', () => {
   const order = new LogOrder();
   assert.equal(order.lastIndex(undefined), 0);
-  assert.equal(order.acknowledged({ partition: 1, index: 7, lastIndexBefore: 0 }), undefined);
+  assert.equal(order.checkAck({ partition: 1, index: 7, lastIndexBefore: 0 }), undefined);
   // Two writes that overlap may be acknowledged in any order.
-  assert.equal(order.acknowledged({ partition: 1, index: 6, lastIndexBefore: 0 }), undefined);
+  assert.equal(order.checkAck({ partition: 1, index: 6, lastIndexBefore: 0 }), undefined);
   assert.equal(order.lastIndex(1), 7);
   assert.equal(order.lastIndex(2), 0);
-  const problem = order.acknowledged({ partition: 1, index: 7, lastIndexBefore: 7 });
+  const problem = order.checkAck({ partition: 1, index: 7, lastIndexBefore: 7 });
   assert.match(problem ?? '', /index 7 after index 7/);
 });
 
 test('the longest gap is per partition, and one that has not ended counts', () => {
   const availability = new Availability([1, 2], 1_000);
-  availability.acknowledged(1, 1_100);
-  availability.acknowledged(2, 1_300);
-  availability.acknowledged(1, 1_350);
+  availability.recordAck(1, 1_100);
+  availability.recordAck(2, 1_300);
+  availability.recordAck(1, 1_350);
   assert.equal(availability.longestMs(1_400), 300);
   assert.equal(availability.longestMs(2_000), 700);
-  availability.acknowledged(2, 2_000);
-  availability.acknowledged(1, 1_500);
+  availability.recordAck(2, 2_000);
+  availability.recordAck(1, 1_500);
   assert.equal(availability.longestMs(2_001), 700);
-  availability.acknowledged(9, 5_000);
+  availability.recordAck(9, 5_000);
   assert.equal(availability.partitionCount, 2);
 });
 

@@ -40,13 +40,13 @@ export class Cluster {
   }
 
   /** Nodes that run, as far as the demo knows. */
-  running(): readonly NodeProcess[] {
+  runningNodes(): readonly NodeProcess[] {
     return this.nodes.filter((node) => node.state === 'running');
   }
 
   /** The members that run. */
-  serving(): readonly NodeProcess[] {
-    return this.running().filter(({ phase }) => phase === 'member');
+  runningMembers(): readonly NodeProcess[] {
+    return this.runningNodes().filter(({ phase }) => phase === 'member');
   }
 
   /**
@@ -80,7 +80,9 @@ export class Cluster {
 
   /** A node that leads at least one partition, drawn by `draw` from those that do. */
   leadingNode(draw: (bound: number) => number): NodeProcess | undefined {
-    const leading = this.running().filter((node) => this.leaders.ledBy(node.nodeId).length > 0);
+    const leading = this.runningNodes().filter(
+      (node) => this.leaders.ledBy(node.nodeId).length > 0,
+    );
     return leading.length === 0 ? undefined : leading[draw(leading.length)];
   }
 
@@ -98,7 +100,7 @@ export class Cluster {
 
   async #poll(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await Promise.all(this.running().map((node) => this.#fetchStatus(node)));
+      await Promise.all(this.runningNodes().map((node) => this.#fetchStatus(node)));
       await pause(pollMs, signal);
     }
   }

@@ -52,7 +52,7 @@ interface DemoContext {
   readonly random: Random;
   readonly screen: Screen;
   /** Fires when the load has to end: time is up, Ctrl-C, or a node exited by itself. */
-  readonly ending: AbortController;
+  readonly stopController: AbortController;
   readonly pauses: Pauses;
   lastEvent: string;
   /** Why the run has failed, whatever its figures are. */
@@ -61,9 +61,9 @@ interface DemoContext {
 
 /** Where progress is shown. */
 interface Screen {
-  say(text: string): void;
+  print(text: string): void;
   /** Prints a line that stays above the redrawn table. */
-  readonly sayAbove: (text: string) => void;
+  readonly printAbove: (text: string) => void;
   /** Shows the latest figures: as a table that is redrawn, or as a line. */
   show(figures: LiveFigures): void;
   readonly everyMs: number;
@@ -102,14 +102,14 @@ export async function runDemo(
     }),
   );
   const seed = randomInt(2 ** 32);
-  const ending = new AbortController();
+  const stopController = new AbortController();
   const run: DemoContext = {
     options,
     cluster,
     security,
     random: seededRandom(seed),
     screen,
-    ending,
+    stopController,
     pauses: { split: [], merge: [], transfer: [], idle: [] },
     lastEvent: '',
     failure: undefined,
@@ -117,19 +117,19 @@ export async function runDemo(
 
   function nodeEnded(node: NodeProcess, reason: string): void {
     run.failure = `node ${node.nodeId} ended by itself (${reason}); the end of ${node.logFile}:\n${node.logTail()}`;
-    ending.abort();
+    stopController.abort();
   }
 
   using _ = stopOnSignals(run);
-  screen.say(
+  screen.print(
     `Starting ${options.grow ? 'one node' : 'three nodes'}; data and logs are in ${directory}`,
   );
   try {
     await cluster.start(options.grow ? 1 : usualIds.length);
-    await mustBecomeHealthy(cluster, healthyMsMax, ending.signal);
+    await mustBecomeHealthy(cluster, healthyMsMax, stopController.signal);
     return await runLoad(run, directory);
   } catch (error) {
-    if (ending.signal.aborted && run.failure === undefined) return 1;
+    if (stopController.signal.aborted && run.failure === undefined) return 1;
     throw error;
   } finally {
     await cluster.stop();
@@ -153,16 +153,16 @@ function bootstrapFlags(options: DemoOptions, ports: readonly NodePorts[], at: n
 }
 
 async function runLoad(run: DemoContext, directory: string): Promise<number> {
-  const { options, cluster, random, screen, ending } = run;
+  const { options, cluster, random, screen, stopController } = run;
   const [first, second] = cluster.nodes;
   const isEndless = options.seconds === undefined && !options.grow && !options.split;
-  screen.say(`\n${explanation(options)}\n`);
+  screen.print(`\n${explanation(options)}\n`);
   if (isEndless && first !== undefined && second !== undefined)
-    screen.say(`${invitation(first.url, second.url)}\n`);
+    screen.print(`${invitation(first.url, second.url)}\n`);
   const client = createClient({ urls: cluster.nodes.map(({ url }) => url) });
   const { clients: clientCount, partitions: partitionCount, seconds, thinkMs } = options;
-  if (options.fillMib !== undefined) screen.say(`Writing ${options.fillMib} MiB …`);
-  const fillLedgers = await fill(client, options.fillMib ?? 0, ending.signal);
+  if (options.fillMib !== undefined) screen.print(`Writing ${options.fillMib} MiB …`);
+  const fillLedgers = await fill(client, options.fillMib ?? 0, stopController.signal);
   const load = startLoad({ client, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
@@ -170,18 +170,18 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
     (disruption) =>
       disruption.catch((error: unknown) => {
         run.failure ??= messageOf(error);
-        ending.abort();
+        stopController.abort();
       }),
   );
-  await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: ending.signal });
-  ending.abort();
+  await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: stopController.signal });
+  stopController.abort();
   const endedMs = performance.now() - load.startMs;
   await Promise.all([load.stop(), watching, ...disruptions]);
 
-  screen.say('Reading everything back …');
+  screen.print('Reading everything back …');
   const isHealthy = await cluster.becomesHealthy(healthyMsMax);
   if (!isHealthy) run.failure ??= `the cluster was not healthy ${healthyMsMax} ms after the load`;
-  const problems = await verify(cluster, [...load.ledgers, ...fillLedgers]);
+  const problems = await verify(cluster, [...load.keyHistories, ...fillLedgers]);
   const leaderChanges = cluster.leaders.changeCount;
   const summary = {
     ...summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length }),
@@ -191,7 +191,7 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   // expected.
   const failures = options.split ? load.failures : [];
   const printProblem = options.json
-    ? (text: string) => run.screen.say(text)
+    ? (text: string) => run.screen.print(text)
     : linesTo(process.stderr);
   for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
     printProblem(problem);
@@ -209,8 +209,8 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
  * cluster is healthy again.
  */
 async function killLeaders(run: DemoContext): Promise<void> {
-  const { options, cluster, random, ending } = run;
-  const { signal } = ending;
+  const { options, cluster, random, stopController } = run;
+  const { signal } = stopController;
   if (options.killLeaderEvery === undefined) return;
   const everyMs = options.killLeaderEvery * 1_000;
   let dueMs = performance.now() + everyMs;
@@ -236,8 +236,8 @@ async function killLeaders(run: DemoContext): Promise<void> {
  * previous change is done if that takes longer.
  */
 async function rotateSecrets(run: DemoContext): Promise<void> {
-  const { options, security, ending } = run;
-  const { signal } = ending;
+  const { options, security, stopController } = run;
+  const { signal } = stopController;
   if (options.rotateSecretEvery === undefined) return;
   const everyMs = options.rotateSecretEvery * 1_000;
   for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
@@ -249,38 +249,39 @@ async function rotateSecrets(run: DemoContext): Promise<void> {
 
 /** With `grow` or `split`: makes the changes, and ends the load after the last one. */
 async function changeCluster(run: DemoContext, load: Load): Promise<void> {
-  const { options, cluster, screen, ending, pauses } = run;
+  const { options, cluster, screen, stopController, pauses } = run;
   if (!options.grow && !options.split) return;
-  const shared = { cluster, signal: ending.signal, say: screen.sayAbove };
+  const shared = { cluster, signal: stopController.signal, print: screen.printAbove };
   if (options.grow) await growAndShrink({ ...shared, availability: load.availability });
   else await splitAndSpread({ ...shared, load, pauses, partitionCount: options.partitions });
-  ending.abort();
+  stopController.abort();
 }
 
 /** Shows progress until the load ends. */
 async function watch(run: DemoContext, load: Load): Promise<void> {
-  const { options, cluster, screen, ending } = run;
+  const { options, cluster, screen, stopController } = run;
   const { partitions, wal, clients, transport, security = 'no security' } = options;
   const nodes = options.grow ? '1 → 5 → 3 nodes' : 'three nodes';
   const size = options.split ? `3 → 5 nodes · 1 → ${partitions}` : `${nodes} · ${partitions}`;
   const title = `${size} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
   let lastMs = performance.now();
   let lastCount = 0;
-  while (!ending.signal.aborted) {
-    await pause(screen.everyMs, ending.signal);
+  while (!stopController.signal.aborted) {
+    await pause(screen.everyMs, stopController.signal);
     const nowMs = performance.now();
-    const rate = ((load.counts.acknowledged - lastCount) * 1_000) / (nowMs - lastMs);
+    const writesPerSecond =
+      ((load.counts.acknowledgedCount - lastCount) * 1_000) / (nowMs - lastMs);
     const elapsedMs = nowMs - load.startMs;
-    screen.show({ cluster, load, title, elapsedMs, rate, lastEvent: run.lastEvent });
+    screen.show({ cluster, load, title, elapsedMs, writesPerSecond, lastEvent: run.lastEvent });
     load.recentLatency.reset();
-    lastCount = load.counts.acknowledged;
+    lastCount = load.counts.acknowledgedCount;
     lastMs = nowMs;
   }
 }
 
 function reportEvent(run: DemoContext, text: string): void {
   run.lastEvent = text;
-  if (!process.stdout.isTTY || run.options.json) run.screen.say(text);
+  if (!process.stdout.isTTY || run.options.json) run.screen.print(text);
 }
 
 /**
@@ -288,12 +289,12 @@ function reportEvent(run: DemoContext, text: string): void {
  * second signal ends everything at once. However this process ends, its nodes end too.
  */
 function stopOnSignals(run: DemoContext): Disposable {
-  const { cluster, ending, screen } = run;
-  const endSilently = (): void => ending.abort();
+  const { cluster, stopController, screen } = run;
+  const endSilently = (): void => stopController.abort();
   const signals = onEndSignals(systemClock, {
     end() {
-      screen.say('\nStopping. Press Ctrl-C again to stop at once.');
-      ending.abort();
+      screen.print('\nStopping. Press Ctrl-C again to stop at once.');
+      stopController.abort();
     },
     endNow: () => process.exit(1),
   });
@@ -321,8 +322,13 @@ function textScreen(): Screen {
   return process.stdout.isTTY ? tableScreen(process.stdout) : lineScreen(linesTo(process.stdout));
 }
 
-function lineScreen(say: (text: string) => void): Screen {
-  return { everyMs: progressMs, say, sayAbove: say, show: (figures) => say(progressLine(figures)) };
+function lineScreen(print: (text: string) => void): Screen {
+  return {
+    everyMs: progressMs,
+    print,
+    printAbove: print,
+    show: (figures) => print(progressLine(figures)),
+  };
 }
 
 function tableScreen(stream: WriteStream): Screen {
@@ -334,11 +340,11 @@ function tableScreen(stream: WriteStream): Screen {
   }
   return {
     everyMs: tableMs,
-    say(text) {
+    print(text) {
       drawn = [];
       stream.write(`${text}\n`);
     },
-    sayAbove: (text) => draw([text], drawn),
+    printAbove: (text) => draw([text], drawn),
     show(figures) {
       const lines = tableLines(figures).map((line) => line.slice(0, stream.columns - 1));
       draw([], lines);

@@ -21,7 +21,7 @@ const pollMs = 50;
 interface Growth {
   readonly cluster: Cluster;
   readonly availability: Availability;
-  readonly say: (text: string) => void;
+  readonly print: (text: string) => void;
   /** Ends the run early. */
   readonly signal: AbortSignal;
 }
@@ -51,11 +51,14 @@ export async function timeOf(work: Promise<void>): Promise<string> {
   return `${((performance.now() - beganMs) / 1_000).toFixed(1)} s`;
 }
 
-async function report({ cluster, availability, say, signal }: Growth, what: string): Promise<void> {
+async function report(
+  { cluster, availability, print, signal }: Growth,
+  what: string,
+): Promise<void> {
   await pause(steadyMs, undefined, { signal });
   const gapMs = Math.round(availability.takeRecentMs(performance.now()));
-  const members = cluster.serving().map(({ nodeId }) => nodeId);
-  say(`${what.padEnd(21)}members ${members.join(' ').padEnd(12)}longest gap ${gapMs} ms`);
+  const members = cluster.runningMembers().map(({ nodeId }) => nodeId);
+  print(`${what.padEnd(21)}members ${members.join(' ').padEnd(12)}longest gap ${gapMs} ms`);
 }
 
 /** Starts the node, and waits until it is a member. */

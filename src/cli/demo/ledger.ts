@@ -24,15 +24,15 @@ export interface KeyLedger {
   /** Sequence number of the last write that was begun; 0: none. */
   lastSequence: number;
   /** The last acknowledged write. */
-  acknowledged: FoundWrite | undefined;
+  lastAcknowledged: FoundWrite | undefined;
   /**
    * Sequence numbers of writes whose outcome is unknown, ascending. At most `indeterminateKeptMax`.
    */
-  readonly indeterminate: number[];
+  readonly indeterminateSequences: number[];
 }
 
 export function emptyLedger(key: string): KeyLedger {
-  return { key, lastSequence: 0, acknowledged: undefined, indeterminate: [] };
+  return { key, lastSequence: 0, lastAcknowledged: undefined, indeterminateSequences: [] };
 }
 
 /** Begins a write and returns its sequence number. */
@@ -44,14 +44,15 @@ export function beginWrite(ledger: KeyLedger): number {
 /** The write took effect at `index`. */
 export function acknowledgeWrite(ledger: KeyLedger, write: FoundWrite): void {
   assert(write.sequence === ledger.lastSequence, 'a key has one write at a time');
-  ledger.acknowledged = write;
+  ledger.lastAcknowledged = write;
 }
 
 /** It is unknown whether the write takes effect. */
 export function markIndeterminate(ledger: KeyLedger, sequence: number): void {
   assert(sequence === ledger.lastSequence, 'a key has one write at a time');
-  ledger.indeterminate.push(sequence);
-  if (ledger.indeterminate.length > indeterminateKeptMax) ledger.indeterminate.shift();
+  ledger.indeterminateSequences.push(sequence);
+  if (ledger.indeterminateSequences.length > indeterminateKeptMax)
+    ledger.indeterminateSequences.shift();
 }
 
 /**
@@ -64,20 +65,20 @@ export function markIndeterminate(ledger: KeyLedger, sequence: number): void {
  * @returns undefined when it is legal, otherwise what is wrong
  */
 export function judge(ledger: KeyLedger, found: FoundWrite | undefined): string | undefined {
-  const { key, acknowledged, indeterminate } = ledger;
+  const { key, lastAcknowledged, indeterminateSequences } = ledger;
   if (found === undefined) {
-    if (acknowledged === undefined) return undefined;
-    return `${key}: write ${acknowledged.sequence}, acknowledged at index ${acknowledged.index}, is missing`;
+    if (lastAcknowledged === undefined) return undefined;
+    return `${key}: write ${lastAcknowledged.sequence}, acknowledged at index ${lastAcknowledged.index}, is missing`;
   }
   const foundText = `${key}: found write ${found.sequence} at index ${found.index}`;
-  if (acknowledged !== undefined && found.index < acknowledged.index) {
-    return `${foundText}, but write ${acknowledged.sequence} was acknowledged at index ${acknowledged.index}`;
+  if (lastAcknowledged !== undefined && found.index < lastAcknowledged.index) {
+    return `${foundText}, but write ${lastAcknowledged.sequence} was acknowledged at index ${lastAcknowledged.index}`;
   }
-  if (acknowledged !== undefined && found.index === acknowledged.index) {
-    if (found.sequence === acknowledged.sequence) return undefined;
-    return `${foundText}, where write ${acknowledged.sequence} was acknowledged`;
+  if (lastAcknowledged !== undefined && found.index === lastAcknowledged.index) {
+    if (found.sequence === lastAcknowledged.sequence) return undefined;
+    return `${foundText}, where write ${lastAcknowledged.sequence} was acknowledged`;
   }
-  if (indeterminate.includes(found.sequence)) return undefined;
+  if (indeterminateSequences.includes(found.sequence)) return undefined;
   return `${foundText}, but no such write has an open outcome`;
 }
 
@@ -95,7 +96,7 @@ export class LogOrder {
   }
 
   /** @returns undefined when the order holds, otherwise what is wrong */
-  acknowledged(write: {
+  checkAck(write: {
     readonly partition: number;
     readonly index: number;
     /** What `lastIndex` said when the write began. */

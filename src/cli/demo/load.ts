@@ -37,7 +37,7 @@ const gapMsMax = 30_000;
 
 export interface Load {
   /** Every key's history. */
-  readonly ledgers: readonly KeyLedger[];
+  readonly keyHistories: readonly KeyLedger[];
   readonly counts: LoadCounts;
   /**
    * Latency of acknowledged writes in microseconds: of the whole run, and since the last update of
@@ -62,13 +62,13 @@ export interface Load {
 
 export interface LoadCounts {
   writes: number;
-  acknowledged: number;
-  indeterminate: number;
+  acknowledgedCount: number;
+  indeterminateCount: number;
   /** Certainly without effect. */
-  failed: number;
+  failedCount: number;
   readBacks: number;
   /** Reads or acknowledgements that contradict an acknowledged write. */
-  lost: number;
+  lostCount: number;
 }
 
 /** Starts `clientCount` writers over `partitionCount` partitions; they run until `stop`. */
@@ -91,14 +91,21 @@ export function startLoad(options: {
   // because splits change the partitions during the run.
   const hashSliceOf = (key: string): number =>
     Math.ceil(((hashOfKey(key) + 1) * partitionCount) / hashEnd);
-  const ledgers = writers.flat();
+  const keyHistories = writers.flat();
   const order = new LogOrder();
   const lastPartitions = new Map<KeyLedger, number>();
   let isRunning = true;
 
   const load: Load = {
-    ledgers,
-    counts: { writes: 0, acknowledged: 0, indeterminate: 0, failed: 0, readBacks: 0, lost: 0 },
+    keyHistories,
+    counts: {
+      writes: 0,
+      acknowledgedCount: 0,
+      indeterminateCount: 0,
+      failedCount: 0,
+      readBacks: 0,
+      lostCount: 0,
+    },
     latency: createHistogram(),
     recentLatency: createHistogram(),
     availability: new Availability(partitions, startMs),
@@ -127,7 +134,7 @@ export function startLoad(options: {
 
   function recordViolation(problem: string | undefined): void {
     if (problem === undefined) return;
-    counts.lost += 1;
+    counts.lostCount += 1;
     if (load.problems.length < problemsKeptMax) load.problems.push(problem);
   }
 
@@ -142,33 +149,33 @@ export function startLoad(options: {
       const { partition, index } = outcome;
       const nowMs = performance.now();
       const latencyUs = Math.max(1, Math.round((nowMs - beganMs) * 1_000));
-      counts.acknowledged += 1;
+      counts.acknowledgedCount += 1;
       load.latency.record(latencyUs);
       load.recentLatency.record(latencyUs);
-      load.availability.acknowledged(hashSliceOf(ledger.key), nowMs);
+      load.availability.recordAck(hashSliceOf(ledger.key), nowMs);
       lastPartitions.set(ledger, partition);
       // If a split or merge has moved the key, the old partition's last index does not apply. The
       // new index must then only exceed that of the key's previous write.
       const lastIndexBefore =
-        partition === formerPartition ? formerIndex : (ledger.acknowledged?.index ?? 0);
-      recordViolation(order.acknowledged({ partition, index, lastIndexBefore }));
+        partition === formerPartition ? formerIndex : (ledger.lastAcknowledged?.index ?? 0);
+      recordViolation(order.checkAck({ partition, index, lastIndexBefore }));
       acknowledgeWrite(ledger, { sequence, index });
       return true;
     }
     if (load.failures.length < problemsKeptMax)
       load.failures.push(`a write of ${ledger.key} was not acknowledged: ${outcome.reason}`);
     if (outcome.kind === 'indeterminate') {
-      counts.indeterminate += 1;
+      counts.indeterminateCount += 1;
       markIndeterminate(ledger, sequence);
     } else {
-      counts.failed += 1;
+      counts.failedCount += 1;
     }
     return false;
   }
 
   function probeOf(key: string): KeyLedger {
-    const ledger = ledgers.find((each) => each.key === key) ?? emptyLedger(key);
-    if (!ledgers.includes(ledger)) ledgers.push(ledger);
+    const ledger = keyHistories.find((each) => each.key === key) ?? emptyLedger(key);
+    if (!keyHistories.includes(ledger)) keyHistories.push(ledger);
     return ledger;
   }
 

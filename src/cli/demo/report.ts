@@ -32,19 +32,24 @@ export interface Summary {
 }
 
 /**
- * The summary of a load that has ended after `loadMs`; `lost` includes the losses that the final
- * read of all keys has found.
+ * The summary of a load that has ended after `loadMs`; `lostCount` includes the losses that the
+ * final read of all keys has found.
  */
 export function summaryOf(
   load: Load,
   totals: { readonly loadMs: number; readonly leaderChanges: number; readonly lostAtEnd: number },
 ): Summary {
-  const { writes, acknowledged, indeterminate, lost } = load.counts;
+  const {
+    writes,
+    acknowledgedCount: acknowledged,
+    indeterminateCount: indeterminate,
+    lostCount,
+  } = load.counts;
   return {
     writes,
     acknowledged,
     indeterminate,
-    lost: lost + totals.lostAtEnd,
+    lost: lostCount + totals.lostAtEnd,
     leaderChanges: totals.leaderChanges,
     unavailableMsMax: Math.round(load.availability.longestMs(load.startMs + totals.loadMs)),
     writesPerSecond: Math.round(acknowledged / (totals.loadMs / 1_000)),
@@ -94,7 +99,7 @@ export interface LiveFigures {
   readonly title: string;
   readonly elapsedMs: number;
   /** Acknowledged writes per second since the last update. */
-  readonly rate: number;
+  readonly writesPerSecond: number;
   readonly lastEvent: string;
 }
 
@@ -103,8 +108,8 @@ const partitionColumnsMax = 32;
 
 /** The live table, one string per line. */
 export function tableLines(figures: LiveFigures): readonly string[] {
-  const { cluster, load, title, elapsedMs, rate, lastEvent } = figures;
-  const { acknowledged, indeterminate, failed, lost } = load.counts;
+  const { cluster, load, title, elapsedMs, writesPerSecond, lastEvent } = figures;
+  const { acknowledgedCount, indeterminateCount, failedCount, lostCount } = load.counts;
   const partitionCount = load.availability.partitionCount;
   const hasColumns = partitionCount <= partitionColumnsMax;
   const [view] = cluster.nodes.flatMap((node) => cluster.viewOf(node) ?? []);
@@ -133,8 +138,8 @@ export function tableLines(figures: LiveFigures): readonly string[] {
     `${'node'.padEnd(6)}${'http'.padEnd(16)}${'state'.padEnd(10)}leads      applied  ${columns}`,
     ...rows,
     '',
-    `${count(rate)} writes/s   p50 ${percentileMs(load.recentLatency, 50)} ms   p99 ${percentileMs(load.recentLatency, 99)} ms`,
-    `acknowledged ${count(acknowledged)}   indeterminate ${count(indeterminate)}   refused ${count(failed)}   contradicted ${count(lost)}`,
+    `${count(writesPerSecond)} writes/s   p50 ${percentileMs(load.recentLatency, 50)} ms   p99 ${percentileMs(load.recentLatency, 99)} ms`,
+    `acknowledged ${count(acknowledgedCount)}   indeterminate ${count(indeterminateCount)}   refused ${count(failedCount)}   contradicted ${count(lostCount)}`,
     `leader changes ${cluster.leaders.changeCount}   longest gap ${Math.round(load.availability.longestMs(load.startMs + elapsedMs))} ms`,
     lastEvent,
   ];
@@ -142,16 +147,16 @@ export function tableLines(figures: LiveFigures): readonly string[] {
 
 /** One line for logs and pipes. */
 export function progressLine(figures: LiveFigures): string {
-  const { cluster, load, elapsedMs, rate } = figures;
-  const { acknowledged, indeterminate, lost } = load.counts;
+  const { cluster, load, elapsedMs, writesPerSecond } = figures;
+  const { acknowledgedCount, indeterminateCount, lostCount } = load.counts;
   return [
     `${Math.floor(elapsedMs / 1_000)} s`,
-    `${count(rate)} writes/s`,
+    `${count(writesPerSecond)} writes/s`,
     `p50 ${percentileMs(load.recentLatency, 50)} ms`,
     `p99 ${percentileMs(load.recentLatency, 99)} ms`,
-    `acknowledged ${count(acknowledged)}`,
-    `indeterminate ${count(indeterminate)}`,
-    `contradicted ${count(lost)}`,
+    `acknowledged ${count(acknowledgedCount)}`,
+    `indeterminate ${count(indeterminateCount)}`,
+    `contradicted ${count(lostCount)}`,
     `leader changes ${cluster.leaders.changeCount}`,
   ].join('  ');
 }

@@ -31,7 +31,7 @@ interface SplitContext {
   /** The number of partitions at the end; at least 2. */
   readonly partitionCount: number;
   readonly pauses: Pauses;
-  readonly say: (text: string) => void;
+  readonly print: (text: string) => void;
   /** Ends the run early. */
   readonly signal: AbortSignal;
 }
@@ -41,12 +41,12 @@ type Owner = PartitionsJson['partitions'][number] & Hashes;
 
 /** @throws Error a change was refused, or the cluster did not become balanced */
 export async function splitAndSpread(run: SplitContext): Promise<void> {
-  const { cluster, partitionCount, say, signal } = run;
+  const { cluster, partitionCount, print, signal } = run;
   const repeats = Math.min(repeatsMax, Math.floor(partitionCount / 2));
   try {
     await splitUpTo(run, Math.min(joinCount, partitionCount));
     for (const node of cluster.nodes.filter(({ phase }) => phase === 'outside'))
-      say(`${node.nodeId} joined in ${await timeOf(join(run, node))}`);
+      print(`${node.nodeId} joined in ${await timeOf(join(run, node))}`);
     await awaitBalance(run);
     await splitUpTo(run, partitionCount);
     for (let at = 0; at < repeats; at++) {
@@ -55,7 +55,7 @@ export async function splitAndSpread(run: SplitContext): Promise<void> {
       await withRetries(run, () => moveLeader(run, position));
       await measure(run, 'idle', [await ownerAt(run, position)], () => pause(pollMs));
     }
-    say(
+    print(
       `merged down to ${partitionCount - repeats}, and moved the leaders of the merged partitions`,
     );
     await splitUpTo(run, partitionCount);
@@ -78,7 +78,7 @@ async function splitUpTo(run: SplitContext, count: number): Promise<void> {
     await withRetries(run, () =>
       measure(run, 'split', halves, () => post(run, `${widest.partition}/split`, { at })),
     );
-    if (all.length + 1 === count) run.say(`split into ${count} partitions`);
+    if (all.length + 1 === count) run.print(`split into ${count} partitions`);
   }
 }
 
@@ -123,13 +123,13 @@ async function awaitBalance(run: SplitContext): Promise<void> {
     const waitedMs = performance.now() - beganMs;
     const shares = nodes.map(({ node, replicas, leaders }) => `${node} ${replicas}/${leaders}`);
     const text = `after ${(waitedMs / 1_000).toFixed(1)} s; replicas/leaders: ${shares.join(', ')}`;
-    if (state === 'balanced') return run.say(`balanced ${text}`);
+    if (state === 'balanced') return run.print(`balanced ${text}`);
     if (waitedMs > balanceMsMax) throw new Error([`not balanced ${text}`, ...problems].join('\n'));
   }
 }
 
 async function withRetries<Result>(
-  { signal, say }: SplitContext,
+  { signal, print }: SplitContext,
   attempt: () => Promise<Result>,
 ): Promise<Result> {
   for (let count = 1; ; count++) {
@@ -139,7 +139,7 @@ async function withRetries<Result>(
       if (!isKommanderError(error) || count === attemptsMax) throw error;
       const isRetryable = error.code.startsWith('TRANSFER_') || !error.mayHaveCommitted;
       if (!isRetryable) throw error;
-      if (count === 1) say(`trying again: ${error.message}`);
+      if (count === 1) print(`trying again: ${error.message}`);
       await pause(pollMs, undefined, { signal });
     }
   }

@@ -20,7 +20,7 @@ export async function verify(
   ledgers: readonly KeyLedger[],
 ): Promise<readonly string[]> {
   const clients = cluster
-    .serving()
+    .runningMembers()
     .map(({ url }) => createClient({ urls: [url], timeoutMs: readMsMax }));
   const problems: string[] = [];
   const rest = ledgers.entries();
@@ -48,5 +48,5 @@ async function problemOf(
     const read = await readLinearizably(client, ledger.key);
     if (read !== 'failed') return judge(ledger, read.found);
   }
-  return ledger.acknowledged && `${ledger.key}: could not be read`;
+  return ledger.lastAcknowledged && `${ledger.key}: could not be read`;
 }

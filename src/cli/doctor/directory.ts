@@ -48,18 +48,18 @@ export async function checkDirectory({
   const path = resolve(must(data, 'the options have a directory for a durable engine'));
   try {
     const facts = await describeDirectory(path, wal);
-    const { state, engine, present } = facts;
+    const { state, engine, existingPath } = facts;
     const found =
       state === 'new'
-        ? `${path} ${present === path ? 'is empty' : 'will be created'}; the engine will be ${engine}`
+        ? `${path} ${existingPath === path ? 'is empty' : 'will be created'}; the engine will be ${engine}`
         : `${path} holds a log store of engine ${engine}`;
     const checks = [
       ok('directory', found),
-      ...(state === 'open' ? [] : await skippedChecks(present, state)),
+      ...(state === 'open' ? [] : await skippedChecks(existingPath, state)),
       ...checkDisk(facts),
       state === 'open'
         ? unchecked('sync', 'nothing is written beside an open log store')
-        : await checkSync(present, tickMs * electionTicks, systemClock),
+        : await checkSync(existingPath, tickMs * electionTicks, systemClock),
     ];
     return { state, checks };
   } catch (error) {

@@ -11,7 +11,7 @@ import { bytesInBatch, type SourceRow } from './source.ts';
 
 /** Gives rows the columns that they lack. */
 export interface Defaults extends Disposable {
-  filled(row: SourceRow): SourceRow;
+  withDefaults(row: SourceRow): SourceRow;
 }
 
 /** @param fileColumns the columns that at least one row of the file has */
@@ -29,7 +29,7 @@ export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>
     return generators[at]();
   };
   return {
-    filled(row) {
+    withDefaults(row) {
       if (row.columns.length === columns.length || !areDefaultsKnown) return row;
       let next = 0;
       const values = columns.map((name, at) =>

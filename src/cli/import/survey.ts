@@ -27,15 +27,15 @@ export interface Survey {
   readonly rowCount: number;
   /** The columns that at least one row has. */
   readonly columns: ReadonlySet<string>;
-  /** The number of rows that `coverings` cover. */
+  /** The number of rows that `watermarksByRange` cover. */
   readonly doneCount: number;
-  /** For each of `described.ranges`, the marks of this import. */
-  readonly coverings: readonly (readonly Covering[])[];
+  /** For each of `tableDescription.ranges`, the marks of this import. */
+  readonly watermarksByRange: readonly (readonly Covering[])[];
 }
 
 /** What `surveyOf` needs besides the file. */
 export interface SurveyOptions {
-  readonly described: ImportsJson;
+  readonly tableDescription: ImportsJson;
   readonly idempotencyKey: string | undefined;
   /** The columns by which `--skip-existing` recognises a row. Every row must have them. */
   readonly skipBy: readonly string[];
@@ -59,9 +59,9 @@ interface EarlierImport {
 
 /** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
 export async function surveyOf(source: RowSource, options: SurveyOptions): Promise<Survey> {
-  const { described, idempotencyKey = '', skipBy, onRow } = options;
-  const target = shortHash([described.table.name, idempotencyKey]);
-  const tallies = described.ranges.map(({ marks }) =>
+  const { tableDescription, idempotencyKey = '', skipBy, onRow } = options;
+  const target = shortHash([tableDescription.table.name, idempotencyKey]);
+  const tallies = tableDescription.ranges.map(({ marks }) =>
     marks
       .filter((mark) => mark.target === target)
       .map((mark): Tally => ({ mark, count: 0, digest: 0, lastNumber: 0 })),
@@ -74,7 +74,7 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
   let digest = 0;
   let firstDigest = 0;
   const columns = new Set<string>();
-  for await (const row of source.rows(described)) {
+  for await (const row of source.rows(tableDescription)) {
     const missingColumn = skipBy.find((name) => !row.columns.includes(name));
     if (missingColumn !== undefined)
       throw invalidLine(
@@ -99,7 +99,7 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
     rowCount,
     columns,
     doneCount: sameImport?.doneCount ?? 0,
-    coverings: tallies.map((ofRange) => ofRange.filter(({ mark }) => mark.id === id)),
+    watermarksByRange: tallies.map((ofRange) => ofRange.filter(({ mark }) => mark.id === id)),
   };
 }
 

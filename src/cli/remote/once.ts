@@ -78,8 +78,8 @@ export async function postOnce<Json>(
         );
       }
     }
-    const { urls, answering = '' } = target;
-    target.answering = urls[(urls.indexOf(answering) + 1) % urls.length];
+    const { urls, preferredUrl = '' } = target;
+    target.preferredUrl = urls[(urls.indexOf(preferredUrl) + 1) % urls.length];
     const alive = systemClock.keepAlive?.();
     await sleep(systemClock, pauseMs).finally(() => alive?.cancel());
   }

@@ -53,10 +53,10 @@ export async function request(
   path: string,
   init: RequestInput = {},
 ): Promise<HttpReply> {
-  const { urls, answering } = target;
+  const { urls, preferredUrl } = target;
   const errors: KommanderError[] = [];
-  const queue = [...new Set(answering === undefined ? urls : [answering, ...urls])];
-  const unprobed = new Set(urls.length > 1 ? urls.filter((url) => url !== answering) : []);
+  const queue = [...new Set(preferredUrl === undefined ? urls : [preferredUrl, ...urls])];
+  const unprobed = new Set(urls.length > 1 ? urls.filter((url) => url !== preferredUrl) : []);
   for (const url of queue) {
     try {
       if (unprobed.delete(url) && !(await probe(target, url, init.signal))) {
@@ -65,7 +65,7 @@ export async function request(
         queue.push(url);
         continue;
       }
-      target.answering = url;
+      target.preferredUrl = url;
       return await requestAt(target, url, { ...init, path });
     } catch (error) {
       if (!isKommanderError(error)) throw error;
@@ -181,8 +181,8 @@ async function requestAt(
 }
 
 /** The address that the last request went to. */
-export function askedUrl({ answering }: Target): string {
-  return must(answering, 'a request was sent');
+export function askedUrl({ preferredUrl }: Target): string {
+  return must(preferredUrl, 'a request was sent');
 }
 
 /** The whole body of the answer to the last request, which was `init`. @throws OUTCOME_UNKNOWN */

@@ -18,7 +18,7 @@ export interface Target {
   /** The profile from which the addresses and credentials come. */
   readonly profile?: string;
   /** The one of `urls` that answered last. It is asked first. */
-  answering?: string | undefined;
+  preferredUrl?: string | undefined;
 }
 
 interface ClusterFlags extends CredentialFlags {

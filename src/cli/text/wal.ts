@@ -184,8 +184,8 @@ function total(survey: StoreSurvey, of: (partition: SurveyedPartition) => number
 function entryLine(entry: Entry): string {
   const { kind, type, timestamp, data } = describeEntry(entry);
   const time = timestamp === undefined ? '-' : formatTimestamp(timestamp);
-  const { text, hex, bytes, isCut } = dataPreview(data);
-  const rest = isCut ? `… (${bytes} bytes)` : '';
+  const { text, hex, bytes, isTruncated } = dataPreview(data);
+  const rest = isTruncated ? `… (${bytes} bytes)` : '';
   const body = text === undefined ? `0x${hex}` : JSON.stringify(text);
   return linesText([
     `${entry.index}  term ${entry.term}  ${kind}  ${type ?? '-'}  ${time}  ${body}${rest}`,
@@ -194,7 +194,7 @@ function entryLine(entry: Entry): string {
 
 function entryJson(entry: Entry): string {
   const { kind, type, timestamp, data } = describeEntry(entry);
-  const { text, hex, bytes, isCut } = dataPreview(data);
+  const { text, hex, bytes, isTruncated: isCut } = dataPreview(data);
   const { index, term } = entry;
   return jsonLine({ index, term, kind, type, timestamp, text, hex, bytes, isCut });
 }
@@ -204,18 +204,18 @@ function dataPreview(data: Uint8Array | string): {
   readonly text: string | undefined;
   readonly hex: string | undefined;
   readonly bytes: number;
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 } {
   if (typeof data === 'string')
-    return { text: data, hex: undefined, bytes: data.length, isCut: false };
+    return { text: data, hex: undefined, bytes: data.length, isTruncated: false };
   const part = data.subarray(0, shownBytesMax);
-  const isCut = part.byteLength < data.byteLength;
+  const isTruncated = part.byteLength < data.byteLength;
   // The last character may be incomplete. It is then left out.
-  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(part, { stream: isCut });
+  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(part, { stream: isTruncated });
   const isText = !/[\p{Cc}\uFFFD]/u.test(text.replaceAll(/[\t\n\r]/g, ''));
   const bytes = data.byteLength;
-  if (isText) return { text, hex: undefined, bytes, isCut };
-  return { text: undefined, hex: Buffer.from(part).toString('hex'), bytes, isCut };
+  if (isText) return { text, hex: undefined, bytes, isTruncated };
+  return { text: undefined, hex: Buffer.from(part).toString('hex'), bytes, isTruncated };
 }
 
 function jsonLine(value: unknown): string {

@@ -76,12 +76,14 @@ export interface Request<Result> {
   readonly leader?: () => string | undefined;
   /**
    * Only for a query of a service. A slow query can block ("hold") a server's event loop, and
-   * failing over would then block the next server too. `holding` tracks the server that may be
+   * failing over would then block the next server too.
+   * `holding` tracks the server that may be
    * blocked. Further attempts use `brief`, which returns the same request with a short time limit
-   * on the server (slow-query-failover.ts).
+   * on the server
+   * (slow-query-failover.ts).
    */
-  readonly holding?: SlowQueryState | undefined;
-  brief?(): Request<Result>;
+  readonly slowQueryState?: SlowQueryState | undefined;
+  withShortTimeout?(): Request<Result>;
   /** Parses a 2xx response. @returns undefined if it does not come from a Kommander node */
   readonly take?:
     | ((reply: Reply, server: Server) => Promise<Result | KommanderError | undefined>)
@@ -228,7 +230,7 @@ function retryAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: Serve
 }
 
 function requestOf<Result>({ request }: Attempts<Result>, attempt: ServerAttempt): Request<Result> {
-  return (attempt.isBrief ? request.brief?.() : undefined) ?? request;
+  return (attempt.isBrief ? request.withShortTimeout?.() : undefined) ?? request;
 }
 
 function limitMsOf<Result>({ caller, restMs }: Attempts<Result>): number {
@@ -252,7 +254,7 @@ async function sendOwnRequest<Result>(
   const request = requestOf(call, attempt);
   const { url } = server;
   if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
-  const { method, body, isStream, key, holding } = request;
+  const { method, body, isStream, key, slowQueryState } = request;
   let limitMs = limitMsOf(call);
   const headers = { ...requestHeaders, ...credentials };
   let hasCallTimedOut = false;
@@ -274,7 +276,7 @@ async function sendOwnRequest<Result>(
     limitMs = limitMsOf(call);
     cancel = alarm(limitMs, signal, giveUp);
   };
-  const message = { method, path, headers, body, isStream, onWorking: holding && onWorking };
+  const message = { method, path, headers, body, isStream, onWorking: slowQueryState && onWorking };
   const sending = send(caller.fetch, server, message);
   attempt.hangUp = hangUp;
   let cancel = alarm(limitMs, signal, giveUp);
@@ -296,7 +298,8 @@ async function sendOwnRequest<Result>(
       ? upgradeNeededError(url, error)
       : error;
   } catch (thrown) {
-    if (holding && attempt.isWorking && hasCallTimedOut) return queryTimeoutError(holding);
+    if (slowQueryState && attempt.isWorking && hasCallTimedOut)
+      return queryTimeoutError(slowQueryState);
     if (isGivenUp) return noAnswer(url, thrown);
     // The error may hide its cause, such as a proxy's limit on bodies. Probe requests look for it.
     probing = new AbortController();

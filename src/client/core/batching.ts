@@ -207,7 +207,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     path: usesKvPath ? '/v1/kv' : '/v1/batch',
     headers: { 'content-type': 'application/json', ...credentials },
     body: JSON.stringify(members.map(({ operation }) => operation)),
-    onPiece: byLine((line) => {
+    onChunk: byLine((line) => {
       openGate();
       handleOutcomeLine(batcher, batch, line);
     }),

@@ -164,7 +164,7 @@ function end<Result>(call: ClientCall<Result>): void {
   const { resolve, final } = call;
   if (resolve === undefined) return;
   call.resolve = undefined;
-  if (final === undefined) call.request.holding?.remember();
+  if (final === undefined) call.request.slowQueryState?.rememberSuspect();
   for (const attempt of call.open) {
     if (!attempt.isRunning) continue;
     attempt.isRunning = false;
@@ -208,10 +208,11 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
   call.askedCount += 1;
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
-  const { holding } = request;
-  if (holding !== undefined) holding.silent ??= open.find(mayBeBlockedByQuery)?.server;
+  const { slowQueryState } = request;
+  if (slowQueryState !== undefined)
+    slowQueryState.silentServer ??= open.find(mayBeBlockedByQuery)?.server;
   // The query has already exceeded a short time limit, so another such attempt is pointless.
-  if (holding?.isSlow && holding.needsBrief(server)) return 0;
+  if (slowQueryState?.isSlow && slowQueryState.needsShortTimeout(server)) return 0;
   call.awaited = begin(call, server);
   if (call.servers.length === 1) return Infinity;
   return request.waitMs || hedgeDelayMs(call, call.awaited, false);
@@ -262,7 +263,7 @@ function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt 
   // A request that fits into a batch is small, so its lazily built `body` is not read here.
   const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
   const attempt = new ServerAttempt(server, isLarge);
-  attempt.isBrief = request.holding?.needsBrief(server) ?? false;
+  attempt.isBrief = request.slowQueryState?.needsShortTimeout(server) ?? false;
   call.open = call.open.concat(attempt);
   runAttempt(call, attempt);
   return attempt;
@@ -369,8 +370,9 @@ function recordOutcome<Result>(
   outcome: Result | KommanderError,
 ): void {
   const { server } = attempt;
-  const { holding } = call.request;
-  if (holding !== undefined && tryHandleSlowQuery(call, holding, attempt, outcome)) return;
+  const { slowQueryState } = call.request;
+  if (slowQueryState !== undefined && tryHandleSlowQuery(call, slowQueryState, attempt, outcome))
+    return;
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
     call.final = outcome;
@@ -430,8 +432,8 @@ function tryHandleSlowQuery<Result>(
   // The "still working" messages also stop when the node finds that the query must run on its event
   // loop.
   else if (mayBeBlockedByQuery(attempt) || (attempt.isWorking && !attempt.isBrief))
-    holding.silent ??= attempt.server;
-  if (error === undefined && attempt.isBrief) holding.noteQuick();
+    holding.silentServer ??= attempt.server;
+  if (error === undefined && attempt.isBrief) holding.noteFastResponse();
   if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
   call.open = call.open.filter((each) => each !== attempt);
   call.reason = error;
@@ -439,7 +441,7 @@ function tryHandleSlowQuery<Result>(
   if (error.details.stoppedBy === undefined) call.final = error;
   else {
     holding.isSlow = true;
-    holding.remember();
+    holding.rememberSuspect();
   }
   return true;
 }

@@ -73,7 +73,7 @@ export function reopeningMsOf(failedCount: number, error: unknown): number {
 export interface StreamReadOptions {
   readonly silenceMs?: number;
   /** Whether to end the stream to free its connection for other tabs. Called between two events. */
-  readonly mayEnd?: (() => boolean) | undefined;
+  readonly shouldYieldConnection?: (() => boolean) | undefined;
   /** Called if it ends for that reason. */
   readonly onEnded?: () => void;
 }
@@ -89,7 +89,7 @@ export async function* sentEvents(
   url: string,
   body: ReadableStream<Uint8Array>,
   signal: AbortSignal | undefined,
-  { silenceMs = silenceMsMax, mayEnd, onEnded }: StreamReadOptions = {},
+  { silenceMs = silenceMsMax, shouldYieldConnection, onEnded }: StreamReadOptions = {},
 ): AsyncGenerator<SentEvent, void> {
   const reader = body.getReader();
   // Only a stream that has failed cannot be cancelled, and `read` reports that.
@@ -102,10 +102,13 @@ export async function* sentEvents(
   let cancelAlarm = (): void => {};
   function checkSilence(silentMs: () => number): void {
     const isDue = silentMs() >= quietMs || ageMs() >= busyMsMax;
-    const isOver = isDue && partialLine === '' && mayEnd?.() === true;
+    const isOver = isDue && partialLine === '' && shouldYieldConnection?.() === true;
     if (isOver) onEnded?.();
     if (isOver || silentMs() >= silenceMs) return hangUp();
-    const restMs = Math.min(mayEnd ? quietMs : checkIntervalMs, silenceMs - silentMs());
+    const restMs = Math.min(
+      shouldYieldConnection ? quietMs : checkIntervalMs,
+      silenceMs - silentMs(),
+    );
     cancelAlarm = alarm(restMs, undefined, () => checkSilence(silentMs));
   }
   try {

@@ -59,8 +59,8 @@ export class LongRequest {
     this.#channel = new BroadcastChannel(channelName);
     this.#channel.onmessage = (event) =>
       this.#receiveClaim((event as { data: ConnectionClaim }).data);
-    this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
-    this.#claim(false);
+    this.#stopListening = tab.onChange((isGone) => this.#broadcastClaim(isGone));
+    this.#broadcastClaim(false);
   }
 
   /** Idempotent. */
@@ -73,7 +73,7 @@ export class LongRequest {
     this.#otherClaims.clear();
   }
 
-  #claim(isGone: boolean): void {
+  #broadcastClaim(isGone: boolean): void {
     // Hidden tabs rank below all visible ones, and among them the one that was hidden last comes
     // first.
     const rank = wallMs() / (tab.isHidden() ? 2 : 1);

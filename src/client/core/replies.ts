@@ -10,7 +10,7 @@ export interface Message {
   /** It asks for server-sent events, and has no effect: it may be sent twice. */
   readonly isStream?: boolean | undefined;
   /** Takes the body of a 2xx answer as it arrives. What it throws ends the request. */
-  readonly onPiece?: (piece: Uint8Array) => void;
+  readonly onChunk?: (piece: Uint8Array) => void;
   /** Called for each piece of an answer with the status 202, which means "still working on it". */
   readonly onWorking?: (() => void) | undefined;
 }
@@ -38,7 +38,7 @@ export class WholeReply implements Reply {
   readonly headers: Reply['headers'];
   isOnSocket = false;
   body: Reply['body'] = null;
-  readonly #pieces: (string | Uint8Array)[] = [];
+  readonly #chunks: (string | Uint8Array)[] = [];
 
   constructor(status: number, get: Headers['get']) {
     this.status = status;
@@ -46,20 +46,20 @@ export class WholeReply implements Reply {
     this.headers = { get };
   }
 
-  /** @throws what `onPiece` throws */
-  take({ onPiece, onWorking }: Message, piece: string | Uint8Array): void {
+  /** @throws what `onChunk` throws */
+  addChunk({ onChunk, onWorking }: Message, piece: string | Uint8Array): void {
     if (this.status === workingStatus) onWorking?.();
-    if (onPiece && this.ok) onPiece(bytesOf(piece));
-    else this.#pieces.push(piece);
+    if (onChunk && this.ok) onChunk(bytesOf(piece));
+    else this.#chunks.push(piece);
   }
 
   async text(): Promise<string> {
-    const whole = this.#pieces.length === 1 ? this.#pieces[0] : await this.arrayBuffer();
+    const whole = this.#chunks.length === 1 ? this.#chunks[0] : await this.arrayBuffer();
     return typeof whole === 'string' ? whole : decoder.decode(whole);
   }
 
   async arrayBuffer(): Promise<ArrayBuffer> {
-    return joinedPieces(this.#pieces).buffer;
+    return joinedPieces(this.#chunks).buffer;
   }
 }
 

@@ -88,7 +88,7 @@ function sendByFetch(
   message: Message,
 ): SentRequest {
   const end = new AbortController();
-  const { method, path, headers, body, onPiece, onWorking } = message;
+  const { method, path, headers, body, onChunk, onWorking } = message;
   const fetchReply = async (): Promise<Reply> => {
     const response = await fetch(server.url + path, {
       method,
@@ -101,7 +101,7 @@ function sendByFetch(
       signal: end.signal,
     });
     server.heardCount += 1;
-    if (onPiece && response.ok) await response.body?.pipeTo(new WritableStream({ write: onPiece }));
+    if (onChunk && response.ok) await response.body?.pipeTo(new WritableStream({ write: onChunk }));
     if (!onWorking || response.status !== workingStatus || !response.body) return response;
     const watching = new TransformStream<Uint8Array, Uint8Array>({
       transform(piece, controller) {
@@ -134,7 +134,7 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
     },
     onData(piece: Uint8Array) {
       server.heardCount += 1;
-      answer.take(message, piece);
+      answer.addChunk(message, piece);
       return true;
     },
     onComplete: () => resolve(answer),

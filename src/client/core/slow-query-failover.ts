@@ -21,14 +21,14 @@ export interface SuspectServer {
 export class SlowQueryState {
   readonly name: string;
   /** The server that has said nothing to a full attempt of this call. */
-  silent: Server | undefined;
+  silentServer: Server | undefined;
   /** A brief attempt of this call has run out of time, so no other is worth making. */
   isSlow = false;
   /** By the name of the query, so each query has at most one suspected server. */
-  readonly #suspicions: Map<string, SuspectServer>;
+  readonly #suspectsByQuery: Map<string, SuspectServer>;
 
   constructor(suspicions: Map<string, SuspectServer>, name: string) {
-    this.#suspicions = suspicions;
+    this.#suspectsByQuery = suspicions;
     this.name = name;
   }
 
@@ -36,12 +36,12 @@ export class SlowQueryState {
    * Whether an attempt at this server must be brief. Once a server was silent in this call, that
    * includes the silent server itself, because its URL may lead to another node next time.
    */
-  needsBrief(server: Server): boolean {
-    if (this.silent !== undefined) return true;
-    const suspicion = this.#suspicions.get(this.name);
+  needsShortTimeout(server: Server): boolean {
+    if (this.silentServer !== undefined) return true;
+    const suspicion = this.#suspectsByQuery.get(this.name);
     if (suspicion === undefined) return false;
     if (suspicion.ageMs() < suspicionMs) return suspicion.server !== server;
-    this.#suspicions.delete(this.name);
+    this.#suspectsByQuery.delete(this.name);
     return false;
   }
 
@@ -49,19 +49,21 @@ export class SlowQueryState {
    * Keeps the silent server in mind for later calls of the query, because the caller may well
    * repeat a call that has ended without an answer, or has proved slow.
    */
-  remember(): void {
-    const { silent: server, isSlow: isProven } = this;
+  rememberSuspect(): void {
+    const { silentServer: server, isSlow: isProven } = this;
     if (server !== undefined)
-      this.#suspicions.set(this.name, { server, isProven, ageMs: stopwatch() });
+      this.#suspectsByQuery.set(this.name, { server, isProven, ageMs: stopwatch() });
   }
 
   /** A server has answered, or has refused the connection, and so is not held. */
   noteFree(server: Server): void {
-    if (this.#suspicions.get(this.name)?.server === server) this.#suspicions.delete(this.name);
+    if (this.#suspectsByQuery.get(this.name)?.server === server)
+      this.#suspectsByQuery.delete(this.name);
   }
 
   /** A brief attempt was answered. A proven suspicion stays, since other inputs may be slow. */
-  noteQuick(): void {
-    if (this.#suspicions.get(this.name)?.isProven === false) this.#suspicions.delete(this.name);
+  noteFastResponse(): void {
+    if (this.#suspectsByQuery.get(this.name)?.isProven === false)
+      this.#suspectsByQuery.delete(this.name);
   }
 }

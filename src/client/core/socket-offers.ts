@@ -58,7 +58,7 @@ export function takeOffer(
   };
   try {
     const socket = new ClientSocket(server.url + (isShared ? socketPath : streamTarget), {
-      onHeard() {
+      onData() {
         server.heardCount += 1;
         sockets.refusal = undefined;
       },

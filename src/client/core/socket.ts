@@ -33,7 +33,7 @@ export const socketSilenceMsMax = 15_000;
 
 export interface SocketOwner {
   /** A part of an answer has come. */
-  onHeard(): void;
+  onData(): void;
   /** A node has greeted, and said what its sockets carry. */
   onHello(carried: SocketMode): void;
   /** The socket has broken before it was of any use. */
@@ -46,7 +46,7 @@ interface SocketRequest extends SentRequest, Omit<PromiseWithResolvers<Reply>, '
   answer?: WholeReply;
   stream?: ReadableStreamDefaultController<Uint8Array>;
   /** Flow control: the bytes received since the client last sent the node a `credit` message. */
-  owedBytes: number;
+  uncreditedBytes: number;
 }
 
 export class ClientSocket {
@@ -62,7 +62,7 @@ export class ClientSocket {
   readonly #handle: Handle;
   #lastId = 0;
   /** When the node's last message came, by the wall clock; 0 until the node has greeted. */
-  #heardMs = 0;
+  #lastMessageMs = 0;
   #hasAnswered = false;
 
   /** @throws if the runtime forbids the address */
@@ -90,7 +90,7 @@ export class ClientSocket {
 
   /** It is open, and carries nothing. */
   get isIdle(): boolean {
-    return this.#heardMs > 0 && !this.isRetired && this.#requests.size === 0;
+    return this.#lastMessageMs > 0 && !this.isRetired && this.#requests.size === 0;
   }
 
   /**
@@ -98,8 +98,8 @@ export class ClientSocket {
    * @returns undefined if the socket cannot take the message
    */
   trySend(message: Message, sendByHttp: () => SentRequest): SentRequest | undefined {
-    if (this.#heardMs === 0) return undefined;
-    if (wallMs() - this.#heardMs > socketSilenceMsMax) this.retire();
+    if (this.#lastMessageMs === 0) return undefined;
+    if (wallMs() - this.#lastMessageMs > socketSilenceMsMax) this.retire();
     const isFull = this.#requests.size >= socketLimits.requestsMax;
     if (this.isRetired || isFull || this.#socket.readyState !== WebSocket.OPEN) return undefined;
     const id = this.#lastId + 1;
@@ -108,7 +108,7 @@ export class ClientSocket {
     this.#lastId = id;
     const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
     const abort = (reason: unknown): void => this.#cancel(id, reason);
-    const request = { message, sendByHttp, reply, resolve, reject, abort, owedBytes: 0 };
+    const request = { message, sendByHttp, reply, resolve, reject, abort, uncreditedBytes: 0 };
     this.#requests.set(id, request);
     this.#handle.ref?.();
     this.#socket.send(data);
@@ -133,14 +133,14 @@ export class ClientSocket {
       this.#cancelOpening();
       this.#settle();
       this.#owner.onHello(line[1]);
-    } else if (this.#heardMs === 0) throw new Error('a node greets first');
-    this.#heardMs = wallMs();
+    } else if (this.#lastMessageMs === 0) throw new Error('a node greets first');
+    this.#lastMessageMs = wallMs();
     const id = line[1] as number;
     const request = this.#requests.get(id);
     if (request === undefined) return;
     this.#hasAnswered = true;
     // The pieces of an open stream do not count: they do not show that the node answers calls.
-    if (request.stream === undefined) this.#owner.onHeard();
+    if (request.stream === undefined) this.#owner.onData();
     try {
       this.#handleMessage(id, request, line, body);
     } catch (error) {
@@ -179,9 +179,9 @@ export class ClientSocket {
       request.resolve(answer);
     }
     if (kind === 'piece' || kind === 'answer') {
-      request.owedBytes += body.length;
+      request.uncreditedBytes += body.length;
       if (stream) return stream.enqueue(body as Uint8Array);
-      answer.take(message, body);
+      answer.addChunk(message, body);
       this.#giveCredit(id, request);
     }
     if (kind === 'end' || kind === 'answer') {
@@ -192,9 +192,9 @@ export class ClientSocket {
   }
 
   #giveCredit(id: number, request: SocketRequest): void {
-    if (request.owedBytes < socketLimits.windowBytes / 2) return;
-    this.#sendControl(['credit', id, request.owedBytes]);
-    request.owedBytes = 0;
+    if (request.uncreditedBytes < socketLimits.windowBytes / 2) return;
+    this.#sendControl(['credit', id, request.uncreditedBytes]);
+    request.uncreditedBytes = 0;
   }
 
   #cancel(id: number, reason: unknown): void {
@@ -230,7 +230,7 @@ export class ClientSocket {
   #fail(isUnbegun = false): void {
     // The socket counts as refused if it has never answered a request, and now breaks before the
     // node's greeting or under a request. A proxy may not let WebSockets through, for example.
-    const wasNeeded = this.#heardMs === 0 || this.#requests.size > 0;
+    const wasNeeded = this.#lastMessageMs === 0 || this.#requests.size > 0;
     if (wasNeeded && !this.#hasAnswered && !isUnbegun) this.#owner.onRefused();
     this.retire();
     for (const [id, request] of this.#requests)

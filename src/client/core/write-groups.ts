@@ -39,8 +39,8 @@ export interface Gathering {
 
 export interface GroupKind<Range, Call, Result> {
   leaderOf(writer: Writer, range: Range, first: Call): string | undefined;
-  alone(writer: Writer, call: Call, limits: Limits): Promise<Result>;
-  together(
+  sendSingle(writer: Writer, call: Call, limits: Limits): Promise<Result>;
+  sendGroup(
     writer: Writer,
     range: Range,
     group: { readonly calls: readonly Call[]; readonly limits: Limits },
@@ -53,7 +53,7 @@ interface Joining<Range, Call> {
   readonly range: Range;
   readonly call: Call;
   /** The call's size, counted against `groupCharsMax`. */
-  readonly chars: number;
+  readonly charCount: number;
   readonly limits: Limits;
 }
 
@@ -79,7 +79,7 @@ export function joinGroup<Range extends Gathering, Call, Result>(
   writer: Writer,
   joining: Joining<Range, Call>,
 ): Promise<Result> {
-  const { range, call, chars, limits } = joining;
+  const { range, call, charCount, limits } = joining;
   const token = tokenOf(writer);
   if (typeof token === 'object')
     return withToken(writer, token, limits, (writerWithToken, remainingLimits) =>
@@ -92,11 +92,11 @@ export function joinGroup<Range extends Gathering, Call, Result>(
     currentGroup.limits.signal === limits.signal &&
     Math.abs(currentGroup.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
     currentGroup.calls.length < batchLimits.operationsMax &&
-    currentGroup.chars + chars <= groupCharsMax;
+    currentGroup.chars + charCount <= groupCharsMax;
   // The group keeps this token, because it says who the caller is. If the option is a function, it
   // may give another token by the time the group is sent.
   const group = fitsCurrentGroup ? currentGroup : openGroup(kind, { ...writer, token }, joining);
-  group.chars += chars;
+  group.chars += charCount;
   group.calls.push(call);
   return new Promise((resolve) => group.resolvers.push(resolve));
 }
@@ -127,7 +127,7 @@ async function sendGroup<Range, Call, Result>(
   const elapsedMs = stopwatch();
   let outcomes: Outcomes<Result> = [];
   try {
-    if (calls.length > 1) outcomes = await kind.together(writer, range, group);
+    if (calls.length > 1) outcomes = await kind.sendGroup(writer, range, group);
   } catch (error) {
     if (!isKommanderError(error) || error.mayHaveCommitted || elapsedMs() >= limits.timeoutMs) {
       for (const resolve of resolvers) resolve(Promise.reject(asError(error)));
@@ -139,6 +139,6 @@ async function sendGroup<Range, Call, Result>(
   for (const [at, resolve] of resolvers.entries()) {
     const outcome = outcomes[at];
     if (outcome instanceof KommanderError) resolve(Promise.reject(outcome));
-    else resolve(outcome ?? kind.alone(writer, calls[at] as Call, remainingLimits));
+    else resolve(outcome ?? kind.sendSingle(writer, calls[at] as Call, remainingLimits));
   }
 }

@@ -21,7 +21,7 @@ interface HeldLease {
   readonly caller: Caller;
   readonly id: string;
   readonly ttlMs: number;
-  readonly ending: AbortController;
+  readonly stopController: AbortController;
   /** Milliseconds since the last successful renewal was sent. */
   ageMs: () => number;
 }
@@ -29,24 +29,25 @@ interface HeldLease {
 /** The leases that a client renews. */
 export interface Lessee {
   readonly caller: Caller;
-  readonly renewed: Set<HeldLease>;
+  readonly leases: Set<HeldLease>;
   isClosed: boolean;
 }
 
 /** Ends all renewals. The leases then run out by themselves. */
 export function closeLeases(lessee: Lessee): void {
   lessee.isClosed = true;
-  for (const { ending } of lessee.renewed) ending.abort(leaseLost('the client was closed'));
+  for (const { stopController } of lessee.leases)
+    stopController.abort(leaseLost('the client was closed'));
 }
 
 /** As `Client.lease`. */
 export async function grantLease(lessee: Lessee, options: KeyLeaseOptions): Promise<KeyLease> {
   checkOptions(options, leaseRules);
-  const { caller, renewed } = lessee;
+  const { caller, leases } = lessee;
   const { ttlMs = leaseTtlMsDefault } = options;
   const ageMs = stopwatch();
   const id = await callServers(caller, requestOf('POST', `?ttl-ms=${ttlMs}`), options);
-  const held: HeldLease = { caller, id, ttlMs, ending: new AbortController(), ageMs };
+  const held: HeldLease = { caller, id, ttlMs, stopController: new AbortController(), ageMs };
   // A grant that has waited for an election may be much younger than its call.
   if (ageMs() > renewalShare * ttlMs) await renew(held, options);
   if (lessee.isClosed)
@@ -54,23 +55,30 @@ export async function grantLease(lessee: Lessee, options: KeyLeaseOptions): Prom
       code: 'NODE_CLOSED',
       mayHaveCommitted: false,
     });
-  renewed.add(held);
-  void keepRenewing(held).then(() => renewed.delete(held));
+  leases.add(held);
+  void keepRenewing(held).then(() => leases.delete(held));
   const revoke = async (callOptions: CallOptions = {}): Promise<void> => {
     checkOptions(callOptions, callRules);
-    held.ending.abort(leaseLost('it was revoked'));
+    held.stopController.abort(leaseLost('it was revoked'));
     await callServers(caller, requestOf('DELETE', `/${id}`, id), callOptions);
   };
-  return { id, ttlMs, signal: held.ending.signal, revoke, [Symbol.asyncDispose]: () => revoke() };
+  return {
+    id,
+    ttlMs,
+    signal: held.stopController.signal,
+    revoke,
+    [Symbol.asyncDispose]: () => revoke(),
+  };
 }
 
 /** Runs until the lease is revoked or lost, and never rejects. */
 async function keepRenewing(held: HeldLease): Promise<void> {
-  const { ttlMs, ending } = held;
-  const { signal } = ending;
+  const { ttlMs, stopController } = held;
+  const { signal } = stopController;
   const restMs = (): number => Math.floor(trustedShare * ttlMs) - held.ageMs();
   let cause: unknown;
-  const giveUp = (): void => ending.abort(leaseLost('no renewal has succeeded in time', cause));
+  const giveUp = (): void =>
+    stopController.abort(leaseLost('no renewal has succeeded in time', cause));
   for (let failureCount = 0; !signal.aborted; ) {
     const cancel = alarm(restMs(), undefined, giveUp);
     await (failureCount === 0
@@ -85,7 +93,7 @@ async function keepRenewing(held: HeldLease): Promise<void> {
       cause = error;
       failureCount += 1;
       if (isKommanderError(error, 'LEASE_NOT_FOUND'))
-        ending.abort(leaseLost('the cluster has ended it', error));
+        stopController.abort(leaseLost('the cluster has ended it', error));
     } finally {
       cancel();
     }

@@ -20,7 +20,7 @@ export type KeyClient = Omit<
 >;
 
 export function keysOf(writer: Writer): KeyClient {
-  const lessee: Lessee = { caller: writer, renewed: new Set(), isClosed: false };
+  const lessee: Lessee = { caller: writer, leases: new Set(), isClosed: false };
   return {
     async get(key, options = {}) {
       try {

@@ -56,8 +56,8 @@ interface Watch {
   /** Whether `ready` was passed on, and no `reset` since. */
   isReady: boolean;
   /** The watch itself closed its last connection, to free it for other tabs. That is no failure. */
-  hasMadeRoom: boolean;
-  futileCount: number;
+  hasYieldedConnection: boolean;
+  fruitlessCount: number;
 }
 
 export async function* watchKeys(
@@ -70,8 +70,8 @@ export async function* watchKeys(
     request: new LongRequest(),
     revision: options.from,
     isReady: false,
-    hasMadeRoom: false,
-    futileCount: 0,
+    hasYieldedConnection: false,
+    fruitlessCount: 0,
   };
   try {
     yield* eventsOfAll(caller, watch);
@@ -85,9 +85,9 @@ async function* eventsOfAll(caller: Caller, watch: Watch): AsyncGenerator<WatchE
   const { signal, list } = watch.options;
   let cause: unknown;
   let wasOpen = false;
-  while (watch.futileCount < futileConnectionsMax) {
+  while (watch.fruitlessCount < futileConnectionsMax) {
     let connection: OpenStream | undefined;
-    watch.hasMadeRoom = false;
+    watch.hasYieldedConnection = false;
     try {
       connection = await connect(caller, watch);
       wasOpen = true;
@@ -105,13 +105,13 @@ async function* eventsOfAll(caller: Caller, watch: Watch): AsyncGenerator<WatchE
       cause = error;
     }
     if (signal?.aborted) throw aborted(signal, false);
-    if (watch.hasMadeRoom) {
-      watch.futileCount = 0;
+    if (watch.hasYieldedConnection) {
+      watch.fruitlessCount = 0;
       await pause(watch.request.pauseMs, signal);
       continue;
     }
     if (connection) noteFailure(connection.server);
-    await pause(reopeningMsOf(watch.futileCount++, cause), signal);
+    await pause(reopeningMsOf(watch.fruitlessCount++, cause), signal);
   }
   if (awaitsToken(caller, cause)) throw cause;
   const message = `the watch has lost ${futileConnectionsMax} connections in a row: check the cluster, and that any proxy passes streams on`;
@@ -143,11 +143,12 @@ async function* eventsOf(
   // `isLimited`: this stream uses one of the connections that the tabs share. If other streams
   // have priority for them (`mayStayOpen` is false), it is closed, but only once it has brought a
   // revision to resume from and no event is held back.
-  const mayEnd = (): boolean => hasRevision && heldEvents.length === 0 && !request.mayStayOpen;
+  const shouldYieldConnection = (): boolean =>
+    hasRevision && heldEvents.length === 0 && !request.mayStayOpen;
   const onEnded = (): void => {
-    watch.hasMadeRoom = true;
+    watch.hasYieldedConnection = true;
   };
-  const reading = request.isLimited ? { mayEnd, onEnded } : {};
+  const reading = request.isLimited ? { shouldYieldConnection, onEnded } : {};
   for await (const sent of sentEvents(server.url, body, options.signal, reading)) {
     const { event: type, id: revision, data = '' } = sent;
     if (type === 'failure') throw withoutEffect(errorIn(server.url, 200, data));
@@ -158,7 +159,7 @@ async function* eventsOf(
     // Hold events back until one carries a revision. The initial listing is passed on at once,
     // because if it is cut off, the next connection starts again with `reset`.
     if (revision === undefined && watch.revision !== undefined) continue;
-    if (revision !== watch.revision || ageMs() >= healthyMs) watch.futileCount = 0;
+    if (revision !== watch.revision || ageMs() >= healthyMs) watch.fruitlessCount = 0;
     watch.revision = revision;
     watch.isReady = revision !== undefined;
     hasRevision = watch.isReady;

@@ -35,8 +35,8 @@ class GroupedWrite {
 
 const writes: GroupKind<KnownRange, GroupedWrite, Written> = {
   leaderOf: ({ servers }, _, { write }) => servers.keyLeaders?.leaderOf(write.key),
-  alone: (writer, { write }, limits) => writeAlone(writer, write, limits),
-  together: writeTogether,
+  sendSingle: (writer, { write }, limits) => writeAlone(writer, write, limits),
+  sendGroup: writeTogether,
   forget: ({ servers }, range) => servers.keyLeaders?.forgetRange(range),
 };
 
@@ -51,9 +51,9 @@ export function writeInGroup(writer: Writer, write: Write, limits: Limits): Prom
   const operation = range && operationOf(write);
   if (range === undefined || operation === undefined) return writeAlone(writer, write, limits);
   const { key, value = '', valueBase64 = '' } = operation;
-  const chars = key.length + value.length + valueBase64.length;
+  const charCount = key.length + value.length + valueBase64.length;
   const call = new GroupedWrite(write, operation);
-  return joinGroup(writes, writer, { range, call, chars, limits });
+  return joinGroup(writes, writer, { range, call, charCount, limits });
 }
 
 async function writeTogether(

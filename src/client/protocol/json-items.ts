@@ -34,7 +34,7 @@ export class JsonCutter {
   #isInString = false;
   #isEscaped = false;
   #lastByte = 0;
-  readonly #held = new HeldText();
+  readonly #buffered = new HeldText();
 
   /** @throws INVALID_LINE */
   *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
@@ -52,7 +52,7 @@ export class JsonCutter {
         continue;
       }
       const char = String.fromCharCode(byte);
-      if (!this.#isHolding()) {
+      if (!this.#isBuffering()) {
         start = at;
         this.#passBetween(char);
       } else if (byte === quote) this.#isInString = true;
@@ -63,10 +63,10 @@ export class JsonCutter {
         start = at;
       } else if (char === '}' || char === ']') {
         this.#depth -= 1;
-        if (!this.#isHolding()) yield this.#itemEndingWith(piece.subarray(start, at + 1));
+        if (!this.#isBuffering()) yield this.#itemEndingWith(piece.subarray(start, at + 1));
       }
     }
-    if (this.#isHolding()) this.#held.keep(piece.subarray(start), this.#firstLine);
+    if (this.#isBuffering()) this.#buffered.append(piece.subarray(start), this.#firstLine);
   }
 
   /** @throws INVALID_LINE */
@@ -75,7 +75,7 @@ export class JsonCutter {
     throw badLine(this, 'the file ends in the middle of its JSON; was it cut off?');
   }
 
-  #isHolding(): boolean {
+  #isBuffering(): boolean {
     return this.#depth > (this.#list?.depth ?? 0);
   }
 
@@ -105,7 +105,7 @@ export class JsonCutter {
 
   /** An array begins in the outermost object, after these bytes. */
   #openArray(before: Uint8Array): void {
-    const head = this.#held.take(before, this.#firstLine);
+    const head = this.#buffered.take(before, this.#firstLine);
     if (!/"kvs"\s*:$/.test(head))
       throw badLine(this, 'the keys must be in the outermost array, or in "kvs" as etcd has them');
     this.#head = `${head}[`;
@@ -114,7 +114,7 @@ export class JsonCutter {
 
   #itemEndingWith(end: Uint8Array): TextItem {
     const [line, head, list] = [this.#firstLine, this.#head, this.#list];
-    const text = this.#held.take(end, line);
+    const text = this.#buffered.take(end, line);
     if (list === undefined) {
       this.#head = undefined;
       return { line, text: (head ?? '') + text };

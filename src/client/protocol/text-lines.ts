@@ -46,7 +46,7 @@ export class LineCutter {
   /** The number of the unfinished line. */
   line = 1;
   #lastByte = 0;
-  readonly #held = new HeldText();
+  readonly #buffered = new HeldText();
 
   /** @throws INVALID_LINE */
   *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
@@ -57,14 +57,14 @@ export class LineCutter {
       const isSecondHalf =
         byte === lineFeed && (piece[at - 1] ?? this.#lastByte) === carriageReturn;
       if (!isSecondHalf) {
-        const text = this.#held.take(piece.subarray(start, at), this.line);
+        const text = this.#buffered.take(piece.subarray(start, at), this.line);
         if (text !== '') yield { line: this.line, text };
         this.line += 1;
       }
       start = at + 1;
     }
     this.#lastByte = piece.at(-1) ?? this.#lastByte;
-    if (start < piece.length) this.#held.keep(piece.subarray(start), this.line);
+    if (start < piece.length) this.#buffered.append(piece.subarray(start), this.line);
   }
 
   /** @throws INVALID_LINE */
@@ -77,12 +77,12 @@ export class LineCutter {
  * The bytes of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE.
  */
 export class HeldText {
-  #rest: Uint8Array[] = [];
+  #chunks: Uint8Array[] = [];
   #restBytes = 0;
 
-  keep(part: Uint8Array, line: number): void {
+  append(part: Uint8Array, line: number): void {
     // The source may overwrite its piece.
-    this.#rest.push(new Uint8Array(part));
+    this.#chunks.push(new Uint8Array(part));
     this.#restBytes += part.length;
     if (this.#restBytes > lineBytesMax)
       throw badLine({ line }, `it has more than ${lineBytesMax} bytes; is it the right file?`);
@@ -92,9 +92,9 @@ export class HeldText {
   take(end: Uint8Array, line: number): string {
     let bytes = end;
     if (this.#restBytes > 0) {
-      this.keep(end, line);
-      bytes = joined(this.#rest);
-      [this.#rest, this.#restBytes] = [[], 0];
+      this.append(end, line);
+      bytes = joined(this.#chunks);
+      [this.#chunks, this.#restBytes] = [[], 0];
     }
     if (bytes[0] === 0x1f && bytes[1] === 0x8b)
       throw badLine({ line }, 'the file is compressed: pass it through gunzip');

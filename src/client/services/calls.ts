@@ -26,7 +26,7 @@ export interface Remote {
    */
   readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>>;
   /** For each query that has had no answer, the server whose event loop it may be blocking. */
-  readonly suspicions: Map<string, SuspectServer>;
+  readonly suspectsByQuery: Map<string, SuspectServer>;
   /** These two are absent in a client that sends each call by itself, to any server. */
   readonly ranges?: ServiceRanges;
   readonly callInGroup?: (call: ServiceCall, limits: Limits) => Promise<FinalResult>;
@@ -110,7 +110,7 @@ export class ServiceRequest<Result> implements Request<Result> {
   readonly method = 'POST';
   readonly isWrite: boolean;
   readonly operation: Request<Result>['operation'];
-  readonly holding: SlowQueryState | undefined;
+  readonly slowQueryState: SlowQueryState | undefined;
   readonly #remote: Remote;
   readonly #payload: ServiceOperation | CommandGroup;
   readonly #hash: number | undefined;
@@ -129,7 +129,9 @@ export class ServiceRequest<Result> implements Request<Result> {
     this.#decode = decode;
     this.isWrite = payload.idempotencyKey !== undefined;
     const isQuery = payload.op === 'service' && !this.isWrite;
-    this.holding = isQuery ? new SlowQueryState(remote.suspicions, payload.name) : undefined;
+    this.slowQueryState = isQuery
+      ? new SlowQueryState(remote.suspectsByQuery, payload.name)
+      : undefined;
     if (payload.op === 'commands' || payload.input.length <= batchLimits.valueBytesMax)
       this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...payload, ageMs } : payload);
   }
@@ -139,7 +141,7 @@ export class ServiceRequest<Result> implements Request<Result> {
     return this.#body;
   }
 
-  brief(): Request<Result> {
+  withShortTimeout(): Request<Result> {
     const payload = { ...this.#payload, isBrief: true };
     return new ServiceRequest(this.#remote, payload, this.#hash, this.#decode);
   }

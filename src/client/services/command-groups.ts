@@ -29,19 +29,19 @@ export function withGroups(plain: Remote): Remote {
   const ranges = new ServiceRanges();
   const commands: GroupKind<ServiceRange, ServiceCall, FinalResult> = {
     leaderOf: (_, range) => range.leader,
-    alone: (writer, call, limits) => callAlone({ ...remote, writer }, call, {}, limits),
-    together: (writer, range, group) => callTogether({ ...remote, writer }, range, group),
+    sendSingle: (writer, call, limits) => callAlone({ ...remote, writer }, call, {}, limits),
+    sendGroup: (writer, range, group) => callTogether({ ...remote, writer }, range, group),
     forget: (_, range) => ranges.forget(range),
   };
   function callInGroup(call: ServiceCall, limits: Limits): Promise<FinalResult> {
-    const chars = call.name.length + call.input.length;
+    const charCount = call.name.length + call.input.length;
     const mayJoin =
       mayGroup(remote.writer) &&
-      chars <= groupCharsMax / 4 &&
+      charCount <= groupCharsMax / 4 &&
       remote.names.get(call.name)?.isQuery === false;
     const range = mayJoin ? ranges.rangeAt(call.hash) : undefined;
     if (range === undefined) return callAlone(remote, call, {}, limits);
-    return joinGroup(commands, remote.writer, { range, call, chars, limits });
+    return joinGroup(commands, remote.writer, { range, call, charCount, limits });
   }
   const remote: Remote = { ...plain, ranges, callInGroup };
   return remote;

@@ -45,7 +45,10 @@ export class LiveStores {
    */
   readonly #registerReader: RegisterReader | undefined;
   /** The stores that have subscribers, by the JSON of their requests. */
-  readonly #followed = new Map<string, { store: LiveStore<unknown>; reader: StoreReader }>();
+  readonly #subscribedStores = new Map<
+    string,
+    { store: LiveStore<unknown>; reader: StoreReader }
+  >();
 
   constructor(stream: ClientStream, registerReader: RegisterReader | undefined) {
     this.#stream = stream;
@@ -54,11 +57,11 @@ export class LiveStores {
 
   storeOf(request: StreamRequest): LiveStore<unknown> {
     const id = JSON.stringify(request);
-    const store: LiveStore<unknown> = this.#followed.get(id)?.store ?? {
-      getSnapshot: () => this.#followed.get(id)?.reader.state ?? unanswered,
+    const store: LiveStore<unknown> = this.#subscribedStores.get(id)?.store ?? {
+      getSnapshot: () => this.#subscribedStores.get(id)?.reader.state ?? unanswered,
       subscribe: (listener) => {
-        if (!this.#followed.has(id))
-          this.#followed.set(id, { store, reader: new StoreReader(this.#stream, request) });
+        if (!this.#subscribedStores.has(id))
+          this.#subscribedStores.set(id, { store, reader: new StoreReader(this.#stream, request) });
         return this.#subscribe(id, listener);
       },
     };
@@ -66,7 +69,10 @@ export class LiveStores {
   }
 
   #subscribe(id: string, listener: Listener): () => void {
-    const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
+    const { reader } = must(
+      this.#subscribedStores.get(id),
+      'a store is noted before its subscriber',
+    );
     // The listener is wrapped, so that one function that subscribes twice has two entries.
     const wrapper: Listener = (state) => listener(state);
     if (this.#registerReader !== undefined) reader.begin(this.#registerReader);
@@ -76,8 +82,8 @@ export class LiveStores {
       reader.listeners.delete(wrapper);
       // The reader is stopped later, because React may subscribe again right after unsubscribing.
       queueMicrotask(() => {
-        if (reader.listeners.size > 0 || this.#followed.get(id)?.reader !== reader) return;
-        this.#followed.delete(id);
+        if (reader.listeners.size > 0 || this.#subscribedStores.get(id)?.reader !== reader) return;
+        this.#subscribedStores.delete(id);
         reader.stop();
       });
     };
@@ -85,7 +91,7 @@ export class LiveStores {
 }
 
 class StoreReader implements Reader {
-  readonly isPatient = true;
+  readonly retriesRefusals = true;
   readonly listeners = new Set<Listener>();
   state = unanswered;
   readonly #stream: ClientStream;

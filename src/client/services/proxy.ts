@@ -39,7 +39,7 @@ export function servicesOf(
 ): ServiceClient {
   const readers = new StreamReaders(writer, packInput);
   const proxyOf = memoized((service) =>
-    newProxy(equip({ writer, service, names: new Map(), suspicions: new Map() }), readers),
+    newProxy(equip({ writer, service, names: new Map(), suspectsByQuery: new Map() }), readers),
   );
   return {
     service: (name) => proxyOf(checkedName(name)) as never,

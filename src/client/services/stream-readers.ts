@@ -58,7 +58,7 @@ export class StreamReaders {
   readonly #open = new Set<Reader>();
   /** The bytes that the open readers take up in the request for a stream. */
   #byteCount = 0;
-  #closed: KommanderError | undefined;
+  #closeError: KommanderError | undefined;
 
   constructor(caller: Caller, packInput: (input: unknown) => string) {
     this.#stream = new ClientStream(caller);
@@ -95,8 +95,8 @@ export class StreamReaders {
 
   close(): void {
     const details = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
-    this.#closed = new KommanderError('the client is closed', details);
-    for (const reader of this.#open) reader.onEnd(this.#closed);
+    this.#closeError = new KommanderError('the client is closed', details);
+    for (const reader of this.#open) reader.onEnd(this.#closeError);
   }
 
   #iterate(options: FollowOptions, requestOf: () => StreamRequest): AsyncGenerator<unknown, void> {
@@ -132,7 +132,7 @@ export class StreamReaders {
       if (signal?.aborted) abort();
       else this.#stream.add(reader);
       for (;;) {
-        await reader.untilNews();
+        await reader.waitForUpdate();
         if (leaving.aborted) return;
         if (signal?.aborted) throw aborted(signal, false);
         yield reader.take();
@@ -151,7 +151,7 @@ export class StreamReaders {
     const { sourcesMax, bodyBytesMax } = streamLimits;
     const request = reader.source();
     const byteCount = new TextEncoder().encode(JSON.stringify(request)).length;
-    if (this.#closed !== undefined) throw this.#closed;
+    if (this.#closeError !== undefined) throw this.#closeError;
     // The rest of a request is for ids and cursors.
     const bytesMax = bodyBytesMax / 2;
     if (this.#open.size >= sourcesMax || this.#byteCount + byteCount > bytesMax) {
@@ -172,7 +172,7 @@ class BufferedReader implements Reader {
    * Whether it keeps waiting when its token is refused or a node is at capacity. Before its first
    * notice it fails instead, because the refusal then points to a misconfiguration.
    */
-  isPatient = false;
+  retriesRefusals = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;
   readonly #request: StreamRequest;
@@ -200,7 +200,7 @@ class BufferedReader implements Reader {
   }
 
   onNotice(value: string | undefined, cursor: string | undefined): void {
-    this.isPatient = true;
+    this.retriesRefusals = true;
     this.#stopAlarm();
     this.#cursor = cursor ?? (this.#request.kind === 'live' ? '' : this.#cursor);
     if (value === undefined) return;
@@ -239,7 +239,7 @@ class BufferedReader implements Reader {
     this.#wake();
   }
 
-  async untilNews(): Promise<void> {
+  async waitForUpdate(): Promise<void> {
     if (this.#isPaused && this.#unread.length === 0 && this.#endError === undefined) {
       this.#isPaused = false;
       this.#stream.add(this);

@@ -41,7 +41,7 @@ export interface Reader {
    * Whether it keeps waiting when its token is refused or a node is at capacity. A reader that has
    * never been served fails instead, because the refusal then points to a misconfiguration.
    */
-  readonly isPatient: boolean;
+  readonly retriesRefusals: boolean;
   /** The request that resumes it from its current cursor. */
   source(): Omit<StreamSource, 'id'>;
   onNotice(value: string | undefined, cursor: string | undefined): void;
@@ -76,18 +76,18 @@ const changeTries = { max: 8, readersForEach: 8 } as const;
 const headers = { 'content-type': 'application/json' };
 
 interface Connection {
-  readonly ending: AbortController;
+  readonly stopController: AbortController;
   /** By id, the readers that the node has, or is being told of. */
   readonly readers: Map<number, Reader>;
   readonly ids: Map<Reader, number>;
   nextId: number;
   /** The readers that have had no notice on this connection. */
-  readonly unserved: Set<Reader>;
+  readonly unservedReaders: Set<Reader>;
   /** It has ended so that other tabs can use the browser's connection. */
-  hasMadeRoom: boolean;
+  hasYieldedConnection: boolean;
   /** The additions and removals that have not been sent to the node yet. */
-  readonly added: Set<Reader>;
-  removed: number[];
+  readonly pendingAdditions: Set<Reader>;
+  pendingRemovals: number[];
   isChanging: boolean;
   /**
    * The kind, service and query of its first reader. A node that lacks them refuses the whole
@@ -108,7 +108,7 @@ export class ClientStream {
   #isRunning = false;
   readonly #longRequest = new LongRequest();
   /** Ends the pause between two connections. */
-  #pausing = new AbortController();
+  #pauseController = new AbortController();
   #isPolling = false;
 
   constructor(caller: Caller) {
@@ -118,9 +118,9 @@ export class ClientStream {
   add(reader: Reader): void {
     this.#readers.add(reader);
     reader.onGap(undefined);
-    this.#connection?.added.add(reader);
-    this.#connection?.unserved.add(reader);
-    if (this.#isPolling) this.#pausing.abort();
+    this.#connection?.pendingAdditions.add(reader);
+    this.#connection?.unservedReaders.add(reader);
+    if (this.#isPolling) this.#pauseController.abort();
     if (this.#isRunning) void this.#sendChanges();
     else void this.#run();
   }
@@ -129,16 +129,16 @@ export class ClientStream {
     const connection = this.#connection;
     if (!this.#readers.delete(reader)) return this.#fallbackStream?.remove(reader);
     const id = connection?.ids.get(reader);
-    connection?.added.delete(reader);
-    connection?.unserved.delete(reader);
+    connection?.pendingAdditions.delete(reader);
+    connection?.unservedReaders.delete(reader);
     if (connection !== undefined && id !== undefined) {
       connection.ids.delete(reader);
       connection.readers.delete(id);
-      connection.removed.push(id);
+      connection.pendingRemovals.push(id);
     }
     if (this.#readers.size > 0) return void this.#sendChanges();
-    connection?.ending.abort();
-    this.#pausing.abort();
+    connection?.stopController.abort();
+    this.#pauseController.abort();
   }
 
   /**
@@ -148,24 +148,24 @@ export class ClientStream {
   async #run(): Promise<void> {
     this.#isRunning = true;
     // A browser may keep a dead connection open after it has lost its network, so it is ended here.
-    const stopListening = tab.onOffline(() => this.#connection?.ending.abort());
-    const stopWaking = tab.onOnline(() => this.#pausing.abort());
+    const stopListening = tab.onOffline(() => this.#connection?.stopController.abort());
+    const stopWaking = tab.onOnline(() => this.#pauseController.abort());
     for (let failedCount = 0; this.#readers.size > 0; ) {
       await new Promise<void>(afterTurn);
       const ageMs = stopwatch();
       const connection = newConnection();
       this.#connection = connection;
-      this.#pausing = new AbortController();
+      this.#pauseController = new AbortController();
       const error = await this.#follow(connection).catch((thrown: unknown) => thrown);
-      const wasEndedByClient = connection.ending.signal.aborted;
-      connection.ending.abort();
+      const wasEndedByClient = connection.stopController.signal.aborted;
+      connection.stopController.abort();
       connection.cancelMove?.();
       this.#connection = undefined;
-      if (connection.hasMadeRoom) {
+      if (connection.hasYieldedConnection) {
         failedCount = 0;
         await this.#pauseForOtherTabs();
       }
-      if (wasEndedByClient || connection.hasMadeRoom) {
+      if (wasEndedByClient || connection.hasYieldedConnection) {
         for (const reader of this.#readers) reader.onGap(undefined);
         continue;
       }
@@ -173,7 +173,10 @@ export class ClientStream {
       if (connection.server !== undefined) noteFailure(connection.server);
       failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
       const isCutOff = tab.isOffline() && connection.server === undefined;
-      await pause(isCutOff ? offlineMs : reopeningMsOf(failedCount, error), this.#pausing.signal);
+      await pause(
+        isCutOff ? offlineMs : reopeningMsOf(failedCount, error),
+        this.#pauseController.signal,
+      );
     }
     stopWaking();
     stopListening();
@@ -183,7 +186,7 @@ export class ClientStream {
 
   async #pauseForOtherTabs(): Promise<void> {
     this.#isPolling = true;
-    await pause(this.#longRequest.pauseMs, this.#pausing.signal);
+    await pause(this.#longRequest.pauseMs, this.#pauseController.signal);
     this.#isPolling = false;
   }
 
@@ -201,7 +204,7 @@ export class ClientStream {
       blamed = readers.filter((reader) => namesOf(reader) === firstNames);
     else if (reason?.code === 'BODY_TOO_LARGE') blamed = largestOf(readers);
     for (const reader of blamed ?? readers) {
-      const waits = reader.isPatient && awaitsToken(this.#caller, reason);
+      const waits = reader.retriesRefusals && awaitsToken(this.#caller, reason);
       if (isFinal && !waits) reader.onEnd(error as KommanderError);
       else reader.onGap(reason);
     }
@@ -213,10 +216,10 @@ export class ClientStream {
    */
   async #follow(connection: Connection): Promise<never> {
     const caller = this.#caller;
-    const { ending, unserved } = connection;
-    const { signal } = ending;
+    const { stopController, unservedReaders } = connection;
+    const { signal } = stopController;
     const [first] = this.#readers;
-    if (first === undefined) ending.abort();
+    if (first === undefined) stopController.abort();
     else connection.firstNames = namesOf(first);
     const request = {
       method: 'POST',
@@ -233,11 +236,14 @@ export class ClientStream {
     if (signal.aborted) await body.cancel();
     signal.throwIfAborted();
     this.#longRequest.noteServer(server.origin, isOnSocket);
-    const mayEnd = (): boolean => unserved.size === 0 && !this.#longRequest.mayStayOpen;
+    const shouldYieldConnection = (): boolean =>
+      unservedReaders.size === 0 && !this.#longRequest.mayStayOpen;
     const onEnded = (): void => {
-      connection.hasMadeRoom = true;
+      connection.hasYieldedConnection = true;
     };
-    const reading = this.#longRequest.isLimited ? { silenceMs, mayEnd, onEnded } : { silenceMs };
+    const reading = this.#longRequest.isLimited
+      ? { silenceMs, shouldYieldConnection, onEnded }
+      : { silenceMs };
     for await (const event of sentEvents(server.url, body, signal, reading)) {
       if (signal.aborted) break;
       if (event.event === 'failure') throw errorIn(server.url, 200, event.data ?? '');
@@ -260,14 +266,21 @@ export class ClientStream {
   async #sendChanges(): Promise<void> {
     const connection = this.#connection;
     if (connection?.stream === undefined || connection.isChanging) return;
-    const { stream, added, ending } = connection;
+    const { stream, pendingAdditions, stopController } = connection;
     connection.isChanging = true;
     await new Promise<void>(afterTurn);
-    while (added.size + connection.removed.length > 0 && !ending.signal.aborted) {
-      const change = { stream, add: sourcesOf(connection, added), remove: connection.removed };
-      added.clear();
-      connection.removed = [];
-      if (!(await this.#trySendChange(connection, change))) ending.abort();
+    while (
+      pendingAdditions.size + connection.pendingRemovals.length > 0 &&
+      !stopController.signal.aborted
+    ) {
+      const change = {
+        stream,
+        add: sourcesOf(connection, pendingAdditions),
+        remove: connection.pendingRemovals,
+      };
+      pendingAdditions.clear();
+      connection.pendingRemovals = [];
+      if (!(await this.#trySendChange(connection, change))) stopController.abort();
     }
     connection.isChanging = false;
   }
@@ -277,13 +290,13 @@ export class ClientStream {
     change: StreamRequest,
     caller = this.#caller,
   ): Promise<boolean> {
-    const { server, ending } = connection;
+    const { server, stopController } = connection;
     const body = JSON.stringify(change);
     const tryCount = Math.min(changeTries.max, this.#readers.size / changeTries.readersForEach);
     let cancel = (): void => {};
     try {
       const token = tokenOf(caller);
-      const limits = { signal: ending.signal, timeoutMs: changeMsMax };
+      const limits = { signal: stopController.signal, timeoutMs: changeMsMax };
       if (typeof token === 'object')
         return await withToken(caller, token, limits, (callerWithToken) =>
           this.#trySendChange(connection, change, callerWithToken),
@@ -293,7 +306,9 @@ export class ClientStream {
         const all = { ...headers, ...credentialsOf(token) };
         const sending = send(caller.fetch, server as Server, { ...message, headers: all });
         cancel();
-        cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timeoutReason(changeMsMax)));
+        cancel = alarm(changeMsMax, stopController.signal, () =>
+          sending.abort(timeoutReason(changeMsMax)),
+        );
         const { isChanged } = fieldsIn(await (await sending.reply).text());
         // `false` means that the request has reached another node than the stream's, so try again.
         if (isChanged !== false) return isChanged === true;
@@ -309,14 +324,14 @@ export class ClientStream {
 
 function newConnection(): Connection {
   return {
-    ending: new AbortController(),
+    stopController: new AbortController(),
     readers: new Map(),
     ids: new Map(),
     nextId: 0,
-    unserved: new Set(),
-    hasMadeRoom: false,
-    added: new Set(),
-    removed: [],
+    unservedReaders: new Set(),
+    hasYieldedConnection: false,
+    pendingAdditions: new Set(),
+    pendingRemovals: [],
     isChanging: false,
   };
 }
@@ -336,7 +351,7 @@ function sourcesOf(connection: Connection, readers: Iterable<Reader>): StreamSou
     const id = connection.nextId++;
     connection.readers.set(id, reader);
     connection.ids.set(reader, id);
-    connection.unserved.add(reader);
+    connection.unservedReaders.add(reader);
     return { id, ...reader.source() };
   });
 }
@@ -350,13 +365,13 @@ function takeNotice(
   { data = '' }: SentEvent,
   moveToFallback: (reader: Reader) => void,
 ): void {
-  const { readers, server, ending } = connection;
+  const { readers, server, stopController } = connection;
   const { id, value, cursor, error: fields } = fieldsIn(data);
   const reader = readers.get(id as number);
   const text = (given: unknown): string | undefined =>
     typeof given === 'string' ? given : undefined;
   if (reader === undefined) return;
-  connection.unserved.delete(reader);
+  connection.unservedReaders.delete(reader);
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
   const error =
     decodeFinalResult(Object(fields))?.error ?? malformedStream('an error that cannot be read');
@@ -364,10 +379,10 @@ function takeNotice(
   // never does, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return moveToFallback(reader);
   const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';
-  if (needsPatience ? !reader.isPatient : !isTransientStreamError(error))
+  if (needsPatience ? !reader.retriesRefusals : !isTransientStreamError(error))
     return reader.onEnd(error);
   reader.onGap(error);
   noteFailure(server as Server, false);
   const delayMs = needsPatience ? jittered(slowMoveMs) : moveMs;
-  connection.cancelMove ??= alarm(delayMs, undefined, () => ending.abort());
+  connection.cancelMove ??= alarm(delayMs, undefined, () => stopController.abort());
 }

@@ -71,7 +71,7 @@ export function backupPage(query: Query): Page<BackupPageData> {
 
 function conditionOf(backup: BackupStatus, tone: 'critical' | 'warning' | undefined): unknown {
   if (tone) return statusBadge(tone, backup.isRefused ? 'stopped' : 'in trouble');
-  if (state.reading.error) return statusBadge('warning', 'not readable');
+  if (state.pageData.error) return statusBadge('warning', 'not readable');
   return backup.newestCutMs
     ? statusBadge('good', 'current')
     : statusBadge('info', 'no recovery point yet');
@@ -188,12 +188,16 @@ function listView(timeRanges: readonly TimeRange[]): TemplateResult {
   const columns: Column<TimeRange>[] = [
     {
       title: 'Period',
-      look: 'state',
+      style: 'state',
       cell: ({ kind }) => statusBadge(kind === 'restorable' ? 'good' : 'warning', names[kind]),
     },
     { title: 'From', cell: ({ fromMs }) => dateAndTime(fromMs) },
     { title: 'Until', cell: ({ untilMs }) => dateAndTime(untilMs) },
-    { title: 'Length', look: 'number', cell: ({ fromMs, untilMs }) => formatAge(untilMs - fromMs) },
+    {
+      title: 'Length',
+      style: 'number',
+      cell: ({ fromMs, untilMs }) => formatAge(untilMs - fromMs),
+    },
   ];
   const items = timeRanges.slice(-listedMax).reverse();
   const keyOf = ({ kind, fromMs }: TimeRange): string => `${kind} ${fromMs}`;

@@ -29,7 +29,7 @@ interface FailureSource<Item> {
   readonly noun: 'message' | 'event';
   readonly title: string;
   /** The fields that every request of this page has in its body. */
-  readonly place: { readonly service: string; readonly consumer?: string };
+  readonly requestFields: { readonly service: string; readonly consumer?: string };
   readonly retryEffect: string;
   readonly nameOf: (item: Item) => string;
   readonly columns: readonly Column<Item>[];
@@ -48,16 +48,16 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
   return failedPage<FailedMessage>(query, {
     noun: 'message',
     title: 'Failed messages',
-    place: { service },
+    requestFields: { service },
     retryEffect: 'The command of a message runs again. If it fails again, it returns to this list.',
     nameOf: ({ command, key }) => `${command} ${key}`.trim(),
     columns: [
-      { title: 'Command', look: 'name', cell: ({ command }) => command },
+      { title: 'Command', style: 'name', cell: ({ command }) => command },
       { title: 'Key', cell: ({ key }) => key || undefined },
       { title: 'From', cell: ({ from }) => html`${from.service} <small>${from.key}</small>` },
       {
         title: 'Input',
-        look: 'text',
+        style: 'text',
         cell: ({ input }) =>
           input === undefined
             ? undefined
@@ -65,7 +65,7 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
       },
       {
         title: 'Refusal',
-        look: 'text',
+        style: 'text',
         cell: ({ id, refusal, input }) =>
           collapsible(refusal.code, { Input: input, Details: refusal.details, Id: id }),
       },
@@ -84,20 +84,20 @@ export function failedEventsPage(
   return failedPage<FailedEvent>(query, {
     noun: 'event',
     title: `Failed events of ${consumer}`,
-    place: { service, consumer },
+    requestFields: { service, consumer },
     retryEffect:
       'The consumer gets an event again, with all attempts, after the events that its key has by now.',
     nameOf: (item) => `${titleOf(item)} ${keyOf(item)}`.trim(),
     columns: [
-      { title: 'Event', look: 'name', cell: titleOf },
+      { title: 'Event', style: 'name', cell: titleOf },
       { title: 'Key', cell: (item) => keyOf(item) || undefined },
       {
         title: 'Error',
-        look: 'text',
+        style: 'text',
         cell: ({ id, error, event, refused }) =>
           collapsible(error, { Data: event?.data, Input: refused?.input, Id: id }),
       },
-      { title: 'Attempts', look: 'number', cell: ({ attempt }) => attempt },
+      { title: 'Attempts', style: 'number', cell: ({ attempt }) => attempt },
     ],
   });
 }
@@ -106,12 +106,12 @@ function failedPage<Item extends Failed>(
   query: Query,
   source: FailureSource<Item>,
 ): Page<Listed<Item>> {
-  const { noun, title, place } = source;
-  const { service, consumer } = place;
+  const { noun, title, requestFields } = source;
+  const { service, consumer } = requestFields;
   const kind = kindOf(source);
   const columns: Column<Item>[] = [
     ...source.columns,
-    { title: 'Failed', look: 'number', cell: ({ failedAtMs }) => relativeTime(failedAtMs) },
+    { title: 'Failed', style: 'number', cell: ({ failedAtMs }) => relativeTime(failedAtMs) },
   ];
   return {
     title,
@@ -124,11 +124,11 @@ function failedPage<Item extends Failed>(
     },
     view(listed, { services }) {
       const serviceInfo = services?.find(({ machine }) => machine === service);
-      const above = [
+      const breadcrumbs = [
         ['Services', hrefOf(['services'])],
         ...(serviceInfo ? [[service, hrefOf(['services', service])] as const] : []),
       ] as const;
-      if (listed === undefined) return html`${heading({ title, above })}${loading()}`;
+      if (listed === undefined) return html`${heading({ title, breadcrumbs })}${loading()}`;
       const { from, items, hasMore } = listed;
       const count = serviceInfo?.consumers.find(({ name }) => name === consumer)?.failedCount;
       const all = { text: `failed ${noun}s`, count, groups: () => groupsOf(source) };
@@ -138,18 +138,18 @@ function failedPage<Item extends Failed>(
         Previous: from > 0 && pageHref(from - limits.shownMax),
         Next: hasMore && pageHref(from + items.length),
       });
-      const none = `${consumer === undefined ? service : `A consumer named “${consumer}”`} has no ${from > 0 ? 'further ' : ''}failed ${noun}s.`;
-      return html`${heading({ title, above })}<section>${itemList({ kind, columns, items, all, none, footer })}</section>`;
+      const emptyText = `${consumer === undefined ? service : `A consumer named “${consumer}”`} has no ${from > 0 ? 'further ' : ''}failed ${noun}s.`;
+      return html`${heading({ title, breadcrumbs })}<section>${itemList({ kind, columns, items, all, emptyText, footer })}</section>`;
     },
   };
 }
 
 function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
-  const { noun, place, nameOf, retryEffect } = source;
+  const { noun, requestFields, nameOf, retryEffect } = source;
   const verbFor = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
     suits: () => true,
     async apply({ id }, signal) {
-      const body = { ...place, id };
+      const body = { ...requestFields, id };
       return (await fetchJsonWithNulls<{ found: boolean }>(`${noun}s/${route}`, { body, signal }))
         .found;
     },
@@ -172,11 +172,11 @@ function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
 }
 
 async function oldestOf<Item>(
-  { noun, place }: FailureSource<Item>,
+  { noun, requestFields }: FailureSource<Item>,
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly Item[]> {
-  const body = { ...place, limit };
+  const body = { ...requestFields, limit };
   const lists = await fetchJsonWithNulls<Record<string, Item[]>>(`${noun}s/failed`, {
     body,
     signal,

@@ -18,7 +18,7 @@ import { callRecipe, jobKind } from '../recipe-actions.ts';
 import { dateAndTime, formatInteger } from '../words.ts';
 
 export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
-  const above = [
+  const breadcrumbs = [
     ['Queues', hrefOf(['queues'])],
     [name, hrefOf(['queues', name])],
   ] as const;
@@ -38,11 +38,11 @@ export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
     },
     view(jobs) {
       if (!jobs?.length)
-        return html`${heading({ title: `Job ${id}`, above })}${jobs ? emptyState('There is no such job', none) : loading()}`;
+        return html`${heading({ title: `Job ${id}`, breadcrumbs })}${jobs ? emptyState('There is no such job', none) : loading()}`;
       return jobs.map((job) => {
         const badge = statusBadge(job.state === 'failed' ? 'warning' : 'info', job.state);
         const tools = itemButtons(jobKind(name), job);
-        return html`${heading({ title: `Job ${job.item.id}`, above, badge, tools })}${jobView(job)}`;
+        return html`${heading({ title: `Job ${job.item.id}`, breadcrumbs, badge, tools })}${jobView(job)}`;
       });
     },
   };

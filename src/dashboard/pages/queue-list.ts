@@ -90,14 +90,14 @@ function jobsHref(name: string, shown?: JobState): string | undefined {
 const queueColumns: readonly Column<Entry<'queues'>>[] = [
   {
     title: 'Queue',
-    look: 'name',
+    style: 'name',
     cell: ({ name }) => html`<a href=${jobsHref(name) ?? nothing}>${name}</a>`,
   },
-  { title: 'State', look: 'state', cell: queueCondition },
+  { title: 'State', style: 'state', cell: queueCondition },
   ...jobStates.map(
     (each): Column<Entry<'queues'>> => ({
       title: capitalized(each),
-      look: 'number',
+      style: 'number',
       cell: (queue) =>
         countCell(queue[each], {
           href: jobsHref(queue.name, each),
@@ -107,16 +107,16 @@ const queueColumns: readonly Column<Entry<'queues'>>[] = [
   ),
   {
     title: 'Longest wait',
-    look: 'number',
+    style: 'number',
     cell: ({ readySinceMs }) => readySinceMs && formatAge(clusterNowMs() - readySinceMs),
   },
 ];
 
 const scheduleColumns: readonly Column<Entry<'schedules'>>[] = [
-  { title: 'Schedule', look: 'name', cell: ({ name }) => name },
+  { title: 'Schedule', style: 'name', cell: ({ name }) => name },
   {
     title: 'State',
-    look: 'state',
+    style: 'state',
     cell: ({ state: scheduleState }) =>
       statusBadge(
         scheduleState === 'overdue' || scheduleState === 'failed' ? 'warning' : 'good',
@@ -132,16 +132,16 @@ const scheduleColumns: readonly Column<Entry<'schedules'>>[] = [
   },
   {
     title: 'Error',
-    look: 'text',
+    style: 'text',
     cell: ({ last }) =>
       last?.error ? html`<details><summary>${last.error}</summary></details>` : undefined,
   },
-  { title: '', look: 'buttons', cell: ({ name }) => actionButton('Remove', removeSchedule(name)) },
+  { title: '', style: 'buttons', cell: ({ name }) => actionButton('Remove', removeSchedule(name)) },
 ];
 
 const lockColumns: readonly Column<Entry<'locks'>>[] = [
-  { title: 'Lock', look: 'name', cell: ({ name }) => name },
+  { title: 'Lock', style: 'name', cell: ({ name }) => name },
   { title: 'Holder', cell: ({ nodeId }) => nodeId || undefined },
-  { title: 'Token', look: 'number', cell: ({ token }) => token },
-  { title: 'Waiting', look: 'number', cell: (lock) => countCell(lock.waiting) },
+  { title: 'Token', style: 'number', cell: ({ token }) => token },
+  { title: 'Waiting', style: 'number', cell: (lock) => countCell(lock.waiting) },
 ];

@@ -38,7 +38,7 @@ interface Jobs {
 const limits = { shownMax: 20, valueLengthMax: 300, listedMax: 1_000, offsetMax: 100_000 } as const;
 
 export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
-  const above = [['Queues', hrefOf(['queues'])]] as const;
+  const breadcrumbs = [['Queues', hrefOf(['queues'])]] as const;
   return {
     title: name,
     needsFullAccess: true,
@@ -46,7 +46,7 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
       const queue = await statusOf(name, signal);
       if (queue === undefined) return 'absent';
       // Keeps the tab, so that it does not change by itself when a retry empties its list.
-      const earlier = (state.reading.answer as Partial<Jobs> | undefined)?.shown;
+      const earlier = (state.pageData.answer as Partial<Jobs> | undefined)?.shown;
       const shown =
         jobStates.find((each) => each === query.state) ??
         earlier ??
@@ -58,12 +58,12 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
     },
     view(answer) {
       if (typeof answer !== 'object')
-        return html`${heading({ title: name, above })}${answer ? emptyState('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : loading()}`;
+        return html`${heading({ title: name, breadcrumbs })}${answer ? emptyState('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : loading()}`;
       const { queue } = answer;
       const tools = html`${searchForm('Id or unique id', (id) => hrefOf(['queues', name, id]))}
         ${actionButton(queue.isPaused ? 'Resume' : 'Pause', pauseQueue(name, !queue.isPaused))}
         ${actionButton('Drain', drainQueue(name))}`;
-      return html`${heading({ title: name, above, badge: queueCondition(queue), tools })}${jobsView(answer)}`;
+      return html`${heading({ title: name, breadcrumbs, badge: queueCondition(queue), tools })}${jobsView(answer)}`;
     },
   };
 }
@@ -107,7 +107,7 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
       columns: columnsOf(name),
       items,
       all: isStable ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
-      none: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
+      emptyText: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
       footer: pager(
         items.length > 0
           ? `${formatInteger(offset + 1)}–${formatInteger(end)} of ${formatInteger(count)}`
@@ -144,18 +144,18 @@ function columnsOf(name: string): Column<FoundItem>[] {
   return [
     {
       title: 'Job',
-      look: 'name',
+      style: 'name',
       cell: ({ item }) => html`<a href=${hrefOf(['queues', name, item.id])}>${item.id}</a>`,
     },
     { title: 'Unique id', cell: ({ item }) => item.uniqueId },
     {
       title: 'Value',
-      look: 'text',
+      style: 'text',
       cell: ({ item }) => html`<samp>${item.json.slice(0, limits.valueLengthMax)}</samp>`,
     },
-    { title: 'Error', look: 'text', cell: ({ error }) => error?.split('\n')[0] },
+    { title: 'Error', style: 'text', cell: ({ error }) => error?.split('\n')[0] },
     { title: 'Worker', cell: ({ owner }) => owner },
-    { title: 'Attempts', look: 'number', cell: ({ item }) => countCell(item.attempt) },
+    { title: 'Attempts', style: 'number', cell: ({ item }) => countCell(item.attempt) },
     { title: 'Due', cell: ({ dueMs }) => dueMs && relativeTime(dueMs) },
     { title: 'Failed', cell: ({ failedAtMs }) => failedAtMs && relativeTime(failedAtMs) },
   ];

@@ -56,7 +56,7 @@ export function runsPage(workflow: string | undefined, query: Query): Page<RunLi
     id: query.id || undefined,
   };
   const title = workflow ?? 'Workflows';
-  const above = workflow === undefined ? [] : [['Workflows', hrefOf(['workflows'])] as const];
+  const breadcrumbs = workflow === undefined ? [] : [['Workflows', hrefOf(['workflows'])] as const];
   const hrefFor = (id: string): string =>
     workflow && id ? runHref({ workflow, id }) : hrefWith({ id, before: '', status: '' });
   return {
@@ -64,7 +64,7 @@ export function runsPage(workflow: string | undefined, query: Query): Page<RunLi
     needsFullAccess: true,
     read: (signal, cluster) => fetchRuns(filter, cluster, signal),
     view: (answer, cluster) =>
-      html`${heading({ title, above, tools: searchForm('Id of a run', hrefFor, filter.id) })}
+      html`${heading({ title, breadcrumbs, tools: searchForm('Id of a run', hrefFor, filter.id) })}
         ${answer ? answerView(filter, answer, cluster) : loading()}`,
   };
 }
@@ -132,13 +132,13 @@ function countsView(counts: readonly RunCounts[]): TemplateResult {
   const columns: Column<RunCounts>[] = [
     {
       title: 'Workflow',
-      look: 'name',
+      style: 'name',
       cell: ({ workflow }) => html`<a href=${hrefOf(['workflows', workflow])}>${workflow}</a>`,
     },
     ...runStatuses.map(
       (status): Column<RunCounts> => ({
         title: capitalized(status),
-        look: 'number',
+        style: 'number',
         cell: (each) =>
           countCell(each[status], {
             href: hrefOf(['workflows', each.workflow], { status }),
@@ -174,18 +174,18 @@ function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
   const { workflow, status, unsettled, before, id } = filter;
   const { runs: items, hasOlder } = answer;
   const columns: Column<RunSummary>[] = [
-    { title: 'Run', look: 'name', cell: (run) => html`<a href=${runHref(run)}>${run.id}</a>` },
+    { title: 'Run', style: 'name', cell: (run) => html`<a href=${runHref(run)}>${run.id}</a>` },
     { title: 'Workflow', cell: (run) => (workflow === undefined ? run.workflow : undefined) },
-    { title: 'Status', look: 'state', cell: runCondition },
+    { title: 'Status', style: 'state', cell: runCondition },
     {
       title: 'Error or wait',
-      look: 'text',
+      style: 'text',
       cell: ({ error, waitsFor }) => error ?? (waitsFor && `at “${waitsFor}”`),
     },
-    { title: 'Started', look: 'number', cell: ({ startedAtMs }) => relativeTime(startedAtMs) },
+    { title: 'Started', style: 'number', cell: ({ startedAtMs }) => relativeTime(startedAtMs) },
     {
       title: 'Took',
-      look: 'number',
+      style: 'number',
       cell: (run) => (hasEnded(run) ? formatDuration(run.sinceMs - run.startedAtMs) : undefined),
     },
   ];
@@ -200,7 +200,7 @@ function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
     columns,
     items,
     all: id === undefined ? all : undefined,
-    none: id
+    emptyText: id
       ? `No run with the id “${id}” is kept.`
       : `No ${before ? 'older ' : ''}run is ${state}.`,
     footer: pager('The newest come first.', {

@@ -43,7 +43,7 @@ export function runPage(
     isNarrowed: query.steps === 'notable',
     opened: query.step,
   };
-  const above = [
+  const breadcrumbs = [
     ['Workflows', hrefOf(['workflows'])],
     [workflow, hrefOf(['workflows', workflow])],
   ] as const;
@@ -54,9 +54,9 @@ export function runPage(
     view(answer) {
       const { run } = answer ?? {};
       if (run !== undefined)
-        return html`${heading({ title, above, badge: runCondition(run), tools: buttonsOf(run) })}${runView(run)}`;
+        return html`${heading({ title, breadcrumbs, badge: runCondition(run), tools: buttonsOf(run) })}${runView(run)}`;
       const reason = `No run of ${workflow} with this id is kept. It was never started, or was removed, or has ended and made room for later ones.`;
-      return html`${heading({ title, above })}${answer ? emptyState('There is no such run', reason) : loading()}`;
+      return html`${heading({ title, breadcrumbs })}${answer ? emptyState('There is no such run', reason) : loading()}`;
     },
   };
 }
@@ -93,9 +93,9 @@ function runView(run: ShownRun): TemplateResult {
 
 function remainingView({ remaining: items, remainingCount }: Timeline): TemplateResult {
   const columns: Column<RemainingEffect>[] = [
-    { title: 'Step', look: 'name', cell: ({ name }) => name ?? 'a step that had just begun' },
+    { title: 'Step', style: 'name', cell: ({ name }) => name ?? 'a step that had just begun' },
     { title: 'Target', cell: ({ target }) => target },
-    { title: 'Why', look: 'text', cell: ({ reason }) => reasons[reason] },
+    { title: 'Why', style: 'text', cell: ({ reason }) => reasons[reason] },
   ];
   const keyOf = (item: RemainingEffect): string => String(items.indexOf(item));
   const count = remainingCount > items.length ? `the first ${items.length} of ` : '';

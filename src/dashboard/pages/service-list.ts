@@ -48,25 +48,25 @@ function columnsOf(cluster: ClusterOverview): Column<ServiceOverview>[] {
   const calls = Map.groupBy(callRows(state.reports, cluster), ({ machine }) => machine);
   const total = ({ machine }: ServiceOverview, field: 'count' | 'perSecond' | 'bug'): number =>
     sum((calls.get(machine) ?? []).map((row) => row[field] ?? 0));
-  const look = 'number';
+  const style = 'number';
   return [
     {
       title: 'Service',
-      look: 'name',
+      style: 'name',
       cell: ({ machine }) => html`<a href=${hrefOf(['services', machine])}>${machine}</a>`,
     },
-    { title: 'State', look: 'state', cell: (service) => serviceCondition(cluster, service) },
-    { title: 'Version', look, cell: ({ versions }) => versions.join(' → ') || undefined },
-    { title: 'Partitions', look, cell: ({ partitionCount }) => formatInteger(partitionCount) },
-    { title: 'Size', look, cell: ({ stateBytes }) => formatBytes(stateBytes) },
-    { title: 'Calls', look, cell: (service) => countCell(total(service, 'count')) },
+    { title: 'State', style: 'state', cell: (service) => serviceCondition(cluster, service) },
+    { title: 'Version', style, cell: ({ versions }) => versions.join(' → ') || undefined },
+    { title: 'Partitions', style, cell: ({ partitionCount }) => formatInteger(partitionCount) },
+    { title: 'Size', style, cell: ({ stateBytes }) => formatBytes(stateBytes) },
+    { title: 'Calls', style, cell: (service) => countCell(total(service, 'count')) },
     {
       title: 'Per second',
-      look,
+      style,
       cell: (each) =>
         total(each, 'perSecond') > 0 ? formatCompact(total(each, 'perSecond')) : undefined,
     },
-    { title: 'Bugs', look, cell: (each) => countCell(total(each, 'bug'), { tone: 'critical' }) },
-    { title: 'Timers', look, cell: ({ timers }) => countCell(timers.count) },
+    { title: 'Bugs', style, cell: (each) => countCell(total(each, 'bug'), { tone: 'critical' }) },
+    { title: 'Timers', style, cell: ({ timers }) => countCell(timers.count) },
   ];
 }

@@ -38,7 +38,7 @@ export function servicePage(title: string): Page {
     view(_, cluster) {
       const service = cluster.services?.find(({ machine }) => machine === title);
       if (service !== undefined) return serviceView(cluster, service);
-      return html`${heading({ title, above })}${emptyState('There is no such service', `Node ${cluster.nodeId} has none of this name in its option machines.`)}`;
+      return html`${heading({ title, breadcrumbs: above })}${emptyState('There is no such service', `Node ${cluster.nodeId} has none of this name in its option machines.`)}`;
     },
   };
 }
@@ -51,7 +51,7 @@ function serviceView(cluster: ClusterOverview, service: ServiceOverview): Templa
   const data = machine === 'workflows' ? nothing : link('data', 'Data');
   const tools = state.access === 'full' ? [data, link('messages', 'Failed messages')] : nothing;
   const calls = callRows(state.reports, cluster).filter((row) => row.machine === machine);
-  return html`${heading({ title: machine, above, badge: serviceCondition(cluster, service), tools })}
+  return html`${heading({ title: machine, breadcrumbs: above, badge: serviceCondition(cluster, service), tools })}
     ${service.progress?.running.map((each) => migrationView(each, service))}
     ${unreportedCount > 0 ? notice('warning', unreportedNotice) : nothing}
     ${factList({
@@ -88,7 +88,7 @@ function timersView({ count, dueInMs, failedCount }: ServiceOverview['timers']):
 
 function buildsView(items: NonNullable<ServiceOverview['builds']>): TemplateResult {
   const columns: Column<(typeof items)[number]>[] = [
-    { title: 'Build', look: 'name', cell: ({ build }) => build },
+    { title: 'Build', style: 'name', cell: ({ build }) => build },
     { title: 'State', cell: ({ isRunning }) => (isRunning ? 'runs' : 'does not run yet') },
     { title: 'Deployed on', cell: ({ nodeIds }) => nodeIds.join(', ') || undefined },
   ];
@@ -102,18 +102,18 @@ const look = 'number';
 const time = (ms: number | undefined): unknown =>
   ms === undefined ? undefined : formatLatency(ms);
 const callColumns: readonly Column<CallRow>[] = [
-  { title: 'Command or query', look: 'name', cell: ({ name }) => name },
-  { title: 'Calls', look, cell: ({ count }) => formatInteger(count) },
+  { title: 'Command or query', style: 'name', cell: ({ name }) => name },
+  { title: 'Calls', style: look, cell: ({ count }) => formatInteger(count) },
   {
     title: 'Per second',
-    look,
+    style: look,
     cell: (row) => (row.perSecond ? formatCompact(row.perSecond) : undefined),
   },
-  { title: 'Refused', look, cell: ({ refused }) => countCell(refused) },
-  { title: 'Bugs', look, cell: ({ bug }) => countCell(bug, { tone: 'critical' }) },
-  { title: 'Failed', look, cell: ({ failed }) => countCell(failed, { tone: 'warning' }) },
-  { title: 'Median', look, cell: ({ medianMs }) => time(medianMs) },
-  { title: '99 %', look, cell: ({ tailMs }) => time(tailMs) },
+  { title: 'Refused', style: look, cell: ({ refused }) => countCell(refused) },
+  { title: 'Bugs', style: look, cell: ({ bug }) => countCell(bug, { tone: 'critical' }) },
+  { title: 'Failed', style: look, cell: ({ failed }) => countCell(failed, { tone: 'warning' }) },
+  { title: 'Median', style: look, cell: ({ medianMs }) => time(medianMs) },
+  { title: '99 %', style: look, cell: ({ tailMs }) => time(tailMs) },
 ];
 
 function callsView(calls: readonly CallRow[]): TemplateResult {
@@ -132,21 +132,25 @@ function consumersView({ machine, consumers: items }: ServiceOverview): Template
   const hrefFor = (name: string): string | undefined =>
     state.access === 'full' ? hrefOf(['services', machine, 'events', name]) : undefined;
   const columns: Column<(typeof items)[number]>[] = [
-    { title: 'Consumer', look: 'name', cell: ({ name }) => name },
+    { title: 'Consumer', style: 'name', cell: ({ name }) => name },
     {
       title: 'State',
-      look: 'state',
+      style: 'state',
       cell: ({ trouble }) => trouble && statusBadge(troubles[trouble][0], troubles[trouble][1]),
     },
     {
       title: 'Oldest unread',
-      look,
+      style: look,
       cell: (it) => (it.delayMs > 0 ? formatAge(it.delayMs) : undefined),
     },
-    { title: 'Journal unread', look, cell: ({ fullness }) => `${Math.round(100 * fullness)} %` },
+    {
+      title: 'Journal unread',
+      style: look,
+      cell: ({ fullness }) => `${Math.round(100 * fullness)} %`,
+    },
     {
       title: 'Failed events',
-      look,
+      style: look,
       cell: (each) => countCell(each.failedCount, { tone: 'warning', href: hrefFor(each.name) }),
     },
   ];

@@ -36,7 +36,7 @@ export function tablesPage(service: string): Page<Tables> {
     needsFullAccess: true,
     pauseMs,
     read: (signal) => tablesOf(service, signal),
-    view: (tables) => html`${heading({ title: 'Data', above: breadcrumbsOf(service) })}
+    view: (tables) => html`${heading({ title: 'Data', breadcrumbs: breadcrumbsOf(service) })}
       ${tables === undefined ? loading() : tablesView(service, tables)}`,
   };
 }
@@ -46,7 +46,7 @@ export function tablePage(
   name: string,
   query: Query,
 ): Page<{ readonly table?: TableDescription; readonly page?: Rows }> {
-  const above = [
+  const breadcrumbs = [
     ...breadcrumbsOf(service),
     ['Data', hrefOf(['services', service, 'data'])],
   ] as const;
@@ -67,10 +67,10 @@ export function tablePage(
       const { table, page } = answer ?? {};
       if (table === undefined || page === undefined) {
         const none = emptyState('There is no such table', `“${service}” has none of this name.`);
-        return html`${heading({ title: name, above })}${answer ? none : loading()}`;
+        return html`${heading({ title: name, breadcrumbs })}${answer ? none : loading()}`;
       }
       const badge = html`<span class="muted">${kindOf(table)}</span>`;
-      return html`${heading({ title: name, above, badge })}
+      return html`${heading({ title: name, breadcrumbs, badge })}
         ${rowsView(table, page, partitionsOf(cluster, service))}
         ${columnsView(service, table)}${indexesView(table)}
         ${textBlock('Definition', table.definition)}`;
@@ -125,10 +125,14 @@ function tablesView(service: string, items: Tables): TemplateResult {
   if (typeof items === 'string') return emptyState('There are no tables', `${items}.`);
   if (items.length === 0) return emptyState('There are no tables', 'The schema has none.');
   const columns: Column<TableDescription>[] = [
-    { title: 'Table', look: 'name', cell: ({ name }) => tableLink(service, name) },
+    { title: 'Table', style: 'name', cell: ({ name }) => tableLink(service, name) },
     { title: 'Kind', cell: (table) => (table.kind === 'table' ? undefined : kindOf(table)) },
-    { title: 'Columns', look: 'text', cell: (it) => it.columns.map(({ name }) => name).join(', ') },
-    { title: 'Indexes', look: 'number', cell: ({ indexes }) => indexes.length || undefined },
+    {
+      title: 'Columns',
+      style: 'text',
+      cell: (it) => it.columns.map(({ name }) => name).join(', '),
+    },
+    { title: 'Indexes', style: 'number', cell: ({ indexes }) => indexes.length || undefined },
   ];
   return html`<div class="card">${listTable({ label: 'Tables', columns, items, keyOf: ({ name }) => name })}</div>`;
 }
@@ -184,8 +188,8 @@ function partitionChoice(partitions: readonly number[], { partition }: Rows): Te
 
 function gridView(table: TableDescription, rows: readonly (readonly SqlCell[])[]): TemplateResult {
   const cellView = (cell: SqlCell): TemplateResult => {
-    const { look, text } = shownCell(cell);
-    return html`<td class=${look}><div dir="auto">${text}</div></td>`;
+    const { className, text } = shownCell(cell);
+    return html`<td class=${className}><div dir="auto">${text}</div></td>`;
   };
   return html`<div class="card records" tabindex="0" role="group" aria-label="Rows"><table aria-label="Rows">
     <thead><tr>${table.columns.map(({ name }) => html`<th scope="col">${name}</th>`)}</tr></thead>
@@ -196,7 +200,7 @@ function gridView(table: TableDescription, rows: readonly (readonly SqlCell[])[]
 function columnsView(service: string, { columns: items }: TableDescription): unknown {
   const words = (...all: (string | false)[]) => all.filter(Boolean).join(', ') || undefined;
   const columns: Column<(typeof items)[number]>[] = [
-    { title: 'Column', look: 'name', cell: ({ name }) => name },
+    { title: 'Column', style: 'name', cell: ({ name }) => name },
     { title: 'Type', cell: ({ type }) => type || undefined },
     { title: 'Default', cell: ({ defaultSql }) => defaultSql ?? undefined },
     {
@@ -205,7 +209,7 @@ function columnsView(service: string, { columns: items }: TableDescription): unk
     },
     {
       title: 'Constraints',
-      look: 'text',
+      style: 'text',
       cell: ({ primaryPosition, isNotNull, isGenerated }) =>
         words(
           primaryPosition > 0 && 'primary key',
@@ -219,12 +223,12 @@ function columnsView(service: string, { columns: items }: TableDescription): unk
 
 function indexesView({ indexes: items }: TableDescription): unknown {
   const columns: Column<(typeof items)[number]>[] = [
-    { title: 'Index', look: 'name', cell: ({ name }) => name },
+    { title: 'Index', style: 'name', cell: ({ name }) => name },
     { title: 'Unique', cell: ({ isUnique }) => (isUnique ? 'yes' : undefined) },
     { title: 'Partial', cell: ({ isPartial }) => (isPartial ? 'yes' : undefined) },
     {
       title: 'Columns',
-      look: 'text',
+      style: 'text',
       cell: (index) => index.columns.map((name) => name ?? '(an expression)').join(', '),
     },
   ];

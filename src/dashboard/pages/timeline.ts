@@ -18,7 +18,7 @@ interface Drawing {
   readonly scale: TimeScale;
   /** Where to draw the end of an unfinished phase: now, or at the end of the run. */
   readonly endMs: number;
-  readonly isOver: boolean;
+  readonly isFinished: boolean;
 }
 
 const undoPrefix = 'undo:';
@@ -67,13 +67,16 @@ export function timelineView(run: Timeline): TemplateResult {
 }
 
 function chartView(run: Timeline): TemplateResult {
-  const isOver = hasEnded(run);
+  const isFinished = hasEnded(run);
   const phases = run.steps.flatMap((step) => step.phases);
-  const endMs = Math.max(isOver ? run.sinceMs : clusterNowMs(), ...phases.map((it) => it.fromMs));
+  const endMs = Math.max(
+    isFinished ? run.sinceMs : clusterNowMs(),
+    ...phases.map((it) => it.fromMs),
+  );
   const times = phases.flatMap(({ fromMs, untilMs = endMs }) => [fromMs, untilMs]);
   const [firstMs, lastMs] = [Math.min(endMs, ...times), Math.max(run.startedAtMs, ...times)];
-  const drawing = { scale: timeScaleOf([firstMs, ...times]), endMs, isOver };
-  const folds = drawing.scale.folds.map(
+  const drawing = { scale: timeScaleOf([firstMs, ...times]), endMs, isFinished };
+  const folds = drawing.scale.collapsedPeriods.map(
     (fold) => html`<i class="fold" .style=${positionStyle(drawing, fold)}></i>`,
   );
   return html`<div class="card timeline">
@@ -95,7 +98,7 @@ function positionStyle(
   { scale, endMs }: Drawing,
   phase: Pick<Phase, 'fromMs' | 'untilMs'>,
 ): string {
-  const [from, until] = [scale.placeOf(phase.fromMs), scale.placeOf(phase.untilMs ?? endMs)];
+  const [from, until] = [scale.positionOf(phase.fromMs), scale.positionOf(phase.untilMs ?? endMs)];
   return `--from: ${(100 * from).toFixed(2)}%; --width: ${(100 * (until - from)).toFixed(2)}%`;
 }
 
@@ -125,9 +128,9 @@ function stepView(step: TimelineStep, drawing: Drawing): TemplateResult {
   </li>`;
 }
 
-function toneOf({ status }: TimelineStep, { isOver }: Drawing): Tone {
+function toneOf({ status }: TimelineStep, { isFinished }: Drawing): Tone {
   if (status === 'done' || status === 'failed') return status === 'done' ? 'good' : 'critical';
-  return isOver ? 'unknown' : 'info';
+  return isFinished ? 'unknown' : 'info';
 }
 
 function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
@@ -136,7 +139,7 @@ function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
   return `${first.isStartUnknown ? '≈ ' : ''}${formatDuration((last.untilMs ?? endMs) - first.fromMs)}`;
 }
 
-function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
+function notesOf(step: TimelineStep, { isFinished }: Drawing): unknown[] {
   const { kind, status, target, dueMs, failureCount, lostCount } = step;
   const isUnfinished = status !== 'done' && status !== 'failed';
   const [workflow = '', ...id] = target?.split('/') ?? [];
@@ -147,8 +150,8 @@ function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
     kind === 'step' && failureCount > 0 && pluralize(failureCount, 'failed attempt'),
     lostCount && pluralize(lostCount, 'lost attempt'),
     step.isLate && 'succeeded late',
-    isUnfinished && (isOver ? 'not finished' : status),
-    isUnfinished && !isOver && dueMs && html`due ${relativeTime(dueMs)}`,
+    isUnfinished && (isFinished ? 'not finished' : status),
+    isUnfinished && !isFinished && dueMs && html`due ${relativeTime(dueMs)}`,
   ];
   return notes.filter(Boolean).map((note, at) => html`${at > 0 ? ' · ' : ''}${note}`);
 }

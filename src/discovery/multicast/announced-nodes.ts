@@ -33,7 +33,7 @@ interface HeardNode {
   /** The stamp of the node's latest announcement. Invariant: the stamp only increases. */
   stamp: number;
   /** When it was last heard, on our monotonic clock. */
-  heardMs: number;
+  lastSeenMs: number;
   /**
    * The node has left or expired. Its row is kept for a while, so that its old announcements cannot
    * be replayed.
@@ -112,7 +112,7 @@ export function expire(table: AnnouncedNodes, now: NowMs): boolean {
   const forgetMs = table.expiryMs + (table.isSigned ? 2 * replayWindowMs : 0);
   let isChanged = false;
   for (const [nodeId, node] of table.nodes) {
-    const silentMs = now.monotonicMs - node.heardMs;
+    const silentMs = now.monotonicMs - node.lastSeenMs;
     if (!node.isGone && silentMs >= table.expiryMs) {
       node.isGone = true;
       isChanged = true;
@@ -129,7 +129,7 @@ function hearNew(table: AnnouncedNodes, announcement: Announcement, now: NowMs):
     startId,
     endpoint,
     stamp,
-    heardMs: now.monotonicMs,
+    lastSeenMs: now.monotonicMs,
     isGone: kind === 'goodbye',
     rival: undefined,
   });
@@ -142,7 +142,7 @@ function hearAgain(known: HeardNode, announcement: Announcement, now: NowMs): He
   const isGone = kind === 'goodbye';
   const isChanged = known.isGone !== isGone || known.endpoint !== endpoint;
   known.stamp = stamp;
-  known.heardMs = now.monotonicMs;
+  known.lastSeenMs = now.monotonicMs;
   known.isGone = isGone;
   known.endpoint = endpoint;
   if (known.rival !== undefined) known.rival.isKnownAlive = true;

@@ -15,13 +15,13 @@ test('of datagrams that the system has not taken yet there are 16 at most; later
     port: 10_000 + (process.pid % 10_000),
     family: 4,
     interfaces,
-    isNamed: true,
-    received([first = 0]) {
+    isExplicit: true,
+    onDatagram([first = 0]) {
       received.push(first);
       if (received.length === 16) sockets.send(Uint8Array.of(200));
       if (first === 200) resolve();
     },
-    failed: (where, error) => failures.push(`${where}: ${error.message}`),
+    onError: (where, error) => failures.push(`${where}: ${error.message}`),
   });
   for (let count = 0; count < 100; count++) sockets.send(Uint8Array.of(count));
   await ended;

@@ -34,11 +34,11 @@ export interface MulticastSocketOptions {
   /** The interfaces at the time of opening. */
   readonly interfaces: readonly MulticastInterface[];
   /** The user named the interfaces: each of them must work. */
-  readonly isNamed: boolean;
+  readonly isExplicit: boolean;
   /** Handles a datagram. The receiver owns its bytes. */
-  readonly received: (bytes: Uint8Array, from: string) => void;
+  readonly onDatagram: (bytes: Uint8Array, from: string) => void;
   /** A socket failed, either of an interface or the receiving one. The others continue. */
-  readonly failed: (where: string, error: Error) => void;
+  readonly onError: (where: string, error: Error) => void;
 }
 
 /** The highest number of interfaces used. */
@@ -76,7 +76,7 @@ export interface InterfaceChoice {
 export function interfacesFor(
   { family, named, ownHost }: InterfaceChoice,
   missing: (name: string, present: string) => void,
-): { readonly interfaces: readonly MulticastInterface[]; readonly leftOut: readonly string[] } {
+): { readonly interfaces: readonly MulticastInterface[]; readonly skipped: readonly string[] } {
   const present = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses
       .filter((each) => each.family === `IPv${family}`)
@@ -108,7 +108,7 @@ export function interfacesFor(
   }
   return {
     interfaces: [...byName.values()].slice(0, interfacesMax),
-    leftOut: [...byName.keys()].slice(interfacesMax),
+    skipped: [...byName.keys()].slice(interfacesMax),
   };
 }
 
@@ -120,22 +120,27 @@ export function interfacesFor(
 export async function openMulticastSockets(
   options: MulticastSocketOptions,
 ): Promise<MulticastSockets> {
-  const { group, port, family, failed } = options;
+  const { group, port, family, onError } = options;
   const listener = await boundSocket(family, { port, isShared: true });
-  listener.on('error', (error) => failed('listener', error));
-  const state: SocketsState = { options, listener, speakers: new Map(), unjoined: new Set() };
+  listener.on('error', (error) => onError('listener', error));
+  const state: SocketsState = {
+    options,
+    listener,
+    senders: new Map(),
+    unjoinedInterfaces: new Set(),
+  };
   let refreshing: Promise<void> | undefined;
   let isClosed = false;
   const close = async (): Promise<void> => {
     isClosed = true;
     await refreshing;
-    const speakers = [...state.speakers.values()];
+    const speakers = [...state.senders.values()];
     await Promise.all(speakers.map(drained));
     await Promise.all([listener, ...speakers.map(({ socket }) => socket)].map(closed));
   };
   const problems = await joinAll(state, options.interfaces);
   const [problem] = problems.values();
-  if (state.speakers.size === 0 || (options.isNamed && problem !== undefined)) {
+  if (state.senders.size === 0 || (options.isExplicit && problem !== undefined)) {
     await close();
     const names = options.interfaces.map(({ name, address }) => `${name} (${address})`).join(', ');
     throw discoveryFailed(
@@ -143,11 +148,11 @@ export async function openMulticastSockets(
       problem,
     );
   }
-  for (const [where, each] of problems) failed(where, each);
-  listener.on('message', (bytes, { address }) => options.received(bytes, address));
+  for (const [where, each] of problems) onError(where, each);
+  listener.on('message', (bytes, { address }) => options.onDatagram(bytes, address));
   return {
     send(bytes) {
-      for (const speaker of state.speakers.values()) sendFrom(speaker, bytes, options);
+      for (const speaker of state.senders.values()) sendFrom(speaker, bytes, options);
     },
     refresh(interfaces) {
       if (refreshing !== undefined || isClosed) return;
@@ -163,9 +168,9 @@ interface SocketsState {
   readonly options: MulticastSocketOptions;
   readonly listener: Socket;
   /** The sending sockets, keyed by the name and address of their interface. */
-  readonly speakers: Map<string, Speaker>;
+  readonly senders: Map<string, Speaker>;
   /** The interfaces on which the last attempt to join failed. */
-  unjoined: ReadonlySet<string>;
+  unjoinedInterfaces: ReadonlySet<string>;
 }
 
 /** The sending socket of one interface. */
@@ -188,24 +193,24 @@ async function refresh(
   state: SocketsState,
   interfaces: readonly MulticastInterface[],
 ): Promise<void> {
-  const before = state.unjoined;
+  const before = state.unjoinedInterfaces;
   const present = new Set(interfaces.map(keyOf));
   const failing = new Set<string>();
-  for (const [key, speaker] of state.speakers) {
+  for (const [key, speaker] of state.senders) {
     // An interface that has come back under the same name and address needs a new socket.
     if (speaker.isFailing) failing.add(key);
     else if (present.has(key)) continue;
-    state.speakers.delete(key);
+    state.senders.delete(key);
     leave(state, speaker);
     await closed(speaker.socket);
   }
   for (const [key, problem] of await joinAll(state, interfaces)) {
-    if (!before.has(key) && !failing.has(key)) state.options.failed(key, problem);
+    if (!before.has(key) && !failing.has(key)) state.options.onError(key, problem);
   }
   // The failure of a replaced socket was reported already, so its successor does not report it
   // again.
   for (const key of failing) {
-    const speaker = state.speakers.get(key);
+    const speaker = state.senders.get(key);
     if (speaker !== undefined) speaker.isReported = true;
   }
 }
@@ -217,15 +222,15 @@ async function joinAll(
 ): Promise<ReadonlyMap<string, Error>> {
   const problems = new Map<string, Error>();
   for (const each of interfaces) {
-    if (state.speakers.has(keyOf(each))) continue;
+    if (state.senders.has(keyOf(each))) continue;
     try {
-      state.speakers.set(keyOf(each), await join(state, each));
+      state.senders.set(keyOf(each), await join(state, each));
     } catch (error) {
       if (!(error instanceof Error)) throw error;
       problems.set(keyOf(each), error);
     }
   }
-  state.unjoined = new Set(problems.keys());
+  state.unjoinedInterfaces = new Set(problems.keys());
   return problems;
 }
 
@@ -237,9 +242,9 @@ async function join(
   { options, listener }: SocketsState,
   { name, address }: MulticastInterface,
 ): Promise<Speaker> {
-  const { group, family, failed } = options;
+  const { group, family, onError } = options;
   const socket = await boundSocket(family, { port: 0, isShared: false });
-  socket.on('error', (error) => failed(name, error));
+  socket.on('error', (error) => onError(name, error));
   try {
     (areMembershipsShared ? socket : listener).addMembership(group, address);
     socket.setMulticastInterface(address);
@@ -279,13 +284,13 @@ function leave({ options, listener }: SocketsState, { address }: Speaker): void 
 function sendFrom(
   speaker: Speaker,
   bytes: Uint8Array,
-  { port, failed }: MulticastSocketOptions,
+  { port, onError }: MulticastSocketOptions,
 ): void {
   if (speaker.unsentCount >= unsentMax) return;
   speaker.unsentCount += 1;
   speaker.socket.send(bytes, port, speaker.destination, (error) => {
     speaker.unsentCount -= 1;
-    if (error !== null && !speaker.isReported) failed(speaker.name, error);
+    if (error !== null && !speaker.isReported) onError(speaker.name, error);
     speaker.isFailing = error !== null;
     speaker.isReported = speaker.isFailing;
     if (speaker.unsentCount === 0) speaker.onDrained?.();

@@ -17,7 +17,7 @@ export interface RedisConnection {
   /** The addresses, for messages. */
   readonly hosts: string;
   /** Rejects with an error that names the server, its answer, and what to do. */
-  ask(command: readonly string[], signal: AbortSignal): Promise<unknown>;
+  sendCommand(command: readonly string[], signal: AbortSignal): Promise<unknown>;
   close(): void;
 }
 
@@ -27,7 +27,7 @@ export interface RedisServers {
   /** Milliseconds after which a request counts as failed. */
   readonly timeoutMs: number;
   /** The permissions that the user needs, in the format of `ACL SETUSER`. */
-  readonly rights: string;
+  readonly aclRules: string;
 }
 
 /**
@@ -42,20 +42,20 @@ interface Connection {
   /** Resolves when the connection is ready. */
   readonly ready: Promise<unknown>;
   /** Rejects when the server is not a Redis. The client alone would wait for ever. */
-  readonly broken: Promise<never>;
+  readonly protocolFailure: Promise<never>;
   /** The socket is connected, but the connection is not ready yet. */
   isConnected: boolean;
   /** The connection has ended, for example because Redis closed it. */
   isBroken: boolean;
   /** We have abandoned the connection: it is closed, or will be once it is established. */
-  isLeft: boolean;
+  isAbandoned: boolean;
 }
 
 /** Does not connect yet. */
 export function redisConnection(binding: RedisBinding, servers: RedisServers): RedisConnection {
   const { urls } = servers;
   const secrets = passwordsOf(urls);
-  const advice = adviceOf(servers.rights);
+  const advice = adviceOf(servers.aclRules);
   let urlIndex = 0;
   let connection: Connection | undefined;
 
@@ -81,7 +81,7 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
 
   return {
     hosts: urls.map(({ host }) => host).join(', '),
-    async ask(command, signal) {
+    async sendCommand(command, signal) {
       for (let count = 1; ; count += 1) {
         if (connection?.isBroken === true) abandonConnection(connection);
         if (connection?.isBroken !== false) {
@@ -91,10 +91,10 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
         const giveUp = (): void => switchServer(used);
         signal.addEventListener('abort', giveUp);
         try {
-          return await Promise.race([answerOf(used, command), used.broken]);
+          return await Promise.race([answerOf(used, command), used.protocolFailure]);
         } catch (error) {
           // Retry after a redirect, or if another request has abandoned this shared connection.
-          const wasAbandoned = used.isLeft && !signal.aborted;
+          const wasAbandoned = used.isAbandoned && !signal.aborted;
           const movedTo = redirectTargetOf(error, used.url);
           switchServer(used, movedTo);
           const isLastAttempt = count === connectionsPerRequestMax;
@@ -134,8 +134,8 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
     // The queue holds one announcement, one list, and requests that have timed out.
     commandsQueueMaxLength: 16,
   });
-  const { promise: broken, reject } = Promise.withResolvers<never>();
-  broken.catch(() => {});
+  const { promise: protocolFailure, reject } = Promise.withResolvers<never>();
+  protocolFailure.catch(() => {});
   client.on('error', (error) => {
     connection.isBroken = true;
     reject(error);
@@ -144,15 +144,15 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
     url,
     client,
     ready: client.connect(),
-    broken,
+    protocolFailure,
     isConnected: false,
     isBroken: false,
-    isLeft: false,
+    isAbandoned: false,
   };
   connection.ready.catch(() => {});
   client.on('connect', () => {
     connection.isConnected = true;
-    if (connection.isLeft) abandonConnection(connection);
+    if (connection.isAbandoned) abandonConnection(connection);
   });
   return connection;
 }
@@ -162,7 +162,7 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
  * leak its socket.
  */
 function abandonConnection(connection: Connection): void {
-  connection.isLeft = true;
+  connection.isAbandoned = true;
   if (connection.isConnected && connection.client.isOpen) connection.client.destroy();
 }
 

@@ -26,7 +26,7 @@ export interface HttpCall<Result> {
    */
   readonly isWatch?: boolean;
   /** Whether enough was read: for answers that do not end by themselves. */
-  isEnough?(text: string): boolean;
+  isComplete?(text: string): boolean;
   /** Interprets the answer. When it throws, the address counts as failed. */
   read(answer: HttpAnswer): Result;
 }
@@ -127,7 +127,7 @@ function request(url: URL, agent: http.Agent, call: HttpCall<unknown>): Promise<
       text += piece;
       if (text.length > answerLengthMax) {
         response.destroy(new Error(`the answer is longer than ${answerLengthMax} characters`));
-      } else if (call.isEnough?.(text) === true) {
+      } else if (call.isComplete?.(text) === true) {
         settle();
         sent.destroy();
       }

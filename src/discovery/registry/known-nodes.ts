@@ -29,12 +29,12 @@ export interface AnswerOutcome {
   /** Whether the answer has this node's own entry, as announced. */
   readonly hasSelf: boolean;
   /** Why entries were ignored, one sentence each. */
-  readonly refused: readonly string[];
+  readonly ignoreReasons: readonly string[];
   /**
    * Ids with several endpoints. For other nodes than this one, the first in the list is the one in
    * use.
    */
-  readonly doubles: ReadonlyMap<NodeId, readonly Endpoint[]>;
+  readonly duplicates: ReadonlyMap<NodeId, readonly Endpoint[]>;
   /** When the next delayed change takes effect; undefined if there is none. */
   readonly dueMs: number | undefined;
 }
@@ -52,13 +52,13 @@ export function takeAnswer(
   at: ObservationTime & { readonly self: DiscoveryContext['self'] },
 ): AnswerOutcome {
   const { self } = at;
-  const { endpoints, refused } = endpointsByNode(answer);
+  const { endpoints, ignoreReasons } = endpointsByNode(answer);
   const ownEndpoints = endpoints.get(self.nodeId) ?? [];
   endpoints.delete(self.nodeId);
   endpoints.delete(`@${self.endpoint}`);
-  const doubles = new Map<NodeId, readonly Endpoint[]>();
-  if (ownEndpoints.length > 1) doubles.set(self.nodeId, ownEndpoints);
-  const changes: Changes = { isChanged: false, dues: [], refused };
+  const duplicates = new Map<NodeId, readonly Endpoint[]>();
+  if (ownEndpoints.length > 1) duplicates.set(self.nodeId, ownEndpoints);
+  const changes: Changes = { isChanged: false, dueTimes: [], ignoreReasons };
   for (const [key, found] of endpoints) {
     const before = known.get(key);
     const isEndpointStillListed = before !== undefined && found.includes(before.node.endpoint);
@@ -66,26 +66,26 @@ export function takeAnswer(
       ? before.node.endpoint
       : must(found[0], 'an entry has an endpoint');
     if (found.length > 1) {
-      doubles.set(key, [endpoint, ...found.filter((each) => each !== endpoint)]);
+      duplicates.set(key, [endpoint, ...found.filter((each) => each !== endpoint)]);
     }
     noteFound(known, { key, endpoint }, at, changes);
   }
   for (const key of known.keys()) if (!endpoints.has(key)) noteMissing(known, key, at, changes);
-  const { isChanged, dues } = changes;
+  const { isChanged, dueTimes } = changes;
   return {
     isChanged,
     hasSelf: ownEndpoints.includes(self.endpoint),
-    refused,
-    doubles,
-    dueMs: dues.length === 0 ? undefined : Math.min(...dues),
+    ignoreReasons,
+    duplicates,
+    dueMs: dueTimes.length === 0 ? undefined : Math.min(...dueTimes),
   };
 }
 
 interface Changes {
   isChanged: boolean;
   /** When delayed changes take effect. */
-  readonly dues: number[];
-  readonly refused: string[];
+  readonly dueTimes: number[];
+  readonly ignoreReasons: string[];
 }
 
 interface ObservationTime {
@@ -103,7 +103,7 @@ function noteFound(
   const before = known.get(key);
   if (before === undefined) {
     if (known.size >= entriesMax) {
-      changes.refused.push(`there is no room for ${key}: ${entriesMax} nodes are known`);
+      changes.ignoreReasons.push(`there is no room for ${key}: ${entriesMax} nodes are known`);
       return;
     }
     known.set(key, {
@@ -118,7 +118,7 @@ function noteFound(
   if (before.node.endpoint === endpoint) return;
   const changeAllowedAtMs = (before.changedAtMs ?? Number.NEGATIVE_INFINITY) + holdMs;
   if (changeAllowedAtMs > nowMs) {
-    changes.dues.push(changeAllowedAtMs);
+    changes.dueTimes.push(changeAllowedAtMs);
     return;
   }
   before.node = { nodeId, endpoint };
@@ -136,7 +136,7 @@ function noteMissing(
   missing.missingSinceMs ??= nowMs;
   const removalAtMs = missing.missingSinceMs + holdMs;
   if (removalAtMs > nowMs) {
-    changes.dues.push(removalAtMs);
+    changes.dueTimes.push(removalAtMs);
     return;
   }
   known.delete(key);
@@ -146,14 +146,14 @@ function noteMissing(
 /** The endpoints of the valid entries, by node id, or by `@endpoint` when there is no id. */
 function endpointsByNode(answer: readonly DiscoveredNode[]): {
   readonly endpoints: Map<string, Endpoint[]>;
-  readonly refused: string[];
+  readonly ignoreReasons: string[];
 } {
   const endpoints = new Map<string, Endpoint[]>();
-  const refused: string[] = [];
+  const ignoreReasons: string[] = [];
   for (const { nodeId, endpoint } of answer) {
     const why = whyMalformed(nodeId, endpoint);
     if (why !== undefined) {
-      refused.push(why);
+      ignoreReasons.push(why);
       continue;
     }
     const key = nodeId ?? `@${endpoint}`;
@@ -161,7 +161,7 @@ function endpointsByNode(answer: readonly DiscoveredNode[]): {
     if (!found.includes(endpoint)) found.push(endpoint);
     endpoints.set(key, found);
   }
-  return { endpoints, refused };
+  return { endpoints, ignoreReasons };
 }
 
 function whyMalformed(nodeId: NodeId | undefined, endpoint: Endpoint): string | undefined {

@@ -110,7 +110,7 @@ export function registryDiscovery(rules: RegistryRules): Discovery {
       );
       await connecting;
       const open = await opening;
-      if (open === undefined || open.ending.signal.aborted) return;
+      if (open === undefined || open.closeController.signal.aborted) return;
       open.loops = [keepAnnounced(open), keepReading(open)];
     },
     close() {
@@ -145,9 +145,9 @@ interface OpenRegistry {
   readonly changed: (nodes: readonly DiscoveredNode[]) => void;
   /** For jitter, with a different seed on every node. */
   readonly random: Random;
-  readonly known: KnownNodes;
+  readonly knownNodes: KnownNodes;
   /** Aborted when the discovery closes, which ends every wait. */
-  readonly ending: AbortController;
+  readonly closeController: AbortController;
   loops: readonly Promise<void>[];
   readonly failures: Readonly<Record<Operation, Failures>>;
   /** Whether the registry has ever answered: the first answer is always reported. */
@@ -159,7 +159,7 @@ interface OpenRegistry {
   /** Ends the pause before the next renewal. */
   wakeAnnouncer: () => void;
   /** The last reported state of each warning, so that it is reported once. */
-  readonly reported: Map<string, string>;
+  readonly reportedWarnings: Map<string, string>;
 }
 
 function openRegistry(
@@ -171,15 +171,15 @@ function openRegistry(
     registry,
     ...parts,
     random: seededRandom(seedOf(`${nodeId} ${endpoint}`)),
-    known: new Map(),
-    ending: new AbortController(),
+    knownNodes: new Map(),
+    closeController: new AbortController(),
     loops: [],
     failures: { announce: noFailures(), list: noFailures(), watch: noFailures() },
     hasAnswer: false,
     mayBeAnnounced: false,
     announcedAtMs: undefined,
     wakeAnnouncer: () => {},
-    reported: new Map(),
+    reportedWarnings: new Map(),
   };
 }
 
@@ -199,7 +199,7 @@ function seedOf(text: string): number {
 
 async function closeRegistry(open: OpenRegistry): Promise<void> {
   const { registry, rules } = open;
-  open.ending.abort();
+  open.closeController.abort();
   await Promise.all(open.loops);
   const { announcer } = registry;
   if (announcer !== undefined && open.mayBeAnnounced) {
@@ -218,7 +218,7 @@ async function closeRegistry(open: OpenRegistry): Promise<void> {
 async function keepAnnounced(open: OpenRegistry): Promise<void> {
   const { announcer } = open.registry;
   if (announcer === undefined) return;
-  while (!open.ending.signal.aborted) {
+  while (!open.closeController.signal.aborted) {
     let pauseMs = renewalMs(open);
     try {
       open.mayBeAnnounced = true;
@@ -228,8 +228,8 @@ async function keepAnnounced(open: OpenRegistry): Promise<void> {
       pauseMs = noteFailure(open, 'announce', error);
     }
     await pause(open.context.clock, pauseMs, {
-      signal: open.ending.signal,
-      wakeable: (wake) => {
+      signal: open.closeController.signal,
+      onWakeable: (wake) => {
         open.wakeAnnouncer = wake;
       },
     });
@@ -237,13 +237,13 @@ async function keepAnnounced(open: OpenRegistry): Promise<void> {
 }
 
 async function keepReading(open: OpenRegistry): Promise<void> {
-  while (!open.ending.signal.aborted) {
+  while (!open.closeController.signal.aborted) {
     let pauseMs = open.registry.pauseMs;
     let operation: Operation = 'list';
     try {
       const askedAtMs = open.context.clock.monotonicMs();
       const answer = await request(open, (signal) => open.registry.list(signal));
-      if (open.ending.signal.aborted) return;
+      if (open.closeController.signal.aborted) return;
       const waitMs = noteAnswer(open, answer, askedAtMs);
       noteSuccess(open, operation);
       operation = 'watch';
@@ -252,7 +252,7 @@ async function keepReading(open: OpenRegistry): Promise<void> {
     } catch (error) {
       pauseMs = noteFailure(open, operation, error);
     }
-    await pause(open.context.clock, pauseMs, open.ending);
+    await pause(open.context.clock, pauseMs, open.closeController);
   }
 }
 
@@ -260,15 +260,15 @@ async function keepReading(open: OpenRegistry): Promise<void> {
 async function tryAwaitChange(open: OpenRegistry, waitMs: number): Promise<boolean> {
   const { registry } = open;
   if (registry.awaitChange === undefined) return false;
-  const late = new Error(`nothing changed within ${waitMs} ms`);
+  const timeoutError = new Error(`nothing changed within ${waitMs} ms`);
   try {
     await callWithTimeout(
       open,
-      { timeoutMs: waitMs, late, ending: open.ending.signal },
+      { timeoutMs: waitMs, timeoutError, closeSignal: open.closeController.signal },
       async (signal) => registry.awaitChange?.(signal),
     );
   } catch (error) {
-    if (error !== late) throw error;
+    if (error !== timeoutError) throw error;
   }
   return true;
 }
@@ -284,17 +284,21 @@ function noteAnswer(
       `${open.registry.name} has more than ${entriesMax} entries for this cluster, so all are ignored: remove those that do not belong there`,
     );
   }
-  const { context, rules, known } = open;
+  const { context, rules, knownNodes } = open;
   const nowMs = context.clock.monotonicMs();
-  const outcome = takeAnswer(known, answer, { self: context.self, nowMs, holdMs: rules.ttlMs });
+  const outcome = takeAnswer(knownNodes, answer, {
+    self: context.self,
+    nowMs,
+    holdMs: rules.ttlMs,
+  });
   if (outcome.isChanged || !open.hasAnswer) {
     open.hasAnswer = true;
-    open.changed([...known.values()].map(({ node }) => node));
+    open.changed([...knownNodes.values()].map(({ node }) => node));
   }
   reportInvalidEntries(open, outcome);
   const whyIncomplete = open.registry.whyIncomplete?.() ?? '';
   reportState(open, 'registry-entries-hidden', whyIncomplete, () => ({ reason: whyIncomplete }));
-  if (outcome.hasSelf) open.reported.delete('registry-entry-lost');
+  if (outcome.hasSelf) open.reportedWarnings.delete('registry-entry-lost');
   const isMissing = !outcome.hasSelf && whyIncomplete === '';
   const dueMs = Math.min(
     nowMs + Math.min(changeWaitMs, 2 * rules.ttlMs),
@@ -304,17 +308,21 @@ function noteAnswer(
   return Math.max(0, dueMs - nowMs);
 }
 
-function reportInvalidEntries(open: OpenRegistry, { refused, doubles }: AnswerOutcome): void {
-  const count = refused.length;
-  const [reason] = refused.toSorted();
+function reportInvalidEntries(
+  open: OpenRegistry,
+  { ignoreReasons, duplicates }: AnswerOutcome,
+): void {
+  const count = ignoreReasons.length;
+  const [reason] = ignoreReasons.toSorted();
   const refusal = count === 0 ? '' : `${count} ${reason}`;
   reportState(open, 'registry-entries-refused', refusal, () => ({ count, reason }));
-  const [[nodeId, [endpoint, claimedBy]] = ['', []]] = [...doubles].sort(([x], [y]) =>
+  const [[nodeId, [endpoint, claimedBy]] = ['', []]] = [...duplicates].sort(([x], [y]) =>
     x < y ? -1 : 1,
   );
-  const claim = doubles.size === 0 ? '' : `${doubles.size} ${nodeId} ${endpoint} ${claimedBy}`;
+  const claim =
+    duplicates.size === 0 ? '' : `${duplicates.size} ${nodeId} ${endpoint} ${claimedBy}`;
   reportState(open, 'node-id-claimed-twice', claim, () => ({
-    count: doubles.size,
+    count: duplicates.size,
     nodeId,
     endpoint,
     claimedBy,
@@ -361,7 +369,7 @@ function noteSuccess(open: OpenRegistry, operation: Operation): void {
 
 /** Reports each reason once until a call succeeds. @returns how long to pause */
 function noteFailure(open: OpenRegistry, operation: Operation, error: unknown): number {
-  if (open.ending.signal.aborted) return 0;
+  if (open.closeController.signal.aborted) return 0;
   const failures = open.failures[operation];
   failures.count += 1;
   const reason = String(error);
@@ -382,7 +390,7 @@ function request<Result>(
   call: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const { timeoutMs } = open.rules;
-  return callWithTimeout(open, { timeoutMs, ending: open.ending.signal }, call);
+  return callWithTimeout(open, { timeoutMs, closeSignal: open.closeController.signal }, call);
 }
 
 /**
@@ -394,13 +402,14 @@ async function callWithTimeout<Result>(
   limits: {
     readonly timeoutMs: number;
     /** Thrown after the timeout. */
-    readonly late?: Error;
-    readonly ending?: AbortSignal;
+    readonly timeoutError?: Error;
+    readonly closeSignal?: AbortSignal;
   },
   call: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
-  const { timeoutMs, ending } = limits;
-  const { late = new Error(`${registry.name} did not answer within ${timeoutMs} ms`) } = limits;
+  const { timeoutMs, closeSignal } = limits;
+  const { timeoutError = new Error(`${registry.name} did not answer within ${timeoutMs} ms`) } =
+    limits;
   const controller = new AbortController();
   const { promise: interrupted, reject } = Promise.withResolvers<never>();
   const stop = (reason: Error): void => {
@@ -408,14 +417,14 @@ async function callWithTimeout<Result>(
     reject(reason);
   };
   const end = (): void => stop(new Error('the discovery was closed'));
-  const timer = context.clock.setTimer(timeoutMs, () => stop(late));
-  ending?.addEventListener('abort', end);
-  if (ending?.aborted === true) end();
+  const timer = context.clock.setTimer(timeoutMs, () => stop(timeoutError));
+  closeSignal?.addEventListener('abort', end);
+  if (closeSignal?.aborted === true) end();
   try {
     return await Promise.race([call(controller.signal), interrupted]);
   } finally {
     timer.cancel();
-    ending?.removeEventListener('abort', end);
+    closeSignal?.removeEventListener('abort', end);
   }
 }
 
@@ -426,8 +435,8 @@ function reportState(
   state: string,
   fields: () => Readonly<Record<string, unknown>>,
 ): void {
-  if ((open.reported.get(name) ?? '') === state) return;
-  open.reported.set(name, state);
+  if ((open.reportedWarnings.get(name) ?? '') === state) return;
+  open.reportedWarnings.set(name, state);
   if (state !== '') observe(open, 'warn', name, fields());
 }
 

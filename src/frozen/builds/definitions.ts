@@ -58,12 +58,14 @@ export function definitionOf(
   loaded: LoadedBuild,
   history: VersionHistory,
 ): AnyDefinition {
-  const { build, written, locate } = loaded;
+  const { build, sourceDefinition, mapStackToSource: locate } = loaded;
   const { version } = history;
   const id = version.isFirst ? undefined : idOf(version);
-  const previous = version.isFirst ? earlierChain(written.previous, linker.codecs) : undefined;
+  const previous = version.isFirst
+    ? earlierChain(sourceDefinition.previous, linker.codecs)
+    : undefined;
   return {
-    ...withCodecs(written, linker.codecs),
+    ...withCodecs(sourceDefinition, linker.codecs),
     ...(previous === undefined && { migrate: undefined, migrateTimer: undefined }),
     previous,
     initial: initialOf(linker, loaded, history),
@@ -79,14 +81,14 @@ export function definitionOf(
  */
 function initialOf(
   linker: Linker,
-  { build, written }: LoadedBuild,
+  { build, sourceDefinition }: LoadedBuild,
   history: VersionHistory,
 ): Initial {
   const schema = schemaOf(build.migrations, history.migrations);
   const isOwn = schema === sqlOfFiles(filesOf(build.migrations));
-  if (!build.hasFolder || (isOwn && written.initial !== undefined))
-    return written.initial as Initial;
-  const ownKeys = keysOf(written.initial);
+  if (!build.hasFolder || (isOwn && sourceDefinition.initial !== undefined))
+    return sourceDefinition.initial as Initial;
+  const ownKeys = keysOf(sourceDefinition.initial);
   // The history has the routing keys of the tables that only other builds know.
   const otherKeys = history.version.keys.map(({ table, column }) => [table, column] as const);
   return tablesOf(linker, schema, ownKeys && { ...Object.fromEntries(otherKeys), ...ownKeys });
@@ -127,7 +129,7 @@ function keysOf(initial: object | undefined): Keys | undefined {
  */
 export function foreignKeysOf(
   linker: Linker,
-  { build, written }: LoadedBuild,
+  { build, sourceDefinition }: LoadedBuild,
   given: { readonly migrations: VersionHistory['migrations']; last(): AnyDefinition | undefined },
 ): NumberedBuild['keys'] {
   const schema = schemaOf(build.migrations, given.migrations);
@@ -140,7 +142,7 @@ export function foreignKeysOf(
   const misfit =
     presentStorage && storageFor(ownSchema)?.misfitWith?.(presentStorage, code.join('\n'));
   if (misfit !== undefined) throw new Error(misfit);
-  const ownKeys = keysOf(written.initial);
+  const ownKeys = keysOf(sourceDefinition.initial);
   if (ownKeys === undefined) return [];
   return Object.entries(keysOf(given.last()?.initial) ?? {}).flatMap(([table, column]) =>
     presentStorage?.tables?.includes(table) && !Object.hasOwn(ownKeys, table)
@@ -155,7 +157,7 @@ export function foreignKeysOf(
  */
 export type DueMigration =
   | { readonly name: string; readonly sql: string }
-  | { readonly code: LoadedBuild; readonly before: LoadedBuild | undefined };
+  | { readonly code: LoadedBuild; readonly previousBuild: LoadedBuild | undefined };
 
 /**
  * The definition of `to` with a `migrate` and a `migrateTimer` that lead there from `from`.
@@ -186,11 +188,11 @@ export function stepOf(
   const migrate =
     storageOf(to) === undefined ? memoryMigration(from, to, due) : sqliteMigration(due);
   const timerMigrations = due.flatMap((each) =>
-    'code' in each ? (each.code.written.migrateTimer ?? []) : [],
+    'code' in each ? (each.code.sourceDefinition.migrateTimer ?? []) : [],
   );
   // `migrateTimer: () => undefined` declares that the timers stay as they are. It is not recorded
   // as a migration, so it is missing from `due`.
-  if (keepsTimers(own.written)) timerMigrations.push(() => undefined);
+  if (keepsTimers(own.sourceDefinition)) timerMigrations.push(() => undefined);
   const migrateTimer =
     timerMigrations.length === 0 ? undefined : chainTimerMigrations(timerMigrations);
   return define({ ...to, previous, migrate, migrateTimer }).definition;
@@ -236,8 +238,10 @@ function memoryMigration(
     'sql' in each
       ? []
       : [
-          ...(each.before ? [{ ...each.before.written, migrate: undefined }] : []),
-          { ...each.code.written, migrate: migrateOf(each.code) },
+          ...(each.previousBuild
+            ? [{ ...each.previousBuild.sourceDefinition, migrate: undefined }]
+            : []),
+          { ...each.code.sourceDefinition, migrate: migrateOf(each.code) },
         ],
   );
   const definitions = [from, ...intermediates, { ...to, migrate: undefined }] as AnyDefinition[];
@@ -250,13 +254,16 @@ function memoryMigration(
     (steps as Migrate[]).reduce<object>((state, step) => step(state) ?? state, initialState);
 }
 
-function migrateOf({ written: { migrate }, locate }: LoadedBuild): AnyDefinition['migrate'] {
+function migrateOf({
+  sourceDefinition: { migrate },
+  mapStackToSource,
+}: LoadedBuild): AnyDefinition['migrate'] {
   if (typeof migrate !== 'function') return migrate;
   return (state) => {
     try {
       return migrate(state);
     } catch (error) {
-      locate(error);
+      mapStackToSource(error);
       throw error;
     }
   };

@@ -13,13 +13,13 @@ import type { BuildStore } from './store.ts';
 /** What a folder of builds gives every node. */
 export interface Image {
   /** The build that this node was deployed to run: the folder's current one. */
-  readonly own: LoadedBuild;
+  readonly deployedBuild: LoadedBuild;
   readonly builds: ReadonlyMap<string, Build>;
   readonly require: Require;
   /** The id of the build that a cluster is assumed to run if it has recorded none. */
   readonly first: string | undefined;
   /** The numbered versions that release 0.5.0 has frozen, instead of a first build. */
-  readonly numbered?: {
+  readonly numberedVersions?: {
     readonly definition: AnyDefinition;
     readonly id: string;
     readonly migrationNames: readonly string[];
@@ -33,7 +33,7 @@ export class Library {
 
   constructor(image: Image) {
     this.#image = image;
-    this.#loaded.set(image.own.build.id, image.own);
+    this.#loaded.set(image.deployedBuild.build.id, image.deployedBuild);
   }
 
   /** Called once the node's directory is locked. */
@@ -71,8 +71,8 @@ export class Library {
     const build = this.find(id);
     if (build === undefined) return;
     for (const pinned of pinnedBy(build).map((each) => this.find(each)))
-      if (pinned !== undefined) this.#store?.keep(pinned);
-    this.#store?.keep(build);
+      if (pinned !== undefined) this.#store?.persist(pinned);
+    this.#store?.persist(build);
   }
 
   /** A best-effort `keep`, for a build that the node can use for now even if it is not stored. */

@@ -37,7 +37,7 @@ export function openBuilds(folder: BuildsFolder): {
   if (head === undefined || others.length > 0)
     throw invalidOption('version', 'is not known after a merge of branches; run kommander freeze');
   const image = imageOf(folder, head, requireOf(folder.modules));
-  const files = filesOf(image.own.build.migrations);
+  const files = filesOf(image.deployedBuild.build.migrations);
   const findEdits = (): string[] =>
     editedFiles(folder.url, {
       ...head,
@@ -55,7 +55,8 @@ export function openBuilds(folder: BuildsFolder): {
   // The service as the latest earlier build in the folder has it, for the test of an upgrade.
   const previous = (): object | undefined => {
     const current = head.earlier.find((id) => image.builds.has(id));
-    if (current === undefined) return image.numbered && define(image.numbered.definition);
+    if (current === undefined)
+      return image.numberedVersions && define(image.numberedVersions.definition);
     return machineOf(imageOf(folder, { ...head, current }, image.require));
   };
   const versions = { version: head.serial, initial: definition.initial, _define };
@@ -77,7 +78,7 @@ export function imageOf(
       'version',
       `is missing: build ${current} is not as it was frozen; restore builds.json from your version control`,
     );
-  const image = { own: load(currentBuild, require), builds, require, first };
+  const image = { deployedBuild: load(currentBuild, require), builds, require, first };
   const last = numbered?.record.versions.at(-1);
   if (numbered === undefined || last === undefined) return image;
   const { migrations, migrationsFolder } = numbered.record;
@@ -85,7 +86,10 @@ export function imageOf(
     migrationsFolder === undefined ? {} : (require('kommander/sqlite') as VersionParts);
   const { definition } = chainOf({ ...numbered, sqlite });
   const migrationNames = migrations.map(({ name }) => name);
-  return { ...image, numbered: { definition, id: last.id ?? last.hashes.code, migrationNames } };
+  return {
+    ...image,
+    numberedVersions: { definition, id: last.id ?? last.hashes.code, migrationNames },
+  };
 }
 
 function machineOf(image: Image, source?: AnyDefinition): Defined {

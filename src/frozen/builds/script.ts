@@ -14,9 +14,9 @@ export type Require = (name: string) => unknown;
 export interface LoadedBuild {
   readonly build: Build;
   /** The definition as it was written. */
-  readonly written: Partial<AnyDefinition>;
+  readonly sourceDefinition: Partial<AnyDefinition>;
   /** Rewrites the bundle's locations in an error's stack to those of the source. */
-  readonly locate: (error: unknown) => void;
+  readonly mapStackToSource: (error: unknown) => void;
 }
 
 /** @throws what the bundle throws */
@@ -27,9 +27,10 @@ export function load(build: Build, require: Require): LoadedBuild {
   const text = `'use strict';${build.text}`;
   const run = compileFunction(text, ['module', 'require'], { filename });
   (run as (own: object, require: Require) => void)(module, require);
-  const { definition: written } = (module.exports as { readonly service: Bundled }).service;
+  const { definition: sourceDefinition } = (module.exports as { readonly service: Bundled })
+    .service;
   const frame = new RegExp(`${filename}:(\\d+):\\d+`, 'g');
-  const locate = (error: unknown): void => {
+  const mapStackToSource = (error: unknown): void => {
     if (!isError(error)) return;
     // The application may have frozen its error, or given it a `stack` of its own.
     const { value, get } = Reflect.getOwnPropertyDescriptor(error, 'stack') ?? {};
@@ -41,7 +42,7 @@ export function load(build: Build, require: Require): LoadedBuild {
     );
     if (located !== stack) Reflect.set(error, 'stack', located);
   };
-  return { build, written, locate };
+  return { build, sourceDefinition, mapStackToSource };
 }
 
 const nativeStack = Reflect.getOwnPropertyDescriptor(new Error(), 'stack')?.get;

@@ -11,9 +11,9 @@
 // 3. The candidate: the build that this node was deployed with, unless it is the last version
 //    already. It provisionally gets the next number.
 //
-// The `image` is the folder of builds that the node was deployed with, and `image.own` its current
-// build. The `library` finds builds there or on the node's disk. A version's `meaning` is what
-// defines it: its entry in the history, and all migrations applied up to it.
+// The `image` is the folder of builds that the node was deployed with, and `image.deployedBuild` its current
+// build. The The `library` finds builds there or on the node's disk. A version's `history` is what
+// defines it: its its entry in the history, and all migrations applied up to it.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -48,7 +48,7 @@ export interface Setting {
   /** Adds to the definition of the node's own build the parts that come from the live source. */
   readonly withSource: (frozen: AnyDefinition) => AnyDefinition;
   /** A cache of versions, keyed by everything that defines one: number, build, keys, migrations. */
-  readonly made: Map<string, Version>;
+  readonly versionCache: Map<string, Version>;
 }
 
 /** The versions that a cluster may be in without having recorded them. */
@@ -58,14 +58,14 @@ interface BaseVersions {
   readonly number: number;
   readonly build: string;
   /** Absent for the versions of release 0.5.0. */
-  readonly meaning?: VersionHistory;
+  readonly history?: VersionHistory;
   readonly migrationNames: readonly string[];
   versions(): readonly Version[];
 }
 
 /** This node's build, while it has no number. */
 interface Candidate {
-  readonly meaning: VersionHistory;
+  readonly history: VersionHistory;
   /** What the cluster must commit to give it its number. Absent if this node cannot propose it. */
   readonly proposal?: BuildProposal | undefined;
   /** Why it cannot become a version; completes a sentence that begins with "the build". */
@@ -87,7 +87,7 @@ export class Numbering {
 
   /** @throws INVALID_OPTION the node's own build is no valid definition */
   constructor(setting: Setting, history: BuildHistory | undefined) {
-    const { build: ownBuild } = setting.image.own;
+    const { build: ownBuild } = setting.image.deployedBuild;
     const last = history?.versions.at(-1);
     this.#setting = setting;
     this.history = history;
@@ -103,7 +103,8 @@ export class Numbering {
     if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild())
       return;
     const step = this.#step(last.number, this.newest.number);
-    if (step instanceof Error) this.candidate = this.#refused(this.candidate.meaning, step);
+    if (step instanceof Error)
+      this.candidate = this.#refusedCandidate(this.candidate.history, step);
   }
 
   recordAt(number: number): NumberedBuild | undefined {
@@ -119,7 +120,7 @@ export class Numbering {
 
   at(number: number): Version | undefined {
     if (this.#isInBase(number)) return this.base?.versions().find((each) => each.number === number);
-    const meaning = this.#meaningAt(number);
+    const meaning = this.#historyAt(number);
     return meaning && this.#versionOf(meaning);
   }
 
@@ -143,10 +144,10 @@ export class Numbering {
    */
   ids(): string[] {
     const recorded = this.history?.versions.filter(({ isFirst }) => !isFirst) ?? [];
-    const numbered = this.base?.meaning === undefined ? (this.base?.versions() ?? []) : [];
+    const numbered = this.base?.history === undefined ? (this.base?.versions() ?? []) : [];
     return [
       ...numbered.flatMap(({ definition }) => definition._code?.id ?? []),
-      ...[...recorded, ...(this.candidate ? [this.candidate.meaning.version] : [])].map(idOf),
+      ...[...recorded, ...(this.candidate ? [this.candidate.history.version] : [])].map(idOf),
     ].reverse();
   }
 
@@ -161,24 +162,24 @@ export class Numbering {
     );
   }
 
-  #meaningAt(number: number): VersionHistory | undefined {
-    if (number === this.lastNumber + 1) return this.candidate?.meaning;
+  #historyAt(number: number): VersionHistory | undefined {
+    if (number === this.lastNumber + 1) return this.candidate?.history;
     const version = this.recordAt(number);
     const migrations = this.history?.migrations.slice(0, version?.migrationCount) ?? [];
     return version && { version, migrations };
   }
 
   #versionOf(meaning: VersionHistory): Version | undefined {
-    const { image, library, linker, withSource, made } = this.#setting;
+    const { image, library, linker, withSource, versionCache } = this.#setting;
     const { number, build, keys, isFirst } = meaning.version;
     const names = meaning.migrations.map(({ name }) => name);
     const key = JSON.stringify([number, idOf(meaning.version), isFirst, keys, names]);
-    const loaded = made.has(key) ? undefined : library.load(build);
-    if (loaded === undefined) return made.get(key);
+    const loaded = versionCache.has(key) ? undefined : library.load(build);
+    if (loaded === undefined) return versionCache.get(key);
     const frozen = definitionOf(linker, loaded, meaning);
-    const { definition } = define(loaded === image.own ? withSource(frozen) : frozen);
-    made.set(key, versionFrom(definition));
-    return made.get(key);
+    const { definition } = define(loaded === image.deployedBuild ? withSource(frozen) : frozen);
+    versionCache.set(key, versionFrom(definition));
+    return versionCache.get(key);
   }
 
   /**
@@ -191,8 +192,8 @@ export class Numbering {
     // Whether the recorded history begins with this version (if `isFirst`), or directly after it.
     const leadsTo = (number: number): boolean =>
       oldestRecorded === undefined || oldestRecorded.number === number + Number(!oldestRecorded.isFirst);
-    if (image.numbered !== undefined && oldestRecorded?.isFirst !== true) {
-      const { definition, id, migrationNames } = image.numbered;
+    if (image.numberedVersions !== undefined && oldestRecorded?.isFirst !== true) {
+      const { definition, id, migrationNames } = image.numberedVersions;
       const { all, oldest, newest } = versionsOf(definition);
       const base = {
         oldest,
@@ -208,23 +209,23 @@ export class Numbering {
     const number = build?.version ?? 1;
     if (build === undefined || !leadsTo(number)) return undefined;
     const version = { ...plainVersion(build, number), since: 1, isFirst: true };
-    const meaning = { version, migrations: build.migrations.map(knownOf) };
+    const history = { version, migrations: build.migrations.map(knownOf) };
     let all: readonly Version[] | undefined;
     const versions = (): readonly Version[] => {
       if (all !== undefined) return all;
-      const newest = must(this.#versionOf(meaning), 'the first build was found');
+      const newest = must(this.#versionOf(history), 'the first build was found');
       all = [...versionsOf(newest.definition).all.slice(0, -1), newest];
       return all;
     };
     const oldest = (number > 1 ? versions()[0] : undefined) ?? { number, isPlain: false };
     const migrationNames = build.migrations.map(({ name }) => name);
-    return { oldest, number, build: build.id, meaning, migrationNames, versions };
+    return { oldest, number, build: build.id, history, migrationNames, versions };
   }
 
   #candidateOf(): Candidate {
     const { image, library, linker } = this.#setting;
     const { history, lastNumber } = this;
-    const { build } = image.own;
+    const { build } = image.deployedBuild;
     const cancelled = cancelledFor(build, history);
     // The fallback if the build cannot be proposed. It supplies the schemas for the node's own
     // calls, but no partition ever switches to it.
@@ -233,7 +234,7 @@ export class Numbering {
       migrations: build.migrations.map(knownOf),
     };
     const refusal = history && refusalOf(build, history);
-    if (refusal !== undefined) return { meaning: unproposed, refusal };
+    if (refusal !== undefined) return { history: unproposed, refusal };
     try {
       const lastBuild = () => library.find(this.lastBuild);
       const draft = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
@@ -243,23 +244,23 @@ export class Numbering {
       // build is needed, for the routing keys of the tables that this build does not know.
       const hasForeignMigrations = migrations.length > build.migrations.length;
       if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild()))
-        return { meaning: unproposed };
+        return { history: unproposed };
       const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
-      const keys = foreignKeysOf(linker, image.own, { migrations, last });
+      const keys = foreignKeysOf(linker, image.deployedBuild, { migrations, last });
       const proposal = { ...draft, version: { ...draft.version, keys } };
       const meaning = { version: proposal.version, migrations };
       // Throws if the definition is invalid with these tables.
       this.#versionOf(meaning);
-      return { meaning, proposal };
+      return { history: meaning, proposal };
     } catch (error) {
-      return this.#refused(unproposed, error);
+      return this.#refusedCandidate(unproposed, error);
     }
   }
 
-  #refused(meaning: VersionHistory, error: unknown): Candidate {
+  #refusedCandidate(history: VersionHistory, error: unknown): Candidate {
     const reason = messageOf(error);
     return {
-      meaning,
+      history,
       cause: error,
       refusal: `cannot work on the state of version ${this.lastNumber}: ${reason}`,
     };
@@ -280,14 +281,14 @@ export class Numbering {
    * lacks. It also cancels the timers that the versions in between would have cancelled.
    */
   #newStep(from: number, to: number): Version {
-    const [former, target, meaning] = [this.at(from), this.at(to), this.#meaningAt(to)];
+    const [former, target, meaning] = [this.at(from), this.at(to), this.#historyAt(to)];
     const isNumberedOrProposed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
     if (former === undefined || target === undefined || meaning === undefined || !isNumberedOrProposed)
       throw new Error(`this node lacks a build of the versions ${from} to ${to}`);
     const appliedNames = new Set(
       this.#isInBase(from)
         ? this.base?.migrationNames
-        : this.#meaningAt(from)?.migrations.map(({ name }) => name),
+        : this.#historyAt(from)?.migrations.map(({ name }) => name),
     );
     const targetBuild = this.#loaded(meaning.version.build);
     const dueMigrations = meaning.migrations.flatMap(
@@ -300,7 +301,7 @@ export class Numbering {
         } = targetBuild.build.migrations.find((it) => it.name === name) ?? {};
         if (sql !== undefined) return [{ name, sql }];
         const code = build === undefined ? targetBuild : this.#loaded(build);
-        return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
+        return [{ code, previousBuild: before === undefined ? undefined : this.#loaded(before) }];
       },
     );
     const ends = { from: former.definition, to: target.definition, own: targetBuild };

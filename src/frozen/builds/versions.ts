@@ -44,7 +44,10 @@ export class BuildVersions implements Versions, Builds {
    * @throws INVALID_OPTION
    */
   constructor(image: Image, source?: AnyDefinition, home?: BuildsHome) {
-    const linker = { require: image.require, codecs: codecsOf(image.own.written) };
+    const linker = {
+      require: image.require,
+      codecs: codecsOf(image.deployedBuild.sourceDefinition),
+    };
     // `authorize` is not replicated, and may use what the application has set up at its start.
     const withSource = (frozen: AnyDefinition): AnyDefinition => {
       if (source === undefined) return frozen;
@@ -53,7 +56,13 @@ export class BuildVersions implements Versions, Builds {
     };
     this.#source = source;
     this.#home = home;
-    this.#setting = { image, library: new Library(image), linker, withSource, made: new Map() };
+    this.#setting = {
+      image,
+      library: new Library(image),
+      linker,
+      withSource,
+      versionCache: new Map(),
+    };
     this.#numbering = new Numbering(this.#setting, undefined);
     this.check();
     const { proposal } = this.#numbering.candidate ?? {};
@@ -141,9 +150,9 @@ export class BuildVersions implements Versions, Builds {
    */
   facts(): BuildFacts {
     const { history, base, candidate, lastNumber, lastBuild } = this.#numbering;
-    const { id: build } = this.#setting.image.own.build;
+    const { id: build } = this.#setting.image.deployedBuild.build;
     const { number: oldest } = this.oldest;
-    const unrecordedFirst = history?.versions.length ? undefined : base?.meaning;
+    const unrecordedFirst = history?.versions.length ? undefined : base?.history;
     return {
       build,
       isFirst: candidate === undefined && lastNumber === base?.number,
@@ -177,7 +186,7 @@ export class BuildVersions implements Versions, Builds {
     const baseBuild =
       from <= (this.#numbering.base?.number ?? 0) ? (this.#numbering.base?.build ?? []) : [];
     library.keepOnly(
-      [image.own.build.id, ...neededVersions.map(({ build }) => build)].concat(baseBuild),
+      [image.deployedBuild.build.id, ...neededVersions.map(({ build }) => build)].concat(baseBuild),
     );
     this.#derived = {};
   }
@@ -205,7 +214,7 @@ export class BuildVersions implements Versions, Builds {
   /** The next image may not carry this build, so the node offers it only once it is stored. */
   #storeOwnBuild(): void {
     try {
-      this.#setting.library.keep(this.#setting.image.own.build.id);
+      this.#setting.library.keep(this.#setting.image.deployedBuild.build.id);
       this.#isOwnBuildStored = true;
       this.#storeFailure = undefined;
     } catch (error) {

@@ -38,7 +38,7 @@ export interface FreezeBaseline extends Inheritance {
   /** Without the replaced versions of release 0.5.0. */
   readonly stored: FolderContents;
   /** The builds that the heads name. */
-  readonly currents: readonly Build[];
+  readonly currentBuilds: readonly Build[];
   /** Whether the new build stands for the code that a cluster may have run before it was frozen. */
   readonly isFirst: boolean;
   /** Relative to the folder of builds. */
@@ -89,7 +89,7 @@ export function freezeBaselineOf(order: Order): FreezeBaseline {
     ...inheritance,
     order,
     stored,
-    currents: currentsOf(folderContents),
+    currentBuilds: currentsOf(folderContents),
     isFirst,
     migrationsFolder: sqlFolder && pathFrom(folder, sqlFolder),
     migrations: sqlFolder === undefined ? frozen : withFiles(inheritance, sqlFolder),

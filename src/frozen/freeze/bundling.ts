@@ -20,7 +20,7 @@ export interface Bundle {
    */
   readonly text: string;
   /** The licences of the bundled packages, as a comment. */
-  readonly notices: string;
+  readonly licenceNotices: string;
   /** The folders `NAME.versions` that the code imports from, by their placeholders. */
   readonly folders: ReadonlyMap<string, string>;
   /** The `textHash` of each bundled file outside of packages, by its relative path. */
@@ -89,7 +89,7 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const bundled = files.filter((path) => inputs[path]?.bytesInOutput);
   return {
     text: textOf(built),
-    notices: noticesOf(base, bundled),
+    licenceNotices: noticesOf(base, bundled),
     refusal: refusalOf(service, built),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
@@ -102,7 +102,7 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
 export async function scriptOf(
   esbuild: Esbuild,
   service: Service,
-  { ownFiles, notices }: Bundle,
+  { ownFiles, licenceNotices }: Bundle,
 ): Promise<Pick<Build, 'text' | 'places' | 'imports'>> {
   const asScript = { format: 'cjs', outfile: 'build.cjs', sourcemap: 'external' };
   const options = { ...likeTheSource, ...asScript, sourcesContent: false };
@@ -116,7 +116,7 @@ export async function scriptOf(
   const imported = Object.values(metafile.outputs).flatMap((each) => each.imports);
   const imports = imported.flatMap(({ path }) => (/^kommander\b/.test(path) ? path : []));
   return {
-    text: text + notices,
+    text: text + licenceNotices,
     places: placesOf(text, fileOf('.map'), ownFiles),
     imports: [...new Set(imports)].sort(),
   };

@@ -5,9 +5,9 @@
 // migration that stays in the source does not run twice.
 //
 // A `FreezeBaseline` is the state before this freeze: `order` is the service with its command-line
-// options, `stored` the contents of its folder, and `currents` the last frozen build (several after
+// options, `stored` the contents of its folder, and `currentBuilds` the the last frozen build (several after
 // a Git merge). `isFirst` says that the new build is the service's first. The folder's `record`
-// lists the numbered versions that release 0.5.0 froze instead of builds.
+// lists the numbered versions versions that release 0.5.0 froze instead of builds.
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -107,11 +107,11 @@ export async function tryBuild(
   baseline: FreezeBaseline,
   { head, builds, record }: Contents,
 ): Promise<void> {
-  const { order, currents, isFirst } = baseline;
-  const versions = currents.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
+  const { order, currentBuilds, isFirst } = baseline;
+  const versions = currentBuilds.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
   const bundles = await bundlesOf(order, versions);
   const numbered = record && { record: { ...record, versions }, bundles };
-  const folder = { builds: [...currents, ...builds.values()], numbered };
+  const folder = { builds: [...currentBuilds, ...builds.values()], numbered };
   const { current } = must(head, 'a folder with a new build has a head');
   // `first` is the build that a cluster is assumed to run if it has recorded none.
   const first = isFirst ? current : undefined;
@@ -120,7 +120,7 @@ export async function tryBuild(
     // Tell the new build that the cluster runs the previous one as version 1, and check that it can
     // follow. This is skipped with `--replace`: the build is not meant for a cluster that has run
     // the old migration.
-    for (const previousBuild of order.replaced === undefined ? currents : []) {
+    for (const previousBuild of order.replaced === undefined ? currentBuilds : []) {
       const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
       const migrations = previousBuild.migrations.map(knownOf);
       const history = historyWith({ after: 0, version: plainVersion(previousBuild, 1), migrations });
@@ -130,7 +130,7 @@ export async function tryBuild(
     // Also open the build without any history from a cluster. If it follows the versions of release
     // 0.5.0, `between` throws unless a state can migrate from the last of them.
     const withoutHistory = new BuildVersions(image);
-    if (image.numbered !== undefined)
+    if (image.numberedVersions !== undefined)
       withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
   } catch (cause) {
     throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);

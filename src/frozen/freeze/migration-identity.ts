@@ -26,7 +26,7 @@ export async function sourceMigrationOf(
   baseline: FreezeBaseline,
   next: Partial<AnyDefinition>,
 ): Promise<string | undefined> {
-  const { order, stored, currents, migrations, isReplaced } = baseline;
+  const { order, stored, currentBuilds, migrations, isReplaced } = baseline;
   const hash = migrationHashOf(next);
   // A migration without `sql` is code. Its `build` names the build whose definition has that code.
   const lastCodeMigration = migrations.findLast(({ sql }) => sql === undefined);
@@ -36,15 +36,15 @@ export async function sourceMigrationOf(
   // There is nothing to compare if `--replace` withdraws the last migration, or if this very text
   // is frozen already.
   if (isReplaced(lastCodeMigration) || migrations.some((each) => each.hash === hash)) return hash;
-  const definitionOf = (build: Build) => load(build, createRequire(order.module)).written;
+  const definitionOf = (build: Build) => load(build, createRequire(order.module)).sourceDefinition;
   const [earlier, present] = await Promise.all(
     [definitionOf(buildOfLast), next].map((each) => normalizedMigrationOf(esbuild, each)),
   );
   if (earlier === present) return lastCodeMigration.hash;
-  // The code really differs. If the build that was frozen last (`currents`) is later than the one
+  // The code really differs. If the build that was frozen last is later than the one
   // that brought the old migration, and still has a migration, then the old one was left in the
   // source and has now been edited. That is refused. Otherwise this is a new migration.
-  const laterBuildWithMigration = currents.find(
+  const laterBuildWithMigration = currentBuilds.find(
     (each) => each !== buildOfLast && migrationHashOf(definitionOf(each)),
   );
   if (laterBuildWithMigration === undefined) return hash;

@@ -62,7 +62,7 @@ export interface Plan {
 
 interface Tools {
   readonly esbuild: Esbuild;
-  readonly searches: RebuildSearches;
+  readonly rebuildChecks: RebuildSearches;
   /** The SQL that a folder of builds exports as `schema`. */
   readonly schemaIn: (folder: string) => string;
 }
@@ -121,7 +121,7 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
   const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
   const files = build.migrations.filter(({ sql }) => sql !== undefined);
   const firstNew = files.findIndex((each) => !isKnown(each));
-  checkRebuilds(tools.searches, filesOf(files), firstNew === -1 ? files.length : firstNew);
+  checkRebuilds(tools.rebuildChecks, filesOf(files), firstNew === -1 ? files.length : firstNew);
   const cause = stored.heads.length > 1 ? 'a merge of two branches' : 'a package that it imports';
   return {
     service,
@@ -138,14 +138,16 @@ async function isFrozen(
   baseline: FreezeBaseline,
   made: Build['made'],
 ): Promise<boolean> {
-  const { order, stored, currents, frozen, migrations } = baseline;
+  const { order, stored, currentBuilds, frozen, migrations } = baseline;
   const last = stored.record?.versions.at(-1);
-  const frozenHashes = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
+  const frozenHashes =
+    currentBuilds[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
   if (frozenHashes === undefined || stored.heads.length > 1) return false;
-  if (order.replaced !== undefined && currents.length > 0) return false;
+  if (order.replaced !== undefined && currentBuilds.length > 0) return false;
   const hashes = (all: readonly BuildMigration[]): string => all.map(({ hash }) => hash).join();
   if (
-    hashes(migrations) !== hashes(frozen.slice(0, currents[0] ? undefined : last?.migrationCount))
+    hashes(migrations) !==
+    hashes(frozen.slice(0, currentBuilds[0] ? undefined : last?.migrationCount))
   )
     return false;
   // Another release of esbuild may make a different text from the same files, so in that case the
@@ -156,7 +158,9 @@ async function isFrozen(
   )
     return true;
   // Release 0.5.0 bundled with other options, so its hash is compared with such a bundle.
-  return currents.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order));
+  return (
+    currentBuilds.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order))
+  );
 }
 
 interface BundledSource {
@@ -172,8 +176,8 @@ async function withUpdatedSourceLines(
   { esbuild, schemaIn }: Tools,
   { start, bundle, origin }: BundledSource & { readonly origin: Origin },
 ): Promise<Contents> {
-  const { order, stored, currents } = start;
-  const [[head], [current]] = [stored.heads, currents];
+  const { order, stored, currentBuilds } = start;
+  const [[head], [current]] = [stored.heads, currentBuilds];
   if (head === undefined || current === undefined)
     return contentsOf({ ...stored, record: stored.record && { ...stored.record, ...origin } });
   const script = await scriptOf(esbuild, order, bundle);
@@ -188,7 +192,7 @@ async function newBuild(
   { esbuild, schemaIn }: Tools,
   { start, bundle, made }: BundledSource & Pick<Build, 'made'>,
 ): Promise<Build> {
-  const { order: service, currents, migrationsFolder } = start;
+  const { order: service, currentBuilds, migrationsFolder } = start;
   const module = withSchemas(bundle, schemaIn);
   const { definition } = await loaded(service, module);
   await checkEnvironment(service, bundle, module);
@@ -199,7 +203,7 @@ async function newBuild(
   const hash = await sourceMigrationOf(esbuild, start, definition);
   const migrations = withCode(
     { ...start, frozen: start.migrations },
-    { hash, before: isInMemory ? currents[0]?.id : undefined },
+    { hash, before: isInMemory ? currentBuilds[0]?.id : undefined },
   );
   const { imports, places, text } = await scriptOf(esbuild, service, bundle);
   const migrationIdentities = migrations.map((each) => [

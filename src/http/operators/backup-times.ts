@@ -64,7 +64,7 @@ async function timesInStore(served: KeepsBackupTimes): Promise<BackupTimesJson> 
   // directory.
   const to = typeof backup.to === 'string' ? status.to : backup.to;
   served.backupSettings ??= await backupModule.backupSettings({ ...backup, to }, clock);
-  const objects = { ...served.backupSettings, clock, signal: closing, mayRepeat: () => false };
+  const objects = { ...served.backupSettings, clock, signal: closing, mayRetry: () => false };
   // The newest intact record, and the damaged ones that were skipped.
   const newest = await backupModule.newestSound(objects);
   // The store may have another cluster's backup, which this cluster refuses to continue.

@@ -50,8 +50,10 @@ export interface AuthorizedCall {
   readonly service: ServedService;
   readonly caller: Caller;
   readonly method: Method;
-  /** `given` is the input as the caller has sent it, and `input` as the schema has returned it. */
-  readonly given: unknown;
+  /**
+   * `rawInput` is the input as the caller has sent it, and `input` as the schema has returned it.
+   */
+  readonly rawInput: unknown;
   readonly input: unknown;
   /** Empty if the command or query has none. */
   readonly key: string;
@@ -102,7 +104,7 @@ export function methodNamed(service: ServedService, name: string): Method {
 export function authorizeCall(
   service: ServedService,
   caller: Caller,
-  { name, given }: { readonly name: string; readonly given: unknown },
+  { name, rawInput }: { readonly name: string; readonly rawInput: unknown },
 ): AuthorizedCall | Promise<AuthorizedCall> {
   const method = methodNamed(service, name);
   if (caller.access !== 'full' && needsFullAccess(method)) {
@@ -112,8 +114,8 @@ export function authorizeCall(
   }
   // Without a schema nothing would check an input, so an input is refused. Null is accepted,
   // because other languages send it for no input.
-  if (method.operation.options?.input === undefined && given !== undefined) {
-    if (given === null) return authorizeCall(service, caller, { name, given: undefined });
+  if (method.operation.options?.input === undefined && rawInput !== undefined) {
+    if (rawInput === null) return authorizeCall(service, caller, { name, rawInput: undefined });
     const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
     throw invalidArgument('input', problem);
   }
@@ -121,12 +123,12 @@ export function authorizeCall(
     const key = validKey(method.operation, input);
     const { id } = caller;
     const callerMethod = id === undefined ? method : { ...method, caller: id };
-    const authorized = { service, caller, method: callerMethod, given, input, key };
+    const authorized = { service, caller, method: callerMethod, rawInput, input, key };
     return checkAuthorized(authorized)?.then(() => authorized) ?? authorized;
   };
-  const parsing = parsedInput(method.operation, given);
+  const parsing = parsedInput(method.operation, rawInput);
   return isThenable(parsing)
-    ? timeOf(service).untilParsed(parsing).then(authorizeParsed)
+    ? timeOf(service).waitForSchema(parsing).then(authorizeParsed)
     : authorizeParsed(parsing);
 }
 
@@ -192,7 +194,7 @@ export function checkAllowed(
     fail(error);
   }
   if (!isThenable(verdict)) return checkVerdict(verdict);
-  return timeOf(service).until(Promise.resolve(verdict).then(checkVerdict, fail), () => {
+  return timeOf(service).waitFor(Promise.resolve(verdict).then(checkVerdict, fail), () => {
     const message = `authorize of the service "${service.name}" has not decided in ${writeTimeoutMs} ms; nothing was done`;
     const details = { timeoutMs: writeTimeoutMs };
     return new KommanderError(message, { code: 'WAIT_TIMEOUT', details });

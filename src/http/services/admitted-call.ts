@@ -25,7 +25,7 @@ export function runCommand(
   idempotency: WriteOptions,
   waitForMessages: boolean | undefined,
 ): Promise<RoutedCommit> {
-  const { caller, given, input, key } = authorized;
+  const { caller, rawInput, input, key } = authorized;
   // A schema may generate the command's key, for example as a random default. With an idempotency
   // key, the node may run that schema again, so that all retries reach the same partition
   // (`drawn-keys.ts`). Each run is a "draw". If the chosen draw has another key than the authorized
@@ -40,7 +40,7 @@ export function runCommand(
     ...(waitForMessages && { waitForMessages }),
   };
   const startMs = method.counter.begin();
-  return (writeParsed(method, given, input, options) as Promise<RoutedCommit>).then((commit) => {
+  return (writeParsed(method, rawInput, input, options) as Promise<RoutedCommit>).then((commit) => {
     countOutcome(method, startMs, commit.result);
     return commit;
   }, method.counter.fail);
@@ -60,14 +60,14 @@ export function countOutcome(
  * @throws REQUEST_REFUSED, and as `askQuery`
  */
 export async function runQuery(
-  { method, given, input }: AuthorizedCall,
+  { method, rawInput, input }: AuthorizedCall,
   options: WorkOptions,
   willBeRetried?: (error: unknown) => boolean,
 ): Promise<unknown> {
   const { counter, operation } = method;
   const startMs = counter.begin();
   try {
-    const answer = await askQuery(method, given, options, { value: input });
+    const answer = await askQuery(method, rawInput, options, { value: input });
     counter.end(startMs);
     return answer;
   } catch (error) {

@@ -10,7 +10,7 @@ export class FirstBeats {
   /**
    * When each callback is due, the earliest first. There is at most one for each request under way.
    */
-  readonly #waiting = new Map<() => void, number>();
+  readonly #dueTimes = new Map<() => void, number>();
   #hasTimer = false;
 
   constructor(clock: Clock, limits: { readonly beatMs: number }) {
@@ -21,12 +21,12 @@ export class FirstBeats {
   /** Calls `onBeat` once after a beat, unless it is deleted before. */
   add(onBeat: () => void): void {
     const { beatMs } = this.#limits;
-    this.#waiting.set(onBeat, this.#clock.monotonicMs() + beatMs);
+    this.#dueTimes.set(onBeat, this.#clock.monotonicMs() + beatMs);
     if (!this.#hasTimer) this.#setTimer(beatMs);
   }
 
   delete(onBeat: () => void): void {
-    this.#waiting.delete(onBeat);
+    this.#dueTimes.delete(onBeat);
   }
 
   #setTimer(delayMs: number): void {
@@ -36,12 +36,12 @@ export class FirstBeats {
 
   #beat(): void {
     const nowMs = this.#clock.monotonicMs();
-    for (const [onBeat, dueMs] of this.#waiting) {
+    for (const [onBeat, dueMs] of this.#dueTimes) {
       if (dueMs > nowMs) {
         this.#setTimer(dueMs - nowMs);
         return;
       }
-      this.#waiting.delete(onBeat);
+      this.#dueTimes.delete(onBeat);
       onBeat();
     }
     this.#hasTimer = false;

@@ -40,14 +40,14 @@ export type StreamResource = keyof typeof portLimits;
 
 export class StreamBudget {
   /** By resource, and by resource and caller. */
-  readonly #used = new Map<string, number>();
+  readonly #usage = new Map<string, number>();
 
   /** @throws QUEUE_FULL */
   take(resource: StreamResource, holder: string, amount: number): void {
     const max = portLimits[resource];
-    const isSmallConsumer = (this.#used.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
+    const isSmallConsumer = (this.#usage.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
     const allowed = isSmallConsumer ? max : (max * 3) / 4;
-    if ((this.#used.get(resource) ?? 0) + amount > allowed) {
+    if ((this.#usage.get(resource) ?? 0) + amount > allowed) {
       const message = `this node has no room beyond ${allowed} ${resource}; end some, or use another node`;
       throw new KommanderError(message, { code: 'QUEUE_FULL' });
     }
@@ -56,9 +56,9 @@ export class StreamBudget {
 
   giveBack(resource: StreamResource, holder: string, amount: number): void {
     for (const name of [resource, `${resource} ${holder}`]) {
-      const rest = (this.#used.get(name) ?? 0) - amount;
-      if (rest === 0) this.#used.delete(name);
-      else this.#used.set(name, rest);
+      const rest = (this.#usage.get(name) ?? 0) - amount;
+      if (rest === 0) this.#usage.delete(name);
+      else this.#usage.set(name, rest);
     }
   }
 }

@@ -36,7 +36,7 @@ export interface Feeder {
   readonly id: number;
   readonly byteCount: number;
   /** Aborted after the feeder is removed from its stream, as soon as `pace` allows. */
-  readonly ending: AbortController;
+  readonly stopController: AbortController;
   /** Called with each keep-alive. */
   onKeepAlive?: () => void;
   /** Called if the check of the caller refuses a notice of this feeder. */
@@ -138,7 +138,7 @@ export class Stream {
       budget.giveBack('live queries and subscriptions', this.#budgetHolder, 1);
       throw error;
     }
-    const feeder = { id, byteCount, ending: new AbortController() };
+    const feeder = { id, byteCount, stopController: new AbortController() };
     this.#feeders.set(id, feeder);
     return feeder;
   }
@@ -150,7 +150,7 @@ export class Stream {
     this.#waiting.get(feeder)?.();
     this.#port.budget.giveBack('live queries and subscriptions', this.#budgetHolder, 1);
     this.#port.budget.giveBack('bytes for streams', this.#budgetHolder, feeder.byteCount);
-    void this.#port.pace().then(() => feeder.ending.abort(removed));
+    void this.#port.pace().then(() => feeder.stopController.abort(removed));
   }
 
   has(feeder: Feeder): boolean {
@@ -247,7 +247,7 @@ export class Stream {
   }
 
   /** Resolves when something is queued, or the stream has ended. */
-  async #gather(): Promise<void> {
+  async #waitForQueued(): Promise<void> {
     this.#isReaderReady = true;
     for (const queue of this.#waiting.values()) {
       if (!this.#hasCapacity()) return;
@@ -262,7 +262,7 @@ export class Stream {
   }
 
   /** Those notices that the caller may still read. @throws if it may no longer have the stream */
-  async #allowedOf(taken: readonly Queued[]): Promise<Queued[]> {
+  async #filterAuthorized(taken: readonly Queued[]): Promise<Queued[]> {
     const caller = await this.#context.authorize();
     const senders = new Set(taken.flatMap(({ sender }) => sender ?? []));
     await forEachConcurrently([...senders], async ({ feeder, check }) => {
@@ -279,9 +279,9 @@ export class Stream {
   async *#chunks(): AsyncGenerator<Uint8Array> {
     try {
       while (this.#endReason === undefined) {
-        await this.#gather();
+        await this.#waitForQueued();
         if (this.#endReason === undefined)
-          yield* chunksOf(await this.#allowedOf(this.#takeQueue()));
+          yield* chunksOf(await this.#filterAuthorized(this.#takeQueue()));
       }
     } catch (error) {
       this.end(error);

@@ -217,7 +217,7 @@ async function authorizeLive(
   const { state, stream, caller } = streamContext;
   const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
-  const authorized = await authorizeQuery(service, caller, { name, given: decodeInput(input) });
+  const authorized = await authorizeQuery(service, caller, { name, rawInput: decodeInput(input) });
   return () => runLive({ stream, feeder, admitted: authorized }, state.encodings.noticesOf(source));
 }
 
@@ -236,10 +236,10 @@ async function runLive(
   }: { stream: Stream; feeder: Feeder; admitted: AuthorizedCall },
   partsOf: (answer: SharedAnswer) => EventChunks,
 ): Promise<void> {
-  const { method, given, input } = authorized;
-  const limits = { timeoutMs, signal: feeder.ending.signal };
+  const { method, rawInput, input } = authorized;
+  const limits = { timeoutMs, signal: feeder.stopController.signal };
   const sender: Sender = { feeder, check: (caller) => checkAuthorized({ ...authorized, caller }) };
-  const asked = { given, checked: { value: input }, checkAnswer: checkAnswerSize };
+  const asked = { rawInput, parsedInput: { value: input }, checkAnswer: checkAnswerSize };
   try {
     for await (const answer of sharedAnswersOf(method, asked, limits))
       await stream.send(sender, () => partsOf(answer));
@@ -267,9 +267,9 @@ async function authorizeSubscription(
   await eventSender.check(caller);
   // With a `name`, the subscription begins with that query's answer (an item with `state`), and
   // events follow it. The caller must then be allowed the query too.
-  const given = decodeInput(source.input ?? '');
+  const rawInput = decodeInput(source.input ?? '');
   const initialQuery =
-    name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
+    name === undefined ? undefined : await authorizeQuery(service, caller, { name, rawInput });
   const stateSender: Sender = {
     feeder,
     async check(caller) {
@@ -280,7 +280,7 @@ async function authorizeSubscription(
   const from =
     name === undefined
       ? (source.from ?? 'first')
-      : { query: name, input: given, caller: caller.id };
+      : { query: name, input: rawInput, caller: caller.id };
   // The cursor, from which a client resumes, also advances over records that the client is not
   // sent. So once the subscription has begun, each keep-alive sends the cursor if it has changed.
   let sentCursor: string | undefined;
@@ -292,7 +292,7 @@ async function authorizeSubscription(
     };
     feeder.onKeepAlive();
   };
-  const options = { key, after, from, timeoutMs, signal: feeder.ending.signal, _onBegun };
+  const options = { key, after, from, timeoutMs, signal: feeder.stopController.signal, _onBegun };
   return async () => {
     const items = state.node.subscribe(service.machine as never, options as never);
     for await (const { event, state: part, cursor } of items as AsyncIterable<Item>) {
@@ -337,7 +337,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const { input = '' } = parseQuery(query, ['input']);
   const authorized = await authorizeJsonInput(
     parseJsonInput(Buffer.from(input), 'input'),
-    (given) => authorizeQuery(service, caller, { name, given }),
+    (rawInput) => authorizeQuery(service, caller, { name, rawInput }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);

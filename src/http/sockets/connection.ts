@@ -50,7 +50,7 @@ class OpenRequest {
   readonly id: number;
   readonly clientGone = new AbortController();
   /** Bytes that may be sent. */
-  credit: number = socketLimits.windowBytes;
+  creditBytes: number = socketLimits.windowBytes;
   /** Its answer is an event stream, which never ends by itself. */
   isEndless = false;
   /** Present while the answer waits for its reader. */
@@ -103,7 +103,7 @@ export class SocketConnection {
   }
 
   /** Drains, and aborts the event streams, whose clients reconnect to another node. */
-  leave(): void {
+  shutDown(): void {
     for (const request of this.#openRequests.values()) if (request.isEndless) this.#abort(request);
     this.drain();
   }
@@ -157,7 +157,7 @@ export class SocketConnection {
     if (request === undefined) return;
     if (line[0] === 'cancel') this.#drop(request);
     else {
-      request.credit = Math.min(request.credit + line[2], socketLimits.windowBytes);
+      request.creditBytes = Math.min(request.creditBytes + line[2], socketLimits.windowBytes);
       request.stall?.wake();
     }
   }
@@ -227,14 +227,17 @@ export class SocketConnection {
     try {
       for await (const piece of pieces) {
         for (let at = 0; at < piece.length && !signal.aborted; ) {
-          if (request.credit === 0 || this.#socket.writableNeedDrain) {
+          if (request.creditBytes === 0 || this.#socket.writableNeedDrain) {
             await untilWritable(request);
             continue;
           }
-          const part = piece.subarray(at, at + Math.min(request.credit, pieceBytesMax));
-          assert(part.length > 0 && part.length <= request.credit, 'a piece is within its credit');
+          const part = piece.subarray(at, at + Math.min(request.creditBytes, pieceBytesMax));
+          assert(
+            part.length > 0 && part.length <= request.creditBytes,
+            'a piece is within its credit',
+          );
           this.#send(['piece', id], part);
-          request.credit -= part.length;
+          request.creditBytes -= part.length;
           request.stall = undefined;
           at += part.length;
         }

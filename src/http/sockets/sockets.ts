@@ -51,10 +51,10 @@ export interface SocketsOptions {
   readonly pathHeads: ReadonlySet<string>;
   readonly hasTokens: boolean;
   /** The user's choice. Absent: `streams` wherever something else may check the callers. */
-  readonly carried: SocketMode | undefined;
+  readonly configuredMode: SocketMode | undefined;
   /** @throws NOT_AUTHENTICATED, PERMISSION_DENIED */
   readonly checkCaller: (upgrade: IncomingMessage) => void;
-  readonly take: SocketConnectionOptions['take'];
+  readonly handle: SocketConnectionOptions['take'];
 }
 
 export class Sockets {
@@ -74,8 +74,8 @@ export class Sockets {
    * Advertises the available socket mode in an HTTP answer. A stream's answer also gets a pass, the
    * one-time nonce with which the client can move that stream to a socket.
    */
-  offer(request: IncomingMessage, response: ServerResponse, isBehindMiddleware: boolean): void {
-    response.setHeader(offerHeader, this.#carriedFor(request, isBehindMiddleware));
+  advertise(request: IncomingMessage, response: ServerResponse, isBehindMiddleware: boolean): void {
+    response.setHeader(offerHeader, this.#modeFor(request, isBehindMiddleware));
     if (isStreamRequest(request)) this.#passes.issue(request, response);
   }
 
@@ -88,7 +88,7 @@ export class Sockets {
     response: ServerResponse,
     isBehindMiddleware: boolean,
   ): Promise<void> {
-    const { limits, connections, checkCaller, take } = this.#options;
+    const { limits, connections, checkCaller, handle: take } = this.#options;
     checkUpgrade(request, response);
     checkCaller(request);
     const scope = this.#scopeOf(request, isBehindMiddleware);
@@ -124,10 +124,10 @@ export class Sockets {
   }
 
   /** What a socket would carry for the sender of this request. */
-  #carriedFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): SocketMode {
-    const { carried, hasTokens } = this.#options;
+  #modeFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): SocketMode {
+    const { configuredMode, hasTokens } = this.#options;
     const mayBeCheckedInFront = isBehindMiddleware || (!hasTokens && mayHavePassedProxy(headers));
-    return carried ?? (mayBeCheckedInFront ? 'streams' : 'calls');
+    return configuredMode ?? (mayBeCheckedInFront ? 'streams' : 'calls');
   }
 
   /**
@@ -140,7 +140,7 @@ export class Sockets {
     isBehindMiddleware: boolean,
   ): Pick<SocketConnectionOptions, 'carried' | 'mayCarry'> {
     const { url = '', headers } = request;
-    const { pathHeads, carried: configuredMode } = this.#options;
+    const { pathHeads, configuredMode } = this.#options;
     if (isStreamRequest(request))
       return {
         carried: 'streams',
@@ -151,7 +151,7 @@ export class Sockets {
     // Our client sends no token with its upgrade. If there is one, a proxy or middleware has added
     // it, and may be checking the callers, so the socket carries no calls.
     const hasProxyToken = configuredMode === undefined && headers.authorization !== undefined;
-    if (hasProxyToken || this.#carriedFor(request, isBehindMiddleware) === 'streams')
+    if (hasProxyToken || this.#modeFor(request, isBehindMiddleware) === 'streams')
       return { carried: 'streams', mayCarry: () => false };
     return { carried: 'calls', mayCarry: ([, , , target]) => pathHeads.has(pathHeadOf(target)) };
   }
@@ -173,7 +173,7 @@ export class Sockets {
     for (const [connection, server] of this.#open) {
       // The `close` of an application's server waits for its connections, so they must end once it
       // no longer listens.
-      if (server?.listening === false && !this.#isClosing) connection.leave();
+      if (server?.listening === false && !this.#isClosing) connection.shutDown();
       connection.sweep(nowMs);
     }
     this.#timer =

@@ -21,12 +21,12 @@ function heldBytes(): number {
 test('a body in pieces of one byte takes memory in proportion to its bytes', async () => {
   const bytes = 500_000;
   const request = Object.assign(new Readable({ read() {} }), { headers: {} });
-  const held = { bytesMax: bytes, bytes: 0 };
+  const bodyBudget = { bytesMax: bytes, bytes: 0 };
   const before = heldBytes();
-  const whole = wholeBody(request as IncomingMessage, { bytesMax: bytes, held });
+  const whole = wholeBody(request as IncomingMessage, { bytesMax: bytes, bodyBudget });
   for (let at = 0; at < bytes; at++) request.emit('data', Buffer.from([at]));
   const taken = heldBytes() - before;
-  assert.equal(held.bytes, bytes);
+  assert.equal(bodyBudget.bytes, bytes);
   assert.ok(taken < 10 * bytes, `${taken} bytes`);
   request.emit('end');
   assert.deepEqual((await whole).subarray(-2), Uint8Array.of(bytes - 2, bytes - 1));

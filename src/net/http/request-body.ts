@@ -34,14 +34,14 @@ export interface BodyLimits {
    * `bytesMax`.
    */
   readonly bytesDiscardedMax?: number;
-  readonly held: HeldBodies;
+  readonly bodyBudget: HeldBodies;
   /** What the body is to its sender, such as `value`, for the error. */
   readonly subject?: string | undefined;
 }
 
 /**
- * Reads a whole body. Its bytes count towards `held` as they arrive; the caller subtracts them when
- * it has no more use for them.
+ * Reads a whole body. Its bytes count towards `bodyBudget` as they arrive; the caller subtracts
+ * them when it has no more use for them.
  *
  * @throws BODY_TOO_LARGE more than `bytesMax`
  * @throws QUEUE_FULL     other requests hold too many bytes; try again
@@ -49,7 +49,7 @@ export interface BodyLimits {
  */
 export function wholeBody(
   request: HttpRequest,
-  { bytesMax, bytesDiscardedMax = 2 * bytesMax, held, subject }: BodyLimits,
+  { bytesMax, bytesDiscardedMax = 2 * bytesMax, bodyBudget, subject }: BodyLimits,
 ): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     const whole = new ByteWriter();
@@ -58,7 +58,7 @@ export function wholeBody(
     const refuse = (error: KommanderError): void => {
       if (isDone) return;
       isDone = true;
-      held.bytes -= bytes;
+      bodyBudget.bytes -= bytes;
       whole.finish();
       reject(error);
     };
@@ -69,9 +69,9 @@ export function wholeBody(
         if (bytes > bytesDiscardedMax) hangUp(request);
         return;
       }
-      held.bytes += chunk.byteLength;
+      bodyBudget.bytes += chunk.byteLength;
       if (bytes > bytesMax) refuse(bodyTooLarge(bytesMax, subject));
-      else if (held.bytes > held.bytesMax) refuse(tooManyBodies(held.bytesMax));
+      else if (bodyBudget.bytes > bodyBudget.bytesMax) refuse(tooManyBodies(bodyBudget.bytesMax));
       else whole.raw(chunk);
     });
     request.on('end', () => {
@@ -94,10 +94,11 @@ export function wholeBody(
  * The same as `wholeBody`, for a body that has arrived at once.
  * @throws BODY_TOO_LARGE, QUEUE_FULL
  */
-export function holdBody(body: Uint8Array, { bytesMax, held, subject }: BodyLimits): void {
+export function holdBody(body: Uint8Array, { bytesMax, bodyBudget, subject }: BodyLimits): void {
   if (body.byteLength > bytesMax) throw bodyTooLarge(bytesMax, subject);
-  if (held.bytes + body.byteLength > held.bytesMax) throw tooManyBodies(held.bytesMax);
-  held.bytes += body.byteLength;
+  if (bodyBudget.bytes + body.byteLength > bodyBudget.bytesMax)
+    throw tooManyBodies(bodyBudget.bytesMax);
+  bodyBudget.bytes += body.byteLength;
 }
 
 /**
@@ -122,7 +123,7 @@ export async function streamedBody(
     }
     return whole.finish();
   } catch (error) {
-    limits.held.bytes -= bytes;
+    limits.bodyBudget.bytes -= bytes;
     if (isKommanderError(error)) throw error;
     // SvelteKit aborts a body that exceeds its own limit with an error of status 413.
     if ((Object(error) as { readonly status?: unknown }).status !== 413) throw bodyIncomplete();

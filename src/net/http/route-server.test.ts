@@ -35,7 +35,7 @@ function routes(
     ...{ clock: systemClock, observer: silentObserver },
     admit: () => permittedCalls(calls),
   });
-  return (request, response) => void server.take(request, response);
+  return (request, response) => void server.handle(request, response);
 }
 
 async function portOf(t: TestContext, server: Server): Promise<number> {

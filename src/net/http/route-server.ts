@@ -130,7 +130,7 @@ export interface BoundedRoute {
 
 export class RouteServer<Route extends BoundedRoute, Caller = void> {
   readonly #options: RouteServerOptions<Route, Caller>;
-  readonly #held: HeldBodies;
+  readonly #bodyBudget: HeldBodies;
   /** Responses that are not yet completely sent, or not yet completely read by the client. */
   readonly #openExchanges: Map<HttpResponse, HttpRequest> = new Map();
   /** Requests that were taken and not yet answered. */
@@ -150,7 +150,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
 
   constructor(options: RouteServerOptions<Route, Caller>) {
     this.#options = options;
-    this.#held = { bytesMax: options.limits.bodyBytesHeldMax, bytes: 0 };
+    this.#bodyBudget = { bytesMax: options.limits.bodyBytesHeldMax, bytes: 0 };
   }
 
   get openResponses(): Iterable<HttpResponse> {
@@ -169,7 +169,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   }
 
   /** Resolves when no request is being worked on. */
-  async idle(): Promise<void> {
+  async whenIdle(): Promise<void> {
     if (this.#requestCount === 0) return;
     await new Promise<void>((resolve) => {
       this.#onIdle = resolve;
@@ -182,7 +182,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
    * @param invite asks a client that waits for `100 Continue` for its body. It is not called for a
    *   request that is refused without its body
    */
-  async take(request: HttpRequest, response: HttpResponse, invite?: () => void): Promise<void> {
+  async handle(request: HttpRequest, response: HttpResponse, invite?: () => void): Promise<void> {
     const clientGone = new AbortController();
     this.#openExchanges.set(response, request);
     // Detect a disconnect on the response: over HTTP/1.1, the request emits `close` as soon as it
@@ -208,21 +208,21 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       this.#parts.end();
       body?.then(
         ({ byteLength }) => {
-          this.#held.bytes -= byteLength;
+          this.#bodyBudget.bytes -= byteLength;
         },
         () => {},
       );
     }
   }
 
-  /** As `take`, with the same checks, routes and limits. Never rejects. */
-  async takeCarried(request: CarriedRequest): Promise<void> {
+  /** As `handle`, with the same checks, routes and limits. Never rejects. */
+  async handleCarried(request: CarriedRequest): Promise<void> {
     const { body, clientGone } = request;
     this.#requestCount += 1;
     let heldBytes = 0;
     let reading: Promise<Uint8Array> | undefined;
     const read: ReadBody = async (bytesMax, subject) => {
-      const limits = { bytesMax, subject, held: this.#held };
+      const limits = { bytesMax, subject, bodyBudget: this.#bodyBudget };
       if (body instanceof Uint8Array) holdBody(body, limits);
       const whole = body instanceof Uint8Array ? body : await streamedBody(body, limits);
       heldBytes = whole.byteLength;
@@ -239,7 +239,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
         await request.send(this.#refusalOf(request, error));
     } finally {
       this.#parts.end();
-      this.#held.bytes -= heldBytes;
+      this.#bodyBudget.bytes -= heldBytes;
     }
   }
 
@@ -305,7 +305,12 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   #readBody(request: HttpRequest, bytesMax: number, subject?: string): Promise<Uint8Array> {
     const { clock, limits } = this.#options;
     const { bodyBytesDiscardedMax: bytesDiscardedMax, bodyTimeoutMs: timeoutMs } = limits;
-    const body = wholeBody(request, { bytesMax, bytesDiscardedMax, held: this.#held, subject });
+    const body = wholeBody(request, {
+      bytesMax,
+      bytesDiscardedMax,
+      bodyBudget: this.#bodyBudget,
+      subject,
+    });
     if (timeoutMs !== undefined) hangUpUnless(body, request, { clock, timeoutMs });
     return body;
   }

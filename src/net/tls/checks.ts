@@ -58,7 +58,7 @@ export class CertificateChecks implements PeerCertificates {
    * these.
    */
   #baseline: Inspection;
-  #losses: readonly CertificateProblem[] = [];
+  #regressions: readonly CertificateProblem[] = [];
   #lostAtMs = 0;
   /** Why the files could not be used at the last read. */
   #readError: string | undefined;
@@ -86,10 +86,10 @@ export class CertificateChecks implements PeerCertificates {
     const { clock } = this.#context;
     this.#readError = undefined;
     this.#current = next;
-    this.#losses = lossesOf({ former: this.#baseline, next }, this.#context, clock.wallMs());
+    this.#regressions = lossesOf({ former: this.#baseline, next }, this.#context, clock.wallMs());
     this.#lostAtMs = clock.monotonicMs();
-    if (this.#losses.length === 0) this.#baseline = next;
-    for (const caller of this.#callers.values()) caller.verdict = this.#judge(caller.chain);
+    if (this.#regressions.length === 0) this.#baseline = next;
+    for (const caller of this.#callers.values()) caller.verdict = this.#verify(caller.chain);
   }
 
   noteUnread(message: string): void {
@@ -110,7 +110,7 @@ export class CertificateChecks implements PeerCertificates {
     if (caller === undefined) {
       if (this.#callers.size >= checkLimits.callersMax) return;
       const chain = chainOf(presented);
-      caller = { chain, verdict: this.#judge(chain), socketCount: 0 };
+      caller = { chain, verdict: this.#verify(chain), socketCount: 0 };
       this.#callers.set(key, caller);
     }
     const kept = caller;
@@ -124,7 +124,7 @@ export class CertificateChecks implements PeerCertificates {
   review(): CertificateState {
     const { clock, observer, isForClients } = this.#context;
     if (isForClients && clock.monotonicMs() - this.#lostAtMs >= checkLimits.clientLossMs) {
-      this.#losses = [];
+      this.#regressions = [];
       this.#baseline = this.#current;
     }
     const state = this.state();
@@ -143,7 +143,7 @@ export class CertificateChecks implements PeerCertificates {
     const refused = verdicts.flatMap(({ problem }) => problem ?? []);
     const problems: (CertificateProblem | undefined)[] = [
       this.#readError === undefined ? undefined : { kind: 'unread', text: this.#readError },
-      ...this.#losses,
+      ...this.#regressions,
       usageProblem,
       path && this.#notYetValidProblem(path.certificates),
       ...refused.slice(0, checkLimits.namedCallersMax).map(({ text }) => ({
@@ -153,7 +153,7 @@ export class CertificateChecks implements PeerCertificates {
     ];
     return {
       end: path && this.#ownExpiry(path.certificates),
-      othersEnd: earliestExpiry([this.#lastAuthority(), ...verdicts.map(({ end }) => end)]),
+      othersEnd: earliestExpiry([this.#lastCaExpiry(), ...verdicts.map(({ end }) => end)]),
       problems: problems.flatMap((problem) => problem ?? []),
     };
   }
@@ -163,13 +163,13 @@ export class CertificateChecks implements PeerCertificates {
    * hold the key.
    */
   shownChain(): string {
-    return this.#current.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
+    return this.#current.contents.presentedChain.slice(0, checkLimits.chainLengthMax).join('');
   }
 
   judgePeer(nodeId: NodeId, pem: string): CertificateVerdict {
     try {
       const [leaf, ...others] = certificatesOf('certificateFile', `the chain of ${nodeId}`, pem);
-      return this.#judge([leaf, ...others.slice(0, checkLimits.chainLengthMax - 1)], nodeId);
+      return this.#verify([leaf, ...others.slice(0, checkLimits.chainLengthMax - 1)], nodeId);
     } catch (error) {
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
       return refusal('untrusted', error.message);
@@ -186,7 +186,7 @@ export class CertificateChecks implements PeerCertificates {
     observer({ level: 'warn', name: 'certificate-ends-soon', fields });
   }
 
-  #judge(chain: Chain, nodeId?: NodeId): CertificateVerdict {
+  #verify(chain: Chain, nodeId?: NodeId): CertificateVerdict {
     const { files, contents } = this.#current;
     const [leaf] = chain;
     const pinned = pinnedKeys(files);
@@ -199,15 +199,15 @@ export class CertificateChecks implements PeerCertificates {
       return refusal('untrusted', `the key ${key} is not in pins${nodeId ? ` for ${nodeId}` : ''}`);
     }
     const owner = nodeId ?? ownerNames(leaf, undefined)[0];
-    const path = signerPath(chain, contents.trusted, this.#context.clock.wallMs());
+    const path = signerPath(chain, contents.trustedCas, this.#context.clock.wallMs());
     if (!path.isTrusted)
       return refusal(
         'untrusted',
-        `the certificate of ${owner} leads to no CA in ${files.caFile}: ${gapText(path, contents.trusted)}`,
+        `the certificate of ${owner} leads to no CA in ${files.caFile}: ${gapText(path, contents.trustedCas)}`,
       );
     if (nodeId !== undefined && !belongsTo(leaf, nodeId, undefined))
       return refusal('names', `the certificate of ${nodeId} lacks the DNS name ${nodeId}`);
-    const authorities = path.certificates.filter((each) => includes(contents.trusted, each));
+    const authorities = path.certificates.filter((each) => includes(contents.trustedCas, each));
     return {
       problem: this.#notYetValidProblem(path.certificates),
       end: earliestExpiry(authorities.map((each) => endOf(each, 'authority', files.caFile))),
@@ -227,7 +227,7 @@ export class CertificateChecks implements PeerCertificates {
     return earliestExpiry([
       endOf(leaf, 'own', files.certificateFile),
       ...signers.map((signer) =>
-        includes(contents.shown, signer) && !includes(contents.trusted, signer)
+        includes(contents.presentedChain, signer) && !includes(contents.trustedCas, signer)
           ? endOf(signer, 'intermediate', files.certificateFile)
           : endOf(signer, 'authority', caFile),
       ),
@@ -238,10 +238,10 @@ export class CertificateChecks implements PeerCertificates {
    * The expiry of the CA that expires last, after which nobody is accepted. One that expires
    * earlier may be an unused leftover.
    */
-  #lastAuthority(): CertificateEnd | undefined {
+  #lastCaExpiry(): CertificateEnd | undefined {
     const { mode, isForClients } = this.#context;
     const { files, contents } = this.#current;
-    const [last] = contents.trusted.toSorted((a, b) => endMsOf(b) - endMsOf(a));
+    const [last] = contents.trustedCas.toSorted((a, b) => endMsOf(b) - endMsOf(a));
     const checksOthers = mode === 'mtls' || !isForClients;
     return last && checksOthers ? endOf(last, 'authority', files.caFile) : undefined;
   }

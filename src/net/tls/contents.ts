@@ -34,17 +34,15 @@ export interface WatchedFiles extends TlsFiles {
 export interface TlsContents {
   /** This node's own certificate. */
   readonly certificate: X509Certificate;
-  /**
-   * `shown` is the parsed `chain`, which this node presents; `trusted` is the parsed `authorities`.
-   */
-  readonly shown: Chain;
-  readonly trusted: readonly X509Certificate[];
+  /** The parsed forms of `chain` and `caPems`. */
+  readonly presentedChain: Chain;
+  readonly trustedCas: readonly X509Certificate[];
   /** PEM of the certificate and the intermediate ones. */
   readonly chain: string;
   /** PEM. */
   readonly key: string;
   /** PEM, one each; empty if keys are pinned. */
-  readonly authorities: string[];
+  readonly caPems: string[];
   /** For outbound connections. */
   readonly context: SecureContext;
 }
@@ -59,8 +57,8 @@ export interface TlsContents {
 export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<TlsContents> {
   const { certificateFile, keyFile, caFile } = files;
   const chain = await textOf('certificateFile', certificateFile);
-  const shown = certificatesOf('certificateFile', certificateFile, chain);
-  const [certificate] = shown;
+  const presentedChain = certificatesOf('certificateFile', certificateFile, chain);
+  const [certificate] = presentedChain;
   const key = await textOf('keyFile', keyFile);
   checkKey(files, certificate, key);
   const authorities = caFile === undefined ? [] : await certificatesIn('caFile', caFile);
@@ -69,7 +67,15 @@ export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<T
   const ca = authorities.map((authority) => authority.toString());
   try {
     const context = createSecureContext({ ...tlsVersions, cert: chain, key, ca });
-    return { certificate, shown, trusted: authorities, chain, key, authorities: ca, context };
+    return {
+      certificate,
+      presentedChain,
+      trustedCas: authorities,
+      chain,
+      key,
+      caPems: ca,
+      context,
+    };
   } catch (error) {
     if (!isOpenSslError(error)) throw error;
     throw invalid('certificateFile', `${certificateFile} cannot be used: ${error.message}`, error);

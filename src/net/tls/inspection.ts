@@ -39,9 +39,13 @@ export async function inspect(
   let { caFile } = files;
   if (files.pins !== undefined && !isForClients)
     return { files, contents, path: undefined, caFile, usageProblem: undefined };
-  let path = signerPath(contents.shown, contents.trusted, nowMs);
+  let path = signerPath(contents.presentedChain, contents.trustedCas, nowMs);
   if (!path.isTrusted && files.nodesCaFile !== undefined) {
-    const other = signerPath(contents.shown, await authoritiesIn(files.nodesCaFile), nowMs);
+    const other = signerPath(
+      contents.presentedChain,
+      await authoritiesIn(files.nodesCaFile),
+      nowMs,
+    );
     if (other.isTrusted) path = other;
     if (other.isTrusted || caFile === undefined) caFile = files.nodesCaFile;
   }
@@ -82,7 +86,7 @@ export function lossesOf(
     each.path?.isTrusted === true || (isForClients && isPublic(each, nowMs));
   if (!isTrusted(next) && (isTrusted(former) || hasLostIntermediates(former.path, path))) {
     const authorities = caFile === undefined ? 'a known CA' : `a CA in ${caFile}`;
-    const text = `${files.certificateFile} no longer leads to ${authorities}: ${gapText(path, next.contents.trusted)}`;
+    const text = `${files.certificateFile} no longer leads to ${authorities}: ${gapText(path, next.contents.trustedCas)}`;
     losses.push({ kind: 'untrusted', text });
   }
   const names = isForClients ? lostNames(former.contents, next.contents) : [];
@@ -98,7 +102,7 @@ export function lossesOf(
 function isPublic({ contents }: Inspection, nowMs: number): boolean {
   const roots = nodeTls.getCACertificates?.('default') ?? nodeTls.rootCertificates;
   const authorities = roots.map((pem) => new X509Certificate(pem));
-  return signerPath(contents.shown, authorities, nowMs).isTrusted;
+  return signerPath(contents.presentedChain, authorities, nowMs).isTrusted;
 }
 
 /**

@@ -53,17 +53,20 @@ export class TlsMaterial {
   readonly checks: CertificateChecks;
   #files: WatchedFiles;
   readonly #context: ChecksContext;
-  #pinned: PinnedKeys | undefined;
+  #pinnedKeys: PinnedKeys | undefined;
   readonly #listeners: Set<() => void> = new Set();
   /** The node that the certificate must belong to; undefined until `checkOwner`. */
   #owner: NodeId | undefined;
   #contents: TlsContents;
   /** The files' stamp (inodes, sizes and modification times) at the last check. */
-  #stamp: string | undefined;
+  #fileStamp: string | undefined;
   /** Whether the files were read since their stamp stopped changing: see `stampOf`. */
   #isRead = false;
   #stateListener:
-    | { readonly listener: (state: CertificateState) => void; told: CertificateState | undefined }
+    | {
+        readonly listener: (state: CertificateState) => void;
+        lastNotified: CertificateState | undefined;
+      }
     | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -72,8 +75,8 @@ export class TlsMaterial {
     this.checks = new CertificateChecks(context, first);
     this.#files = first.files;
     this.#context = context;
-    this.#pinned = pinnedKeys(first.files);
-    this.#stamp = stamp;
+    this.#pinnedKeys = pinnedKeys(first.files);
+    this.#fileStamp = stamp;
     this.#contents = first.contents;
     this.#reportRead();
     this.#review();
@@ -87,16 +90,16 @@ export class TlsMaterial {
    * connection.
    */
   serverOptions(): TlsOptions {
-    const { chain, key, authorities } = this.#contents;
+    const { chain, key, caPems } = this.#contents;
     const isMutual = this.#context.mode === 'mtls';
     return {
       ...tlsVersions,
       cert: chain,
       key,
-      ca: authorities,
+      ca: caPems,
       ALPNProtocols: ['h2', 'http/1.1'],
       requestCert: isMutual,
-      rejectUnauthorized: isMutual && this.#pinned === undefined,
+      rejectUnauthorized: isMutual && this.#pinnedKeys === undefined,
       handshakeTimeout: handshakeMsMax,
       // A resumed session would keep using a certificate that may have been replaced because its
       // key was stolen. Without tickets Node.js resumes only sessions that the caller stores.
@@ -113,7 +116,7 @@ export class TlsMaterial {
   clientOptions(peer: NodeId | undefined): ConnectionOptions {
     return {
       secureContext: this.#contents.context,
-      rejectUnauthorized: this.#pinned === undefined,
+      rejectUnauthorized: this.#pinnedKeys === undefined,
       checkServerIdentity: (_host, { raw }: PeerCertificate) =>
         this.#ownerProblem(new X509Certificate(raw), peer),
     };
@@ -156,12 +159,12 @@ export class TlsMaterial {
     const certificate = peerCertificateOf(socket);
     if (this.#proofProblem(socket, certificate) !== undefined || certificate === undefined)
       return [];
-    return ownerNames(certificate, this.#pinned);
+    return ownerNames(certificate, this.#pinnedKeys);
   }
 
   /** Calls `listener` at once, and whenever the state of `checks` has changed. */
   followState(listener: (state: CertificateState) => void): void {
-    this.#stateListener = { listener, told: undefined };
+    this.#stateListener = { listener, lastNotified: undefined };
     this.#review();
   }
 
@@ -181,8 +184,8 @@ export class TlsMaterial {
     const inspection = await this.#load(files);
     return () => {
       this.#files = files;
-      this.#stamp = undefined;
-      this.#pinned = pinnedKeys(files);
+      this.#fileStamp = undefined;
+      this.#pinnedKeys = pinnedKeys(files);
       this.#use(inspection);
     };
   }
@@ -198,7 +201,7 @@ export class TlsMaterial {
   #checkOwned({ certificate }: TlsContents): void {
     const nodeId = this.#owner;
     // With pinned keys the other nodes decide which node a key belongs to.
-    if (nodeId === undefined || this.#pinned !== undefined) return;
+    if (nodeId === undefined || this.#pinnedKeys !== undefined) return;
     if (belongsTo(certificate, nodeId, undefined)) return;
     const { certificateFile } = this.#files;
     const names = ownerNames(certificate, undefined).join(', ');
@@ -213,14 +216,14 @@ export class TlsMaterial {
     certificate: X509Certificate | undefined,
   ): KommanderError | undefined {
     if (certificate === undefined) return wrongCertificate('the other side showed no certificate');
-    if (this.#pinned === undefined) {
+    if (this.#pinnedKeys === undefined) {
       if (socket.authorized) return undefined;
       return wrongCertificate(
         `the certificate of the other side is not valid: ${String(socket.authorizationError)}`,
       );
     }
     const fingerprint = fingerprintOf(certificate);
-    if (this.#pinned.has(fingerprint)) return undefined;
+    if (this.#pinnedKeys.has(fingerprint)) return undefined;
     return wrongCertificate(`the other side has the key ${fingerprint}, which is not in pins`, {
       fingerprint,
     });
@@ -231,9 +234,10 @@ export class TlsMaterial {
     nodeId: NodeId | undefined,
   ): KommanderError | undefined {
     if (certificate === undefined || nodeId === undefined) return undefined;
-    if (belongsTo(certificate, nodeId, this.#pinned)) return undefined;
-    const names = ownerNames(certificate, this.#pinned);
-    const way = this.#pinned === undefined ? `give it one with the DNS name ${nodeId}` : 'see pins';
+    if (belongsTo(certificate, nodeId, this.#pinnedKeys)) return undefined;
+    const names = ownerNames(certificate, this.#pinnedKeys);
+    const way =
+      this.#pinnedKeys === undefined ? `give it one with the DNS name ${nodeId}` : 'see pins';
     return wrongCertificate(
       `the certificate of the other side belongs to ${names.join(', ')} and not to node ${nodeId}: ${way}`,
       { nodeId, names, fingerprint: fingerprintOf(certificate) },
@@ -250,9 +254,9 @@ export class TlsMaterial {
   async #poll(): Promise<void> {
     this.#review();
     const stamp = await stampOf(this.#files);
-    if (stamp !== this.#stamp) {
+    if (stamp !== this.#fileStamp) {
       // Wait until the files stop changing: a half-written list of CAs would look valid.
-      this.#stamp = stamp;
+      this.#fileStamp = stamp;
       this.#isRead = false;
       return;
     }
@@ -297,8 +301,8 @@ export class TlsMaterial {
   #review(): void {
     const state = this.checks.review();
     const follower = this.#stateListener;
-    if (follower === undefined || isDeepStrictEqual(state, follower.told)) return;
-    follower.told = state;
+    if (follower === undefined || isDeepStrictEqual(state, follower.lastNotified)) return;
+    follower.lastNotified = state;
     follower.listener(state);
   }
 
@@ -309,7 +313,10 @@ export class TlsMaterial {
   #pinOwnKey(): void {
     const listed = pinnedKeys(this.#files);
     if (listed === undefined || this.#owner === undefined) return;
-    this.#pinned = new Map([[fingerprintOf(this.#contents.certificate), [this.#owner]], ...listed]);
+    this.#pinnedKeys = new Map([
+      [fingerprintOf(this.#contents.certificate), [this.#owner]],
+      ...listed,
+    ]);
   }
 }
 
@@ -324,7 +331,7 @@ function peerCertificateOf(socket: TLSSocket): X509Certificate | undefined {
 }
 
 function isSame(a: TlsContents, b: TlsContents): boolean {
-  return a.chain === b.chain && a.key === b.key && a.authorities.join() === b.authorities.join();
+  return a.chain === b.chain && a.key === b.key && a.caPems.join() === b.caPems.join();
 }
 
 function wrongCertificate(

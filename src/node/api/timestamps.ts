@@ -38,14 +38,14 @@ export function timeMethods(peers: Peers): TimeMethods {
       const { signal } = checkedOptions(options);
       if (!isTimestamp(timestamp)) throw badArgument('timestamp', timestamp);
       const endMs = nowMs(peers) + aheadMsMax;
-      const { hybrid, steady } = peers.time;
+      const { hybridClock, steadyClock } = peers.time;
       while (nextTimestamp(peers) < timestamp) {
-        const aheadMs = timestampWallMs(timestamp) - steady.wallMs();
+        const aheadMs = timestampWallMs(timestamp) - steadyClock.wallMs();
         // The time may be set back during the wait, so the deadline counts too.
         if (aheadMs > Math.max(1, Math.ceil(endMs - nowMs(peers)))) throw tooFarAhead(aheadMs);
-        if (aheadMs <= 0) hybrid.observe(timestamp);
-        else if (peers.sleepers.size >= peers.settings.queuedEntriesMax) throw tooManyWaits();
-        else await pauseFor(peers, { deadlineMs: Infinity, signal }, aheadMs, peers.sleepers);
+        if (aheadMs <= 0) hybridClock.observe(timestamp);
+        else if (peers.wakeCallbacks.size >= peers.settings.queuedEntriesMax) throw tooManyWaits();
+        else await pauseFor(peers, { deadlineMs: Infinity, signal }, aheadMs, peers.wakeCallbacks);
       }
       return nextTimestamp(peers);
     },
@@ -59,11 +59,11 @@ export function timeMethods(peers: Peers): TimeMethods {
  */
 function nextTimestamp(peers: Peers): Timestamp {
   checkOpen(peers);
-  const { steady } = peers.time;
+  const { steadyClock } = peers.time;
   const timestamp = risingTimestamp(peers.time);
   if (timestampCounter(timestamp) < timestampsPerMs / 2) return timestamp;
   for (let count = 0; count < readingsMax; count++)
-    if (steady.wallMs() > timestampWallMs(timestamp)) break;
+    if (steadyClock.wallMs() > timestampWallMs(timestamp)) break;
   return timestamp;
 }
 

@@ -99,7 +99,7 @@ export function proposeGenesis(control: Control, partition: Partition): void {
   if (partition.id !== 0 || control.system.isApplied || partition.raft.role !== Role.leader) return;
   const data = encodeSystemState(control.cluster.genesis.record);
   const payload = new OutgoingPayload(typeBytes(systemTypes.genesis), data);
-  payload.timestamp = control.time.hybrid.now();
+  payload.timestamp = control.time.hybridClock.now();
   // If a change of leader drops this entry, the first entry of the next leader triggers another
   // attempt.
   propose(partition.raft, layOutRun([payload]));

@@ -12,7 +12,7 @@ import type { CallRoom } from './context.ts';
 test('callers that fill the table of calls leave room for 1,024 calls of upkeep', async () => {
   const { host } = await layersOf({ queuedEntriesMax: 2 });
   connect(host, 'b');
-  const { room: _, ...plain } = replicaTopic;
+  const { callLimit: _, ...plain } = replicaTopic;
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
   const topics = [plain, plain, plain, ...Array.from({ length: 1_025 }, () => replicaTopic)];
   const calls = topics.map((topic) =>
@@ -32,11 +32,11 @@ test('comparisons that wait for a sick peer leave room for callers and for upkee
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
   const call = (room: CallRoom | undefined): Promise<unknown> =>
     callPeer(host.peers, 'b', {
-      topic: { ...replicaTopic, room: room ?? 'callers' },
+      topic: { ...replicaTopic, callLimit: room ?? 'callers' },
       request: 1,
       limits,
     }).catch((error: unknown) => isKommanderError(error) && error.code);
-  const comparisons = Array.from({ length: 1_025 }, () => call(sampleTopic.room));
+  const comparisons = Array.from({ length: 1_025 }, () => call(sampleTopic.callLimit));
   const others = [call('callers'), call('upkeep')];
   failCalls(host.peers);
   assert.equal((await Promise.all(comparisons)).indexOf('QUEUE_FULL'), 1_024);

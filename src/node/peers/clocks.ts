@@ -11,7 +11,7 @@ import type { PeerRecord } from './table.ts';
 
 export const clockTopic: Topic<void, number, Shared> = {
   name: 'diagnosis.clock',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   request: nothing,
   response: whole,
   isReadOnly: true,

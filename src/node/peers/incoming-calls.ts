@@ -26,7 +26,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   let bytes: Uint8Array = noBytes;
   let failure: KommanderError | undefined;
   const key = `${from} ${item.requestId}`;
-  const topic = peers.answers.get(item.topic);
+  const topic = peers.topicHandlers.get(item.topic);
   try {
     if (topic === undefined) throw peerUnavailableError(nodeId, unknownCallReason, false);
     const request = decode(topic.request, item.bytes);

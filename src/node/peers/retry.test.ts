@@ -21,7 +21,7 @@ function runningPeers(queuedEntriesMax = 8): Peers {
     settings: { electionMs: 100, queuedEntriesMax, clock: { monotonicMs: () => nowMs, setTimer } },
     node: { state: 'running' },
     cluster: { map: { version: 0 } },
-    sleepers: new Set(),
+    wakeCallbacks: new Set(),
   } as unknown as Peers;
 }
 

@@ -76,7 +76,7 @@ export async function retry<Result, Policy extends RetryPolicy>(
         wasUncertain ||= error.mayHaveCommitted;
         if (wasUncertain && !policy.isIdempotent) throw error;
         if (!policy.mayRetry(error, wasUncertain)) throw error;
-        if (peers.sleepers.size >= peers.settings.queuedEntriesMax) throw error;
+        if (peers.wakeCallbacks.size >= peers.settings.queuedEntriesMax) throw error;
         limits.trace?.attemptFailed(error);
         // A newer map may route the request elsewhere, so the next attempt follows at once, and the
         // pauses begin again.
@@ -128,7 +128,7 @@ export async function poll<Result>(
  */
 export function backOff(peers: Peers, limits: WaitLimits, count: number): Promise<void> {
   const pauseMs = doubled(firstPauseMs, count, peers.settings.electionMs / 4);
-  return pauseFor(peers, limits, pauseMs, peers.sleepers);
+  return pauseFor(peers, limits, pauseMs, peers.wakeCallbacks);
 }
 
 /**
@@ -160,7 +160,7 @@ export function pauseFor(
  * the node closes.
  */
 export function endPauses(peers: Peers): void {
-  for (const wake of peers.sleepers) wake();
+  for (const wake of peers.wakeCallbacks) wake();
 }
 
 /**

@@ -7,17 +7,19 @@ import { noteDisconnected, tryNoteConnected } from './contact.ts';
 import { connectedIds, newPeer, type Peer } from './table.ts';
 
 test('a peer takes calls while it is connected with its admitted directory, unless it runs generation 1', () => {
-  const told = { generation: 5, holdGeneration: 1, rosterVersion: 0, mapVersion: 0 };
+  const gossipedVersions = { generation: 5, holdGeneration: 1, rosterVersion: 0, mapVersion: 0 };
   const takes = (facts: Partial<Peer>): boolean =>
     takesCalls(
-      { table: new Map([['b', { ...newPeer('b'), isConnected: true, told, ...facts }]]) },
+      {
+        table: new Map([['b', { ...newPeer('b'), isConnected: true, gossipedVersions, ...facts }]]),
+      },
       'b',
     );
   assert.ok(takes({}));
   assert.ok(!takes({ isConnected: false }));
   assert.ok(!takes({ unknownDirectory: { nonce: 'other', isEmpty: true } }));
-  assert.ok(!takes({ told: undefined }));
-  assert.ok(!takes({ told: { ...told, generation: 1 } }));
+  assert.ok(!takes({ gossipedVersions: undefined }));
+  assert.ok(!takes({ gossipedVersions: { ...gossipedVersions, generation: 1 } }));
 });
 
 test('connected peers come in the order of their connections, and a stranger never', () => {

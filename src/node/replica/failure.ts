@@ -16,7 +16,7 @@ import { watch } from './turns.ts';
 /** Stops a replica after a failed internal check or a failure of the state machine. */
 export function stopPartition(replicas: Replicas, partition: Partition, cause: unknown): void {
   // After closing, no caller waits and there is nothing left to protect.
-  if (partition.stopped !== undefined || replicas.node.state === 'closed') return;
+  if (partition.stopError !== undefined || replicas.node.state === 'closed') return;
   // The state machine failed or ran out of memory, not the core, so its recorded inputs would not
   // help.
   const isMachineFailure =
@@ -26,7 +26,7 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
     : keepCrashReport(replicas, partition, cause);
   const reportFields = crashReportPath === undefined ? {} : { evidence: crashReportPath };
   const error = isMachineFailure ? cause : replicaStopped(partition, cause, reportFields);
-  partition.stopped = error;
+  partition.stopError = error;
   watch(replicas, partition);
   replicas.observe({
     level: 'error',
@@ -42,7 +42,7 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
  * start.
  */
 export function keepStopped(partition: Partition, reason: KommanderError | undefined): void {
-  partition.stopped = reason;
+  partition.stopError = reason;
 }
 
 /**
@@ -55,7 +55,7 @@ export function retirePartition(
   gone: KommanderError,
 ): void {
   unregisterPartition(replicas, partition);
-  partition.stopped = gone;
+  partition.stopError = gone;
   const unknown = outcomeUnknown(partition, 'the partition no longer exists');
   failProposals(replicas, partition, unknown, gone);
   partition.membership.waits.fail(unknown);

@@ -49,22 +49,22 @@ const damages: Record<string, (replicas: Replicas, partition: Partition) => unkn
     target.storage.durableBase = borrowed;
     source.storage.baseIndex = borrowed.machineIndex;
   },
-  'a held snapshot is in the store': (_, { snapshots }) => snapshots.holds.push('s'),
+  'a held snapshot is in the store': (_, { snapshots }) => snapshots.pinnedNames.push('s'),
   'the writer is busy while it writes': ({ writer }) => (writer.stage = 'syncing'),
   'a disk is full until a retry succeeds': ({ writer }) => (writer.stage = 'full'),
   'requests leave the queue only for a synced write': ({ writer }) =>
     (writer.batch = writer.queue.splice(0)),
   'a partition counts its storage requests': (_, { storage }) => (storage.requestBytes += 1),
   'every queued base has its name': (_, { storage }) => storage.baseNames.push('s'),
-  'lastApplied <= commitIndex': (_, { applying }) => (applying.lastApplied += 1),
-  'a failed restore stops the replica': (_, { applying }) => (applying.stage = 'halfRestored'),
-  'a range changes only within a unit': (_, { ranging }) => (ranging.isChanging = true),
-  'an applier that can go on is in a worklist': (_, { applying }) =>
-    applying.units.push({ kind: 'emptyMachine' }),
+  'lastApplied <= commitIndex': (_, { applyState }) => (applyState.lastApplied += 1),
+  'a failed restore stops the replica': (_, { applyState }) => (applyState.stage = 'halfRestored'),
+  'a range changes only within a unit': (_, { keyRange }) => (keyRange.isChanging = true),
+  'an applier that can go on is in a worklist': (_, { applyState }) =>
+    applyState.units.push({ kind: 'emptyMachine' }),
   'the core counts no entry as applied before it is': (_, { raft }) => (raft.log.appliedIndex += 1),
   'the writer has every request that is not durable': ({ writer }) => (writer.queue = []),
   'the writer knows every commit index that waits': (_, { storage }) =>
-    (storage.lazyHardState = storage.promised),
+    (storage.lazyHardState = storage.lastHardState),
   'a borrowed base has a source': (_, { storage }) => (storage.durableBase = borrowed),
   'a partition counts its proposals': (_, partition) => queueProposal(partition),
   'the timer watches the deadlines of proposals': (replicas, partition) => {

@@ -9,8 +9,8 @@ import { scheduleTurn } from './turns.ts';
 
 /** The caller bounds the number of its pauses, and cancels one that it no longer waits for. */
 export function addPause(replicas: Replicas, partition: Partition, pause: Pause): void {
-  const { applying } = partition;
-  applying.pauses = [...(applying.pauses ?? []), pause].sort((a, b) => a.index - b.index);
+  const { applyState } = partition;
+  applyState.pauses = [...(applyState.pauses ?? []), pause].sort((a, b) => a.index - b.index);
   replicas.turns.toApply.add(partition);
   scheduleTurn(replicas);
 }
@@ -22,15 +22,15 @@ export function cancelPause(applying: Applying, pause: Pause): void {
 }
 
 /** Begins the work that is due at the applied index, if there is any. */
-export function runDuePause({ applying, ranging }: Partition): Promise<void> | undefined {
+export function runDuePause({ applyState, keyRange }: Partition): Promise<void> | undefined {
   for (;;) {
-    const pause = applying.pauses?.[0];
-    if (pause === undefined || pause.index > applying.lastApplied) return undefined;
-    cancelPause(applying, pause);
+    const pause = applyState.pauses?.[0];
+    if (pause === undefined || pause.index > applyState.lastApplied) return undefined;
+    cancelPause(applyState, pause);
     // After a restart, a machine with its own store may be ahead of the log.
-    const isPast = pause.index < Math.max(applying.lastApplied, applying.machineIndex);
-    if (!isPast && !ranging.applied.isEmptied) return pause.run();
-    pause.miss();
+    const isPast = pause.index < Math.max(applyState.lastApplied, applyState.machineIndex);
+    if (!isPast && !keyRange.applied.isEmptied) return pause.run();
+    pause.onMissed();
   }
 }
 

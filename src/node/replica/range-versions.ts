@@ -27,7 +27,7 @@ export function routedVersion(replicas: Replicas, partitionId: PartitionId): num
  * a merge.
  */
 export function isAtVersion(
-  { ranging: { applied, isChanging } }: Partition,
+  { keyRange: { applied, isChanging } }: Partition,
   version: number,
 ): boolean {
   if (isChanging || applied.isEmptied) return false;

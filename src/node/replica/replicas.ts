@@ -29,7 +29,7 @@ export function hearsLeader(replicas: Replicas, { raft }: Pick<Partition, 'raft'
 }
 
 function isTakingPart(replicas: Replicas, partition: Partition): boolean {
-  if (partition.stopped !== undefined) return false;
+  if (partition.stopError !== undefined) return false;
   return replicas.node.state === 'running' || replicas.node.state === 'closing';
 }
 
@@ -85,5 +85,5 @@ export function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
  * machines.
  */
 export function spaceHere(replicas: Replicas, partitionId: PartitionId): number | undefined {
-  return spaceOf(replicas.cluster.map, partitionId) ?? replicas.ranges.spaces.get(partitionId);
+  return spaceOf(replicas.cluster.map, partitionId) ?? replicas.ranges.hashSpaces.get(partitionId);
 }

@@ -40,7 +40,7 @@ export function noteStoreTrouble(
   trouble: StoreTrouble | undefined,
 ): void {
   const partition = replicas.partitions.get(partitionId);
-  if (partition === undefined || partition.stopped !== undefined) return;
+  if (partition === undefined || partition.stopError !== undefined) return;
   // An unusable replica may have skipped entries, so it stays unusable until it is restored.
   if (isUnusable(partition)) return;
   if (trouble?.kind === 'failed') {
@@ -63,7 +63,7 @@ export function noteStoreTrouble(
   }
   if (trouble === undefined) return endStoreTrouble(replicas, partition);
   partition.trouble = trouble;
-  replicas.stores.troubled.add(partition);
+  replicas.stores.troubledPartitions.add(partition);
   const fields = { partitionId, reason: trouble.message };
   observeMassEvent(replicas, { ...events[trouble.kind], fields });
   if (trouble.kind === 'full') replicas.stores.failStart?.(diskFullAtStart(partition, trouble));
@@ -77,7 +77,7 @@ export function noteStoreTrouble(
  */
 export function endStoreTrouble({ stores }: Replicas, partition: Partition): void {
   partition.trouble = undefined;
-  stores.troubled.delete(partition);
+  stores.troubledPartitions.delete(partition);
 }
 
 /**

@@ -19,30 +19,30 @@ function failureReporter(
   observe: Observer,
   adapter: 'transport' | 'clock' | 'wal',
 ): {
-  readonly failed: (method: string, error: unknown) => void;
-  readonly worked: (method: string) => void;
+  readonly onFailure: (method: string, error: unknown) => void;
+  readonly onSuccess: (method: string) => void;
   /** Calls an optional getter of the adapter. If it throws, logs that and returns undefined. */
   readonly tryGet: <Fact>(method: string, get: () => Fact) => Fact | undefined;
 } {
   const failing = new Set<string>();
-  const failed = (method: string, error: unknown): void => {
+  const onFailure = (method: string, error: unknown): void => {
     if (failing.has(method)) return;
     failing.add(method);
     observe({ level: 'error', name: 'adapter-failed', fields: { adapter, method, error } });
   };
   return {
-    failed,
+    onFailure,
     tryGet(method, get) {
       try {
         const fact = get();
         failing.delete(method);
         return fact;
       } catch (error) {
-        failed(method, error);
+        onFailure(method, error);
         return undefined;
       }
     },
-    worked(method) {
+    onSuccess(method) {
       if (failing.size > 0) failing.delete(method);
     },
   };
@@ -50,7 +50,7 @@ function failureReporter(
 
 /** If `send` throws, the frame counts as dropped. */
 export function guardedTransport(transport: Transport, observe: Observer): Transport {
-  const { failed, worked, tryGet } = failureReporter(observe, 'transport');
+  const { onFailure, onSuccess, tryGet } = failureReporter(observe, 'transport');
   const ask = transport.ask?.bind(transport);
   return {
     frameBytesMax: transport.frameBytesMax ?? Number.POSITIVE_INFINITY,
@@ -58,22 +58,22 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
     open: async (context) => transport.open(context),
     setPeer(peer, endpoint) {
       try {
-        onRejection(transport.setPeer(peer, endpoint), (error) => failed('setPeer', error));
-        worked('setPeer');
+        onRejection(transport.setPeer(peer, endpoint), (error) => onFailure('setPeer', error));
+        onSuccess('setPeer');
       } catch (error) {
         // The adapter rejects a malformed endpoint: this is its answer, not a failure.
         if (error instanceof KommanderError) throw error;
-        failed('setPeer', error);
+        onFailure('setPeer', error);
       }
     },
     send(peer, lane, frame, sent) {
       try {
         const isSent = transport.send(peer, lane, frame, sent);
-        if (typeof isSent !== 'boolean') onRejection(isSent, (error) => failed('send', error));
-        else worked('send');
+        if (typeof isSent !== 'boolean') onRejection(isSent, (error) => onFailure('send', error));
+        else onSuccess('send');
         return isSent;
       } catch (error) {
-        failed('send', error);
+        onFailure('send', error);
         return false;
       }
     },
@@ -162,7 +162,7 @@ async function withWalErrors<Result>(call: () => Promise<Result>): Promise<Resul
 /** Falls back to the system's clock if `clock` fails: without time, no caller gets an answer. */
 export function guardedClock(clock: Clock, observe: Observer): Clock {
   if (clock === systemClock) return clock;
-  const { failed, worked } = failureReporter(observe, 'clock');
+  const { onFailure, onSuccess } = failureReporter(observe, 'clock');
   function attempt<Result>(
     method: keyof Clock,
     call: () => Result,
@@ -170,10 +170,10 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
   ): Result {
     try {
       const result = call();
-      worked(method);
+      onSuccess(method);
       return result;
     } catch (error) {
-      failed(method, error);
+      onFailure(method, error);
       return fallback();
     }
   }
@@ -189,10 +189,10 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
         if (!Number.isFinite(readMs)) throw notFinite('monotonicMs', readMs);
         lastMs = readMs;
         failedAtMs = undefined;
-        worked('monotonicMs');
+        onSuccess('monotonicMs');
         return readMs;
       } catch (error) {
-        failed('monotonicMs', error);
+        onFailure('monotonicMs', error);
         failedAtMs ??= systemClock.monotonicMs();
         return lastMs + systemClock.monotonicMs() - failedAtMs;
       }
@@ -201,25 +201,25 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
       try {
         const readMs = clock.wallMs();
         if (!Number.isFinite(readMs)) throw notFinite('wallMs', readMs);
-        worked('wallMs');
+        onSuccess('wallMs');
         return readMs;
       } catch (error) {
-        failed('wallMs', error);
+        onFailure('wallMs', error);
         return systemClock.wallMs();
       }
     },
     setTimer: (delayMs, callback) =>
       attempt(
         'setTimer',
-        () => guardedTimer(clock.setTimer(delayMs, callback), failed),
+        () => guardedTimer(clock.setTimer(delayMs, callback), onFailure),
         () => systemClock.setTimer(delayMs, callback),
       ),
     defer(callback) {
       try {
         clock.defer(callback);
-        worked('defer');
+        onSuccess('defer');
       } catch (error) {
-        failed('defer', error);
+        onFailure('defer', error);
         systemClock.defer(callback);
       }
     },
@@ -227,7 +227,7 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
       keepAlive: () =>
         attempt(
           'keepAlive',
-          () => guardedTimer(hold(), failed),
+          () => guardedTimer(hold(), onFailure),
           () => must(systemClock.keepAlive?.(), 'the system clock has keepAlive()'),
         ),
     }),

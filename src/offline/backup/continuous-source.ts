@@ -116,7 +116,7 @@ export function sourceOfLayout(
   // One byte more, so that an empty backup causes no division by zero.
   const shareOfByte = 1 / sizes.reduce((a, b) => a + b, 1);
   return {
-    origin: cutOrigin(record.clusterId, record.sequence, cut.timestamp),
+    cutId: cutOrigin(record.clusterId, record.sequence, cut.timestamp),
     timestamp: layout.bases.reduce((max, base) => Math.max(max, base.timestamp), cut.timestamp),
     map: layout.map,
     copies: [systemCopy(layout), ...copies.map(({ copy }) => copy)],
@@ -208,7 +208,7 @@ async function* tailsOf(
   const firstSequences = new Map(tails.map((tail) => [tail.partitionId, tail.fromSequence]));
   const fromSequence = [...firstSequences.values()].reduce((a, b) => Math.min(a, b), Infinity);
   const sequences = { fromSequence, throughSequence: last.sequence };
-  for (const fetched of new RecordReader(objects).each(sequences)) {
+  for (const fetched of new RecordReader(objects).readRange(sequences)) {
     const { sequence, logs } = await fetched;
     for (const { partitionId, runs } of logs) {
       const { base, copy } = copies.get(partitionId) ?? {};

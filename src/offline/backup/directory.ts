@@ -47,13 +47,13 @@ export async function saveBackup(
   directory: string,
 ): Promise<BackupManifest> {
   const path = resolve(directory);
-  const draft = `${path}.draft`;
+  const tempPath = `${path}.draft`;
   try {
     await checkAbsent(path, 'it already exists; choose a new directory');
-    await checkAbsent(draft, 'it is left over from an interrupted backup; remove it');
+    await checkAbsent(tempPath, 'it is left over from an interrupted backup; remove it');
     await mkdir(dirname(path), { recursive: true });
-    await mkdir(draft, { mode: 0o700 });
-    return await writeAndRename(stream, { draft, path });
+    await mkdir(tempPath, { mode: 0o700 });
+    return await writeAndRename(stream, { tempPath, path });
   } catch (error) {
     throw isSystemError(error) ? notWritten(path, error) : error;
   }
@@ -61,16 +61,16 @@ export async function saveBackup(
 
 async function writeAndRename(
   stream: AsyncIterable<Uint8Array>,
-  { draft, path }: { readonly draft: string; readonly path: string },
+  { tempPath, path }: { readonly tempPath: string; readonly path: string },
 ): Promise<BackupManifest> {
   try {
-    const manifest = await receive(stream, draft);
-    await syncDirectory(draft);
-    await rename(draft, path);
+    const manifest = await receive(stream, tempPath);
+    await syncDirectory(tempPath);
+    await rename(tempPath, path);
     await syncDirectory(dirname(path));
     return manifest;
   } catch (error) {
-    await rm(draft, { recursive: true, force: true });
+    await rm(tempPath, { recursive: true, force: true });
     throw error;
   }
 }

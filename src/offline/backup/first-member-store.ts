@@ -9,7 +9,7 @@
 // the old entries under their old indexes.
 //
 // The bootstrap record (`genesis`: the first members and partitions) contains the source's
-// `origin`, which identifies its recovery point. So the new cluster gets its own id, and only nodes
+// `cutId`, which identifies its recovery point. So the new cluster gets its own id, and only nodes
 // restored from the same recovery point can form it. The record is written last, so a node refuses
 // to start from an interrupted restore.
 
@@ -91,7 +91,7 @@ type State = Pick<BackupState, 'machineIndex' | 'parts'>;
  */
 export async function fillStore(source: RestoreSource, member: NewMember): Promise<string> {
   const { wal, nodeId, members, attempt } = member;
-  const { origin, copies } = source;
+  const { cutId: origin, copies } = source;
   for (const copy of copies) checkParts(copy);
   const system = { ...genesisState(members, 1), map: withoutHistory(source.map) };
   // The length of the index gap varies with a seed. Members are restored independently, and must

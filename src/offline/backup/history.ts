@@ -25,7 +25,7 @@ export type HistoryContent =
   /**
    * Ends a partition's copy: no more entries follow for it, although the last cut is still ahead.
    */
-  | { readonly copy: SourceCopy; readonly isOver: true };
+  | { readonly copy: SourceCopy; readonly isFinished: true };
 
 export interface History {
   readonly objects: Objects;
@@ -40,7 +40,7 @@ export interface HistoryFilter {
    *
    * @param isLast no later base will be offered
    */
-  takes(base: Base, layout: Layout, isLast: boolean): boolean;
+  shouldRead(base: Base, layout: Layout, isLast: boolean): boolean;
 }
 
 /** A partition whose base was read, and whose later entries are being passed on. */
@@ -61,7 +61,7 @@ export async function* historyContents(
   const fromSequence = await sequenceAt(history, filter.sinceMs);
   let cachedLayout: { readonly name: string; readonly layout: Layout } | undefined;
   const sequences = { fromSequence, throughSequence: last.record.sequence };
-  for (const fetched of new RecordReader(objects).each(sequences)) {
+  for (const fetched of new RecordReader(objects).readRange(sequences)) {
     const record = await fetched;
     const { sequence, layout: name } = record;
     if (cachedLayout?.name !== name) {
@@ -84,7 +84,7 @@ export async function* historyContents(
     if (!isRestorable || record.cuts.length === 0) continue;
     const { layout } = cachedLayout;
     const bases = layout.bases.filter(
-      (base) => !followed.has(base.partitionId) && filter.takes(base, layout, isLast),
+      (base) => !followed.has(base.partitionId) && filter.shouldRead(base, layout, isLast),
     );
     if (bases.length === 0) continue;
     const source = sourceOfLayout(objects, { ...layout, bases }, { record, cut });
@@ -116,7 +116,7 @@ function* dropOutdated(
     const base = bases.get(partitionId);
     if (base?.rangeVersion === rangeVersion && base.index <= index) continue;
     followed.delete(partitionId);
-    yield { copy, isOver: true };
+    yield { copy, isFinished: true };
   }
 }
 

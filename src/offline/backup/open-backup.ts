@@ -68,7 +68,7 @@ export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBa
     signal: new AbortController().signal,
     // An error with an HTTP status, as for wrong credentials or a missing bucket, is reported at
     // once. So is a lack of permissions in a directory.
-    mayRepeat: ({ details, cause }, count) =>
+    mayRetry: ({ details, cause }, count) =>
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
   const newest = await newestSound(objects);

@@ -72,8 +72,11 @@ export function listBackup(backupSource: BackupSource): Promise<Listing> {
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
   if (backup.kind === 'continuous') {
     const { objects, head, damage } = backup;
-    const { periods, loss } = await restorableTimes(objects, head);
-    const troubles = { ...(damage && { damage }), ...(loss && { loss: problemOf(loss) }) };
+    const { periods, lossError } = await restorableTimes(objects, head);
+    const troubles = {
+      ...(damage && { damage }),
+      ...(lossError && { loss: problemOf(lossError) }),
+    };
     return { clusterId: head.clusterId, periods, ...troubles };
   }
   const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
@@ -112,8 +115,8 @@ interface CheckProgress {
   readonly logs: Map<PartitionId, { readonly afterIndex: LogIndex; index: LogIndex }>;
   /** The sequence number of the last record that could not be read. */
   lostSequence: number;
-  /** The layout that was read last. `sound` is undefined if it or one of its bases is damaged. */
-  layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
+  /** The layout that was read last. `intact` is undefined if it or one of its bases is damaged. */
+  layout: { readonly name: string; readonly intact: Layout | undefined } | undefined;
   /** Whether each base is intact, by its name. */
   readonly bases: Map<string, boolean>;
   /** The builds that the intact layouts need. */
@@ -147,7 +150,7 @@ export async function checkSpans(
   let sequence = fromSequence - 1;
   // After damage, the next intact cut begins a new period.
   let isAfterDamage = false;
-  for (const fetched of reader.each({ fromSequence, throughSequence: lastSequence ?? 0 })) {
+  for (const fetched of reader.readRange({ fromSequence, throughSequence: lastSequence ?? 0 })) {
     sequence += 1;
     onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
     const record = await notingDamage(progress, async () => {
@@ -212,11 +215,11 @@ function noteRun(
 }
 
 async function intactLayout(progress: CheckProgress, name: string): Promise<Layout | undefined> {
-  if (progress.layout?.name === name) return progress.layout.sound;
+  if (progress.layout?.name === name) return progress.layout.intact;
   let layout = await notingDamage(progress, () => getObject(progress.objects, name, layoutCodec));
   for (const base of layout?.bases ?? [])
     if (!(await isBaseIntact(progress, base))) layout = undefined;
-  progress.layout = { name, sound: layout };
+  progress.layout = { name, intact: layout };
   if (layout)
     progress.builds = mergeNeededBuilds([
       ...progress.builds,

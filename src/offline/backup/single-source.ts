@@ -39,7 +39,7 @@ export async function singleSource(backup: SingleBackup): Promise<RestoreSource>
     throw corruptBackup('the partitions in its manifest and in its partition map differ');
   const files = partitions.map((file) => ({ file, copy: copyOf(file) }));
   return {
-    origin: backup.manifestHash,
+    cutId: backup.manifestHash,
     timestamp: partitions.reduce((last, each) => Math.max(last, each.timestamp), timestamp),
     map,
     copies: files.map(({ copy }) => copy),
@@ -97,5 +97,5 @@ async function* contentsOf(
 
 async function* firstBytes(bytes: ByteSource, count: number): AsyncGenerator<Uint8Array> {
   for (let rest = count; rest > 0; rest -= pieceBytesMax)
-    yield await bytes.need(Math.min(rest, pieceBytesMax));
+    yield await bytes.takeOrThrow(Math.min(rest, pieceBytesMax));
 }

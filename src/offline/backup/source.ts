@@ -47,7 +47,7 @@ export type Content =
 
 export interface RestoreSource {
   /** Identifies the cut. Only nodes with the same origin form a cluster. */
-  readonly origin: string;
+  readonly cutId: string;
   readonly timestamp: Timestamp;
   readonly map: PartitionMap;
   /** By ascending partition id. Partition 0 comes first; only its log position is used. */
@@ -103,7 +103,7 @@ export async function* runsIn(bytes: ByteSource, file: string): AsyncGenerator<E
     const { totalBytes } = decodeOrCorrupt(file, () => readRunHeader(head));
     if (totalBytes > runBytesMax)
       throw corruptBackup(`${file} has a run of ${totalBytes} bytes; the limit is ${runBytesMax}`);
-    const run = Buffer.concat([head, await bytes.need(totalBytes - runHeaderBytes)]);
+    const run = Buffer.concat([head, await bytes.takeOrThrow(totalBytes - runHeaderBytes)]);
     yield decodeOrCorrupt(file, () => decodeRun(run));
   }
 }

@@ -64,7 +64,7 @@ export function choosePartitions(survivors: readonly Survivor[]): Choice {
     ...history.ranges.keys(),
     ...survivors.flatMap(({ replicas }) => [...replicas.keys()]),
   ];
-  const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newest.nextPartitionId);
+  const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newestMap.nextPartitionId);
   const keyed = assignPartitionIds(joinNeighbours(piecesOf(history, stages)), {
     best: bestStages,
     freeId,
@@ -78,7 +78,7 @@ export function choosePartitions(survivors: readonly Survivor[]): Choice {
       freeId,
       must(partitions.at(-1), 'there are partitions').partitionId + 1,
     ),
-    version: Math.max(history.newest.version, stages[0]?.version ?? 0),
+    version: Math.max(history.newestMap.version, stages[0]?.version ?? 0),
   };
 }
 
@@ -96,14 +96,14 @@ function isUnplaced(history: History, stage: Stage): boolean {
  * have been committed, and dropped only if its removal is known to be committed.
  */
 function keylessIds(
-  { committed, newest, ranges }: History,
+  { committedMap, newestMap, ranges }: History,
   bestStages: ReadonlyMap<PartitionId, Stage>,
 ): PartitionId[] {
-  const idsInMaps = [committed, newest].flatMap((map) =>
+  const idsInMaps = [committedMap, newestMap].flatMap((map) =>
     [...map.entries.keys()].filter((id) => changeOf(map, id) === undefined),
   );
   const idsNewerThanCommitted = [...bestStages.keys()].filter(
-    (id) => id >= committed.nextPartitionId,
+    (id) => id >= committedMap.nextPartitionId,
   );
   return [...new Set([0, ...idsInMaps, ...idsNewerThanCommitted])].filter((id) => !ranges.has(id));
 }
@@ -113,7 +113,7 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   const knownRanges = [...history.ranges].flatMap(([partitionId, versions]) =>
     [...versions].map(([version, range]) => ({ partitionId, version, ...range })),
   );
-  const ends = [...knownRanges, ...history.newest.ranges].flatMap((each) => [
+  const ends = [...knownRanges, ...history.newestMap.ranges].flatMap((each) => [
     each.fromHash,
     each.endHash,
   ]);
@@ -138,7 +138,7 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
       (each) => each.version <= version && each.fromHash <= fromHash && fromHash < each.endHash,
     )?.partitionId === replica.partitionId;
 
-  for (const range of history.newest.ranges)
+  for (const range of history.newestMap.ranges)
     for (const piece of piecesWithin(range)) piece.ownerId = range.partitionId;
   // Stages claim pieces, the best stage first. A stage whose range is unknown claims the pieces
   // that were last seen in its partition. In the second loop, it also gets any unclaimed piece that

@@ -100,7 +100,7 @@ export async function writeSnapshots(contents: Contents, target: SnapshotStore):
     const state = stateOf(contents, log);
     if (state?.descriptor.stored === undefined) continue;
     const writer = await target.create(state.descriptor.stored.name);
-    for await (const piece of state.pieces) await writer.append(piece);
+    for await (const piece of state.chunks) await writer.append(piece);
     await writer.finish();
   }
 }
@@ -174,7 +174,7 @@ function lastTermOf({ parts }: NewLog): number {
 
 interface State {
   readonly descriptor: SnapshotDescriptor;
-  readonly pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+  readonly chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 }
 
 /**
@@ -191,20 +191,20 @@ function stateOf(
     oldDescriptor.range?.sealedFor === undefined
       ? oldDescriptor
       : { ...oldDescriptor, range: { ...oldDescriptor.range, sealedFor } };
-  if (oldDescriptor.stored === undefined) return { descriptor, pieces: [] };
+  if (oldDescriptor.stored === undefined) return { descriptor, chunks: [] };
   const name = oldDescriptor.stored.name.replace(/^p\d+/, `p${partitionId}`);
   const { store, systemSessionTable } = firstPart.survivor;
   if (partitionId !== 0)
     return {
       descriptor: { ...descriptor, stored: { ...oldDescriptor.stored, name } },
-      pieces: snapshotPieces(store, oldDescriptor.stored),
+      chunks: snapshotPieces(store, oldDescriptor.stored),
     };
   const systemParts = new Map([[machinePart, encodeSystemState(system)]]);
   if (systemSessionTable !== undefined) systemParts.set(sessionTablePart, systemSessionTable);
   const bytes = Buffer.concat([...systemParts.values()]);
   const parts = [...systemParts].map(([part, { byteLength }]) => ({ name: part, byteLength }));
   const stored = { name, byteLength: bytes.byteLength, checksum: crc32(bytes) };
-  return { descriptor: { ...descriptor, stored, parts }, pieces: [bytes] };
+  return { descriptor: { ...descriptor, stored, parts }, chunks: [bytes] };
 }
 
 function* copiedItems(

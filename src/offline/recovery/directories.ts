@@ -80,22 +80,22 @@ export async function buildMember(
 ): Promise<void> {
   // A draft with this name is left over from an earlier attempt at this plan, so it can be removed.
   // Taking the lock first fails if that attempt is still writing.
-  const draft = `${path}.unfinished-${plan.id}`;
-  (await lockStoreForReading(draft)).unlock();
-  await rm(draft, { recursive: true, force: true });
+  const tempPath = `${path}.unfinished-${plan.id}`;
+  (await lockStoreForReading(tempPath)).unlock();
+  await rm(tempPath, { recursive: true, force: true });
   await buildStore({
     engine,
-    draft,
+    tempPath,
     source: (snapshots) => recovery.writeSnapshots(snapshots),
     complete: () =>
       copyBuilds(
         recovery.survivors.map((each) => each.path),
-        draft,
+        tempPath,
       ),
     items: recovery.items({ nodeId, contentHash: hashOf(plan.logs) }),
     check,
   });
-  await placeStore(draft, path);
+  await placeStore(tempPath, path);
 }
 
 function oldStore(store: ClosedStore, progress: Progress): OldStore {

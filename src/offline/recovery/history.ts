@@ -27,20 +27,20 @@ type Ranges = Map<PartitionId, Map<number, Hashes>>;
 export interface History {
   readonly ranges: Ranges;
   /** The newest map that is known to be committed. */
-  readonly committed: PartitionMap;
+  readonly committedMap: PartitionMap;
   /** The committed map, or a later map from the uncommitted end of partition 0's log. */
-  readonly newest: PartitionMap;
+  readonly newestMap: PartitionMap;
 }
 
 /** @param leading the survivor with the best log of partition 0 */
 export function historyOf(survivors: readonly Survivor[], leading: Survivor | undefined): History {
   const ranges: Ranges = new Map();
-  let committed = must(survivors[0], 'there is a survivor').genesis.record.map;
+  let committedMap = must(survivors[0], 'there is a survivor').genesis.record.map;
   const noteMap = (map: PartitionMap): void => {
     noteChanges(ranges, map);
-    if (map.version > committed.version) committed = map;
+    if (map.version > committedMap.version) committedMap = map;
   };
-  noteRanges(ranges, committed.entries.values());
+  noteRanges(ranges, committedMap.entries.values());
   for (const survivor of survivors) {
     for (const map of [survivor.map, survivor.system.map]) {
       noteRanges(ranges, map.entries.values());
@@ -50,14 +50,14 @@ export function historyOf(survivors: readonly Survivor[], leading: Survivor | un
   }
   noteSteps(ranges, survivors);
   // The uncommitted maps come last, so that they only fill gaps.
-  let newest = committed;
+  let newestMap = committedMap;
   for (const map of leading === undefined ? [] : mapsOf(leading, Infinity)) {
-    if (map.version <= committed.version) continue;
+    if (map.version <= committedMap.version) continue;
     noteChanges(ranges, map);
-    newest = map;
+    newestMap = map;
   }
   noteSteps(ranges, survivors);
-  return { ranges, committed, newest };
+  return { ranges, committedMap, newestMap };
 }
 
 /** Replays a survivor's log of partition 0, and yields the map after each entry. */
@@ -147,22 +147,23 @@ function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
   );
   loggedSteps.sort((a, b) => a.step.version - b.step.version);
   for (const { step } of loggedSteps) noteHandover(ranges, step);
-  for (const { partitionId, before, step } of loggedSteps) {
-    const known = before === undefined ? undefined : ranges.get(partitionId)?.get(before);
+  for (const { partitionId, previousVersion, step } of loggedSteps) {
+    const known =
+      previousVersion === undefined ? undefined : ranges.get(partitionId)?.get(previousVersion);
     const range = known && (step.kind === 'split' ? rangeWithoutEnd : joined)(known, step.range);
     noteRanges(ranges, [{ partitionId, rangeVersion: step.version, range }]);
   }
-  for (const { partitionId, before, step } of loggedSteps.toReversed()) {
+  for (const { partitionId, previousVersion, step } of loggedSteps.toReversed()) {
     const known = ranges.get(partitionId)?.get(step.version);
     const range = known && (step.kind === 'merge' ? rangeWithoutEnd : joined)(known, step.range);
-    if (before !== undefined) noteRanges(ranges, [{ partitionId, rangeVersion: before, range }]);
+    if (previousVersion !== undefined) noteRanges(ranges, [{ partitionId, rangeVersion: previousVersion, range }]);
   }
 }
 
 interface VersionStep {
   readonly partitionId: PartitionId;
   /** The version before the step, if the log tells it. */
-  readonly before: number | undefined;
+  readonly previousVersion: number | undefined;
   readonly step: RangeStep;
 }
 
@@ -181,7 +182,7 @@ function versionStepsOf({
   const first = steps.find(({ index }) => index > base.index);
   return steps.map((each, at) => ({
     partitionId,
-    before:
+    previousVersion:
       each !== first ? steps[at - 1]?.step.version : hasState && !isEmptied ? version : undefined,
     step: each.step,
   }));

@@ -89,9 +89,9 @@ export function layOut(choice: Choice): Layout {
   const [, ...entries] = partitions.map((chosen) => addPartition(draft, chosen));
   const listed = indexEntries(entries);
   const { logs, nextPartitionId, version } = draft;
-  const mergedIds = history.newest.mergedIds.filter((id) => !listed.entries.has(id));
+  const mergedIds = history.newestMap.mergedIds.filter((id) => !listed.entries.has(id));
   const map = {
-    ...history.newest,
+    ...history.newestMap,
     ...listed,
     version,
     nextPartitionId,
@@ -120,7 +120,7 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
     );
   }
   draft.logs.push({ partitionId, parts, lastIndex, steps, sealedFor: undefined });
-  const { entries } = draft.choice.history.newest;
+  const { entries } = draft.choice.history.newestMap;
   const { placement = defaultPlacement } =
     entries.get(partitionId) ?? entries.get(stage?.replica.partitionId ?? 0) ?? {};
   return { partitionId, range, rangeVersion, origin: { kind: 'genesis' }, placement };

@@ -47,7 +47,7 @@ export function prospectOf(
     stage && !isRangeUncertain(history, stage) && isFinal(stage) && isElectable(survivors, stage);
   const outcome = isComplete ? 'complete' : stage ? 'uncertain' : 'lost';
   const unconfirmedCount = throughIndex - commitIndex;
-  const machine = range && history.newest.machines[spaceOfHash(range.fromHash)];
+  const machine = range && history.newestMap.machines[spaceOfHash(range.fromHash)];
   return {
     partitionId,
     ...(machine !== undefined && { machine }),
@@ -113,8 +113,8 @@ function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
 }
 
 /** Whether the log's end is lost, the extent of damage is unknown, or the state is unreadable. */
-function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
-  return isCut || isSuspect || !hasState;
+function isDamaged({ isTruncated, isSuspect, hasState }: Replica): boolean {
+  return isTruncated || isSuspect || !hasState;
 }
 
 /** Whether the snapshot lacks the machine's state, which is then in the machine's own store. */
@@ -151,7 +151,7 @@ export function warningsOf(
     ]);
   for (const chosen of partitions) warn(chosen.partitionId, remarksOn(history, chosen));
   const ids = new Set(partitions.map(({ partitionId }) => partitionId));
-  for (const { partitionId } of history.committed.ranges.filter(
+  for (const { partitionId } of history.committedMap.ranges.filter(
     (each) => !ids.has(each.partitionId),
   ))
     warn(partitionId, [
@@ -166,7 +166,7 @@ function* flawsOf(
   replica: Replica,
 ): Generator<string> {
   const { nodeId } = survivor;
-  const { hasState, isCut, last } = replica;
+  const { hasState, isTruncated, last } = replica;
   if (isOlderCopy(survivor, survivors))
     yield `the directory of ${nodeId} is an older copy; use the newest one if it exists`;
   if (isStranded(survivors, { survivor, replica }))
@@ -174,7 +174,7 @@ function* flawsOf(
   if (!hasState) yield `the snapshot on ${nodeId} is damaged; that copy is not used`;
   else if (replica.isSuspect)
     yield `the store of ${nodeId} has damage of unknown extent; intact copies are preferred, even older ones, and where it is used, any write may be missing`;
-  else if (isCut)
+  else if (isTruncated)
     yield `the log on ${nodeId} is damaged; its entries after ${last.index} are not used`;
 }
 

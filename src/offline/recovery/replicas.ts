@@ -61,7 +61,7 @@ export interface Replica {
     readonly data: Uint8Array;
   }[];
   /** Entries after `last` are damaged or missing. */
-  isCut: boolean;
+  isTruncated: boolean;
   /**
    * Entries below the base are damaged or missing. Without a state machine, those entries were the
    * data.
@@ -88,7 +88,7 @@ export function newReplica(partitionId: PartitionId): Replica {
     termRuns: [],
     confChanges: [],
     clusterEntries: [],
-    isCut: false,
+    isTruncated: false,
     hasEarlyGap: false,
     isSuspect: false,
     hasState: true,
@@ -111,12 +111,12 @@ export function addItem(replica: Replica, item: Exclude<StoreItem, { kind: 'meta
     replica.writtenAt = replica.descriptor?.clock;
     noteCommitted(replica, item.base.index);
   } else if (item.damage.lost === 'anything') replica.isSuspect = true;
-  else if ((item.damage.lastIndex ?? Infinity) > replica.base.index) replica.isCut = true;
+  else if ((item.damage.lastIndex ?? Infinity) > replica.base.index) replica.isTruncated = true;
 }
 
 /** Called after the last item. */
 export function endReplica(replica: Replica): void {
-  if (replica.last.index < replica.commitIndex) replica.isCut = true;
+  if (replica.last.index < replica.commitIndex) replica.isTruncated = true;
   if (replica.last.index < replica.base.index) skipToBase(replica);
   if (replica.start.index > replica.base.index) replica.hasState = false;
   // The hard state is stored before or with the entries of its term. If the log has a later term
@@ -150,7 +150,7 @@ function addEntry(replica: Replica, entry: Entry): void {
   if (index > replica.last.index + 1 && replica.last.index < base.index) skipToBase(replica);
   if (index <= replica.last.index) return;
   if (index > replica.last.index + 1 || term < replica.last.term) {
-    replica.isCut = true;
+    replica.isTruncated = true;
     return;
   }
   replica.last = { index, term };

@@ -51,10 +51,10 @@ export async function repairStore(
   progress: Progress,
 ): Promise<RepairResult> {
   const target = resolve(path);
-  const draft = `${target}.repaired`;
-  if ((await namesIn(target)) === undefined && (await isFinished(draft))) {
+  const tempPath = `${target}.repaired`;
+  if ((await namesIn(target)) === undefined && (await isFinished(tempPath))) {
     // An earlier run was interrupted between the last two steps.
-    await placeStore(draft, target);
+    await placeStore(tempPath, target);
     return { outcome: 'resumed', repairs: [] };
   }
   return await withClosedStore(target, async (store) => {
@@ -70,8 +70,8 @@ export async function repairStore(
       entryCounter('written', progress),
     );
     const check = (found: StoreSurvey): string[] => problemsIn(found, survey, repairs);
-    await buildStore({ engine: store.engine, draft, source: store.path, items, check });
-    const keptAs = await swap(target, draft);
+    await buildStore({ engine: store.engine, tempPath, source: store.path, items, check });
+    const keptAs = await swap(target, tempPath);
     return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
   });
 }
@@ -218,7 +218,7 @@ function repairText({ need, peer, committed }: PartitionRepair): string {
  * Renames the damaged store and moves the new one to its place. Returns the new name of the damaged
  * one.
  */
-async function swap(target: string, draft: string): Promise<string> {
+async function swap(target: string, tempPath: string): Promise<string> {
   const names = (await namesIn(dirname(target))) ?? [];
   const base = target.slice(dirname(target).length + 1);
   for (let number = 1; number <= keptMax; number++) {
@@ -226,14 +226,14 @@ async function swap(target: string, draft: string): Promise<string> {
     if (names.includes(name)) continue;
     const kept = resolve(dirname(target), name);
     await rename(target, kept).catch((cause: unknown) => {
-      throw storeNotMovedError({ draft, target }, cause);
+      throw storeNotMovedError({ tempPath, target }, cause);
     });
-    await placeStore(draft, target);
+    await placeStore(tempPath, target);
     await syncDirectory(dirname(target));
     return kept;
   }
   throw new KommanderError(
-    `${keptMax} damaged stores are kept beside ${target}: remove those that nobody needs, and ${draft}, and try again`,
+    `${keptMax} damaged stores are kept beside ${target}: remove those that nobody needs, and ${tempPath}, and try again`,
     { code: 'INVALID_ARGUMENT', details: { argument: 'DIR', path: target } },
   );
 }

@@ -41,7 +41,7 @@ import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
  */
 export async function buildStore(build: {
   readonly engine: WalEngine;
-  readonly draft: string;
+  readonly tempPath: string;
   /**
    * The store from which the bases come. Their snapshots and databases are copied as well. Or a
    * function that writes them.
@@ -52,13 +52,13 @@ export async function buildStore(build: {
   readonly items: AsyncIterable<StoreItem>;
   readonly check: (survey: StoreSurvey) => readonly string[];
 }): Promise<void> {
-  const { engine, draft, source } = build;
-  await makeDirectory(draft);
+  const { engine, tempPath, source } = build;
+  await makeDirectory(tempPath);
   try {
-    const wal = engine.wal(draft);
+    const wal = engine.wal(tempPath);
     try {
       await wal.open();
-      await withholdMark(draft);
+      await withholdMark(tempPath);
       await (typeof source === 'string'
         ? copySnapshots(source, wal.snapshots)
         : source(wal.snapshots));
@@ -66,18 +66,18 @@ export async function buildStore(build: {
     } finally {
       await wal.close();
     }
-    const problems = build.check(await surveyOf(engine, draft));
+    const problems = build.check(await surveyOf(engine, tempPath));
     if (problems.length > 0) {
       throw new KommanderError(
         `the new store is not what was written (${problems.slice(0, 5).join('; ')}): check the disk`,
-        { code: 'WAL_FAILED', details: { path: draft } },
+        { code: 'WAL_FAILED', details: { path: tempPath } },
       );
     }
-    if (typeof source === 'string') await copyStates(source, draft);
+    if (typeof source === 'string') await copyStates(source, tempPath);
     await build.complete?.();
-    await publishMark(draft);
+    await publishMark(tempPath);
   } catch (error) {
-    await rm(draft, { recursive: true, force: true });
+    await rm(tempPath, { recursive: true, force: true });
     throw error;
   }
 }
@@ -87,19 +87,19 @@ export async function buildStore(build: {
  *
  * @throws WAL_FAILED it cannot be moved; it stays where it is
  */
-export async function placeStore(draft: string, target: string): Promise<void> {
+export async function placeStore(tempPath: string, target: string): Promise<void> {
   try {
     if ((await namesIn(target)) !== undefined) await rmdir(target);
-    await rename(draft, target);
+    await rename(tempPath, target);
     await syncDirectory(dirname(resolve(target)));
   } catch (cause) {
-    throw storeNotMovedError({ draft, target }, cause);
+    throw storeNotMovedError({ tempPath, target }, cause);
   }
 }
 
 /** A mount point cannot be renamed, but the files in it can be moved. */
 export function storeNotMovedError(
-  { draft, target }: { readonly draft: string; readonly target: string },
+  { tempPath: draft, target }: { readonly tempPath: string; readonly target: string },
   cause: unknown,
 ): KommanderError {
   return new KommanderError(

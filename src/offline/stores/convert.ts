@@ -45,16 +45,16 @@ export async function convertStore(
       );
     }
     const entryCount = survey.partitions.reduce((sum, each) => sum + each.entryCount, 0);
-    const draft = `${to}.unfinished`;
+    const tempPath = `${to}.unfinished`;
     const items = countedItems(source.items(), entryCounter(`of ${entryCount} written`, progress));
     await buildStore({
       engine,
-      draft,
+      tempPath,
       source: from,
       items,
       check: (found) => storeDifferences(survey, found),
     });
-    await placeStore(draft, to);
+    await placeStore(tempPath, to);
     return { from, to, partitionCount: survey.partitions.length, entryCount };
   });
 }

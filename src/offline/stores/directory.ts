@@ -20,7 +20,7 @@ export interface DirectoryFacts {
   readonly state: 'new' | 'closed' | 'open';
   readonly engine: DurableEngineName;
   /** The directory itself, or the nearest one above it that exists. */
-  readonly present: string;
+  readonly existingPath: string;
   /** Undefined if the file system does not tell. */
   readonly space: DiskSpace | undefined;
   /** The engine does not write with this many free bytes, or fewer. */
@@ -49,7 +49,7 @@ export async function describeDirectory(
   return {
     state,
     engine,
-    present: existingPath,
+    existingPath,
     space,
     reserveBytes,
     fileSystemType: figures?.type ?? 0,

@@ -6,9 +6,9 @@ import { checkPatience, type PatienceOptions } from './state-waits.ts';
 
 export interface Stoppable {
   /** Aborted when no further work may begin. */
-  readonly stopping: AbortController;
+  readonly stopController: AbortController;
   /** Aborted when the grace period for running work is over. */
-  readonly givingUp: AbortController;
+  readonly abortController: AbortController;
   readonly ended: Promise<unknown>;
 }
 
@@ -20,15 +20,15 @@ export interface Stoppable {
  */
 export async function stopGracefully(
   context: Context,
-  { stopping, givingUp, ended }: Stoppable,
+  { stopController, abortController, ended }: Stoppable,
   stopOptions: PatienceOptions = {},
 ): Promise<void> {
   checkPatience(stopOptions);
-  stopping.abort();
-  const giveUp = (): void => givingUp.abort();
+  stopController.abort();
+  const giveUp = (): void => abortController.abort();
   const timer = context.clock.setTimer(stopOptions.timeoutMs ?? 30_000, giveUp);
   const stopListening = onAbort(stopOptions.signal, giveUp);
-  const over = Promise.race([ended, whenAborted(givingUp.signal)]);
+  const over = Promise.race([ended, whenAborted(abortController.signal)]);
   if (stopOptions.timeoutMs !== undefined) await over;
   else if (!(await whileReachable(context, over))) giveUp();
   timer.cancel();

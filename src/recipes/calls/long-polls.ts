@@ -26,15 +26,15 @@ interface PolledCall {
   /** The `answerText` for which a node holds the query now. */
   heldText?: string | undefined;
   /** An answer that has come since the last attempt, which saves the next one a request. */
-  news?: { readonly answer: unknown } | undefined;
+  newAnswer?: { readonly answer: unknown } | undefined;
 }
 
 /**
  * The queries of one waiting call, by their JSON: those of its previous and its current attempt.
  */
 interface AttemptQueries {
-  earlier: Map<string, PolledCall>;
-  present: Map<string, PolledCall>;
+  previous: Map<string, PolledCall>;
+  current: Map<string, PolledCall>;
 }
 
 /** The form in which answers are compared. */
@@ -49,7 +49,7 @@ export function longPollingLink(remote: RemoteLink): Link {
     const unlike = polled.answerText;
     polled.heldText = unlike;
     try {
-      polled.news = { answer: await remote.awaitChange(polled.call, unlike, ended) };
+      polled.newAnswer = { answer: await remote.awaitChange(polled.call, unlike, ended) };
     } catch (error) {
       // If the error persists, the next attempt gets it too.
       ignoreFailure(error);
@@ -64,29 +64,29 @@ export function longPollingLink(remote: RemoteLink): Link {
       const attemptQueries = options?.signal && queriesBySignal.get(options.signal);
       if (attemptQueries === undefined) return await remote.query(call, options);
       const key = JSON.stringify(call);
-      const polled = attemptQueries.present.get(key) ??
-        attemptQueries.earlier.get(key) ?? { call, answerText: '' };
+      const polled = attemptQueries.current.get(key) ??
+        attemptQueries.previous.get(key) ?? { call, answerText: '' };
       // The answer of a long poll may be stale, so it can only stand in for a local read.
-      const news = options?.consistency === 'local' ? polled.news : undefined;
-      polled.news = undefined;
+      const news = options?.consistency === 'local' ? polled.newAnswer : undefined;
+      polled.newAnswer = undefined;
       const answer = news === undefined ? await remote.query(call, options) : news.answer;
       polled.answerText = answerText(answer);
-      attemptQueries.present.set(key, polled);
+      attemptQueries.current.set(key, polled);
       return answer;
     },
     follow(signal, wake): Following {
-      const attemptQueries: AttemptQueries = { earlier: new Map(), present: new Map() };
+      const attemptQueries: AttemptQueries = { previous: new Map(), current: new Map() };
       let ending: AbortController | undefined;
       queriesBySignal.set(signal, attemptQueries);
       return {
         // The attempt had no result: long-poll each of its queries, or just sleep if it made none.
-        rest() {
+        waitForChange() {
           ending ??= new AbortController();
-          const { present } = attemptQueries;
-          attemptQueries.earlier = present;
-          attemptQueries.present = new Map();
-          if (present.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
-          for (const polled of present.values())
+          const { current } = attemptQueries;
+          attemptQueries.previous = current;
+          attemptQueries.current = new Map();
+          if (current.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
+          for (const polled of current.values())
             if (polled.heldText !== polled.answerText) void hold(polled, ending.signal).then(wake);
         },
         end: () => ending?.abort(),

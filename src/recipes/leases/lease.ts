@@ -85,7 +85,7 @@ export async function obtain<Grant extends { readonly token: number }>(
         if (!(await send(context, renew, { name, token }, { timeoutMs: leaseMs })))
           return undefined;
       }
-      context.closed.throwIfAborted();
+      context.closeSignal.throwIfAborted();
     } catch (error) {
       returnUnused(token);
       throw error;
@@ -181,7 +181,7 @@ function hold(
     await whileReachable(context, sending.catch(ignoreFailure));
   }
 
-  const stopListening = onAbort(context.closed, () => end('the recipes were closed'));
+  const stopListening = onAbort(context.closeSignal, () => end('the recipes were closed'));
   onAbort(signal, () => {
     stopListening();
     timer?.cancel();

@@ -96,7 +96,7 @@ export const leaseOperations: Operations = {
   commands: [renew, release, expire],
   freeing: [renew, release, expire],
   queries: [],
-  own: [expire],
+  internal: [expire],
 };
 
 /**

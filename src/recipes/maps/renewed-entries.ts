@@ -46,7 +46,7 @@ export async function keepAlive(
   const { signal } = stopping;
 
   async function keepRenewing(): Promise<void> {
-    const stopListening = onAbort(context.closed, () => stopping.abort());
+    const stopListening = onAbort(context.closeSignal, () => stopping.abort());
     let isWarned = false;
     for (;;) {
       await sleep(clock, dueMs - clock.monotonicMs(), signal);
@@ -66,7 +66,7 @@ export async function keepAlive(
     }
     stopListening();
     await send(context, remove, { name, key, ifRevision }, { timeoutMs }).catch(ignoreFailure);
-    context.stops.delete(stop);
+    context.stopCallbacks.delete(stop);
   }
 
   const renewing = keepRenewing();
@@ -74,6 +74,6 @@ export async function keepAlive(
     stopping.abort();
     await whileReachable(context, renewing);
   };
-  context.stops.add(stop);
+  context.stopCallbacks.add(stop);
   return { stop, [Symbol.asyncDispose]: stop };
 }

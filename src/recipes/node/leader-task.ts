@@ -58,7 +58,7 @@ export function startLeaderTask(
     context.warn(`the leader task "${name}" failed: ${errorText(error)}`);
   const { name, task, onError = warn, ...leaseOptions } = options;
   checkFunctions({ task, onError });
-  context.closed.throwIfAborted();
+  context.closeSignal.throwIfAborted();
   const lock = lockOf(context, name, leaseOptions);
   const stopping = new AbortController();
   const { signal } = stopping;
@@ -77,7 +77,7 @@ export function startLeaderTask(
   };
 
   async function supervise(): Promise<void> {
-    const stopListening = onAbort(context.closed, () => stopping.abort());
+    const stopListening = onAbort(context.closeSignal, () => stopping.abort());
     while (!signal.aborted) {
       try {
         await waitFor(context, { signal }, () => isLeader(context) || undefined);
@@ -90,7 +90,7 @@ export function startLeaderTask(
       }
     }
     stopListening();
-    context.stops.delete(stop);
+    context.stopCallbacks.delete(stop);
   }
 
   const supervising = supervise();
@@ -98,7 +98,7 @@ export function startLeaderTask(
     stopping.abort();
     return supervising;
   };
-  context.stops.add(stop);
+  context.stopCallbacks.add(stop);
   return {
     get isRunning() {
       return isRunning;

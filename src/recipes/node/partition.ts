@@ -102,7 +102,7 @@ export function linkOf(
     query: (call, options) => partition.query('run', call, options),
     // Which errors are transient. After MEMORY_FULL a write may succeed once memory is free, but a
     // replica that had no memory for its snapshot stays stopped.
-    mayPass({ code, retryable }) {
+    isTransient({ code, retryable }) {
       if (code !== 'MEMORY_FULL') return retryable;
       const [status] = node.status({ fromPartition: partition.partitionId, limit: 1 }).partitions;
       return status?.stopped === undefined;

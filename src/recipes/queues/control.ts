@@ -1,5 +1,5 @@
 // Administration of a queue: the queries that list and find jobs, and the commands of version 3
-// that cancel, promote, pause and drain. A command's `idle` gives its result if it would be a
+// that cancel, promote, pause and drain. A command's `noOpResult` gives its result if it would be a
 // no-op, which avoids a needless migration to version 3.
 
 import * as v from 'valibot';
@@ -85,8 +85,8 @@ export const pause: Operation<QueueName & { isPaused: boolean }, boolean> = {
     state.pausedQueues.add(fields.name);
     return true;
   }),
-  since: 3,
-  idle: (state, fields) => (isAlreadySet(state, fields) ? { result: false } : undefined),
+  sinceVersion: 3,
+  noOpResult: (state, fields) => (isAlreadySet(state, fields) ? { result: false } : undefined),
 };
 
 /** One step of a drain. Unless it is the last, the next one is written with its `throughId`. */
@@ -107,8 +107,8 @@ export const drain: Operation<QueueName & { throughId?: number | undefined }, Dr
       return scope ? { ...drainJobs({ ...scope, log }, throughId), throughId } : nothingDrained;
     },
   ),
-  since: 3,
-  idle(state, { name }) {
+  sinceVersion: 3,
+  noOpResult(state, { name }) {
     const { ready, delayed } = countsOf(state.queues.get(name));
     return ready + delayed === 0 ? { result: nothingDrained } : undefined;
   },
@@ -162,8 +162,8 @@ function jobOperation(
       move(scope, found.item);
       return true;
     }),
-    since: 3,
-    idle: (state, { name, id }) =>
+    sinceVersion: 3,
+    noOpResult: (state, { name, id }) =>
       foundIn(queueScopeOf(state, name), id) ? undefined : { result: false },
   };
 }

@@ -19,7 +19,7 @@ export interface WorkerState<Value> {
   readonly handler: JobHandler<Value>;
   readonly concurrency: number;
   readonly report: (error: unknown, job?: RunningJob<Value>) => void;
-  readonly stopping: AbortSignal;
+  readonly stopSignal: AbortSignal;
   /** Handlers that have not ended, also those of leases that were lost. */
   runningCount: number;
   /** Whether the queue is thought to have a ready job. */
@@ -50,9 +50,9 @@ export function noteChange<Value>(worker: WorkerState<Value>): void {
 /** Notes what the answer to an exchange (its `Grant`) has told about the queue. */
 export function noteGrant<Value>(
   worker: WorkerState<Value>,
-  { ready, wasEmpty }: { readonly ready: number; readonly wasEmpty: boolean },
+  { readyCount, wasEmpty }: { readonly readyCount: number; readonly wasEmpty: boolean },
 ): void {
-  worker.isReady = ready > 0;
+  worker.isReady = readyCount > 0;
   worker.wasEmpty = wasEmpty;
   noteChange(worker);
 }
@@ -62,7 +62,7 @@ export function noteGrant<Value>(
  * even if the queue is thought to be empty.
  */
 export function freeSlotsOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
-  if (worker.stopping.aborted || !(worker.isReady || isWriting)) return 0;
+  if (worker.stopSignal.aborted || !(worker.isReady || isWriting)) return 0;
   return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);
 }
 
@@ -129,7 +129,7 @@ function startJobs<Value>(
   hasReported = false,
 ): void {
   const jobs = JSON.parse(grant.jobs) as [number, number, Value][];
-  noteGrant(worker, { ready: grant.ready, wasEmpty: jobs.length === 0 && !hasReported });
+  noteGrant(worker, { readyCount: grant.ready, wasEmpty: jobs.length === 0 && !hasReported });
   for (const fields of jobs) {
     // The worker may have given up meanwhile, or an earlier handler may have blocked the process.
     if (!work.lease.isHeld()) work.unstarted.push(fields[0]);
@@ -168,7 +168,7 @@ class LeasedJob<Value> implements RunningJob<Value> {
   readonly #lease: Lease;
   #signal: AbortSignal | undefined;
   #stopListening: (() => void) | undefined;
-  #isOver = false;
+  #isFinished = false;
 
   constructor(lease: Lease, token: number, fields: readonly [number, number, Value]) {
     [this.id, this.attempt, this.value] = fields;
@@ -177,12 +177,12 @@ class LeasedJob<Value> implements RunningJob<Value> {
   }
 
   static end(job: LeasedJob<unknown>): void {
-    job.#isOver = true;
+    job.#isFinished = true;
     job.#stopListening?.();
   }
 
   get isHeld(): () => boolean {
-    return () => !this.#isOver && this.#lease.isHeld();
+    return () => !this.#isFinished && this.#lease.isHeld();
   }
 
   /** The lease's own signal would collect the listeners of all its jobs. */
@@ -190,7 +190,7 @@ class LeasedJob<Value> implements RunningJob<Value> {
     if (this.#signal !== undefined) return this.#signal;
     const { signal } = this.#lease;
     const jobController = new AbortController();
-    if (!this.#isOver)
+    if (!this.#isFinished)
       this.#stopListening = onAbort(signal, () => jobController.abort(signal.reason));
     this.#signal = jobController.signal;
     return jobController.signal;

@@ -114,7 +114,7 @@ export const queueOperations: Operations = {
   commands: [push, add, addAll, wake, ...freeing],
   freeing,
   queries: [size, counts, listFailed, switched],
-  own: [wake],
+  internal: [wake],
 };
 
 export function countsOf(queue: StoredQueue | undefined): QueueCounts {

@@ -20,7 +20,7 @@ import type { PushOptions } from './types.ts';
 /** The pushes of one node or client. */
 interface Pushes {
   /** By queue: the batch that is being collected. A microtask writes it. */
-  readonly gathered: Map<string, PushBatch>;
+  readonly batchByQueue: Map<string, PushBatch>;
   isSwitched: boolean;
   /** When the partition was last asked whether it has switched. */
   askedMs: number;
@@ -97,7 +97,7 @@ async function pushAlone(
 }
 
 function newPushes(): Pushes {
-  return { gathered: new Map(), isSwitched: false, askedMs: -Infinity };
+  return { batchByQueue: new Map(), isSwitched: false, askedMs: -Infinity };
 }
 
 async function tryEnableBatching(context: Context, pushes: Pushes, name: string): Promise<void> {
@@ -118,20 +118,20 @@ async function gather(
   name: string,
   job: NewJob,
 ): Promise<number | undefined> {
-  const gathered = pushes.gathered.get(name) ?? { jobs: [], ids: Promise.withResolvers() };
+  const gathered = pushes.batchByQueue.get(name) ?? { jobs: [], ids: Promise.withResolvers() };
   const at = gathered.jobs.push(job) - 1;
   if (at === 0) {
-    pushes.gathered.set(name, gathered);
+    pushes.batchByQueue.set(name, gathered);
     void Promise.resolve().then(() => writeGathered(context, pushes, name));
   }
   if (gathered.jobs.length === addLimits.countMax) writeGathered(context, pushes, name);
   return (await gathered.ids.promise)[at];
 }
 
-function writeGathered(context: Context, { gathered }: Pushes, name: string): void {
-  const batch = gathered.get(name);
+function writeGathered(context: Context, { batchByQueue }: Pushes, name: string): void {
+  const batch = batchByQueue.get(name);
   if (batch === undefined) return;
-  gathered.delete(name);
+  batchByQueue.delete(name);
   const { resolve, reject } = batch.ids;
   send(context, addAll, { name, jobs: batch.jobs }).then(resolve, (error: unknown) =>
     isKommanderError(error, 'ENTRY_TOO_LARGE') ? resolve([]) : reject(error),

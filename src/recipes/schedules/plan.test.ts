@@ -35,7 +35,7 @@ function inBerlin(cron: string, from: string, count: number): string[] {
   const times = dueTimesOf(cron, 'Europe/Berlin');
   let ms = Date.parse(from);
   return Array.from({ length: count }, () => {
-    ms = times.after(ms);
+    ms = times.nextAfter(ms);
     assert.equal(times.latest(ms), ms);
     return new Date(ms).toISOString().slice(8, 16);
   });

@@ -32,7 +32,7 @@ export interface SchedulePolicy {
 
 /** The due times of an expression, in milliseconds since 1970. */
 export interface DueTimes {
-  after(ms: number): number;
+  nextAfter(ms: number): number;
   /** The last due time up to `ms`. */
   latest(ms: number): number | undefined;
 }
@@ -54,14 +54,14 @@ export function dueTimesOf(cron: string, timeZone: string): DueTimes {
     const options = { mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' } as const;
     return new Cron(cron, { ...options, timezone: timeZone });
   });
-  const after = (ms: number): number =>
+  const nextAfter = (ms: number): number =>
     checked('cron', () => {
       const next = parsed.nextRun(new Date(ms));
       if (next === null) throw new Error('it names a day that does not exist');
       return next.getTime();
     });
-  after(0);
-  return { after, latest: (ms) => parsed.previousRuns(1, new Date(ms + 1))[0]?.getTime() };
+  nextAfter(0);
+  return { nextAfter, latest: (ms) => parsed.previousRuns(1, new Date(ms + 1))[0]?.getTime() };
 }
 
 /** Undefined if there is nothing to do until the schedule changes. */
@@ -71,7 +71,7 @@ export function nextStep(
   policy: SchedulePolicy,
 ): Step | undefined {
   const { nowMs, throughMs, nextMs, running } = view;
-  if (nextMs === undefined) return { throughMs, nextMs: times.after(throughMs) };
+  if (nextMs === undefined) return { throughMs, nextMs: times.nextAfter(throughMs) };
   const isMissed = (dueMs: number): boolean => nowMs - dueMs > policy.missedAfterMs;
   const isSkipped = (dueMs: number): boolean => policy.missed === 'skip' && isMissed(dueMs);
 
@@ -92,7 +92,7 @@ export function nextStep(
   if (nextMs > nowMs) return undefined;
   const stepThrough = (ms: number): Step => ({
     throughMs: ms,
-    nextMs: times.after(Math.max(ms, localDueTimeOf(nextMs, times))),
+    nextMs: times.nextAfter(Math.max(ms, localDueTimeOf(nextMs, times))),
   });
   if (running.length >= (policy.overlap === 'allow' ? runsMax : 1)) {
     // A time that was due before the run began is only late, and waits for its turn.
@@ -109,7 +109,7 @@ export function nextStep(
  * time, but one shortly after it, both mean the same time of day, which must not run twice.
  */
 function localDueTimeOf(dueMs: number, times: DueTimes): number {
-  const localMs = times.after(dueMs - 1);
+  const localMs = times.nextAfter(dueMs - 1);
   return localMs - dueMs <= zoneErrorMs ? localMs : dueMs;
 }
 

@@ -101,9 +101,9 @@ function startSchedule(
   const { name, cron, task, timeZone = 'UTC', leaseMs, onError = warn } = given;
   const { missed = 'latest', missedAfterMs = 60_000 } = given;
   const { overlap = 'wait', interrupted = 'repeat' } = given;
-  context.closed.throwIfAborted();
-  const stopping = new AbortController();
-  const givingUp = new AbortController();
+  context.closeSignal.throwIfAborted();
+  const stopController = new AbortController();
+  const abortController = new AbortController();
   const caller: Caller = {
     context,
     definition: { name, cron, timeZone },
@@ -112,22 +112,26 @@ function startSchedule(
     policy: { missed, missedAfterMs, overlap, interrupted },
     task,
     report: (error) => void (async () => onError(error))().catch(warn),
-    stopped: stopping.signal,
-    givenUp: givingUp.signal,
+    stopSignal: stopController.signal,
+    abortSignal: abortController.signal,
     runs: new Set(),
-    defining: undefined,
+    pendingWrite: undefined,
     answeredRevision: undefined,
     doubtedMs: Number.NEGATIVE_INFINITY,
   };
-  const serving = serveSchedule(caller).finally(() => context.stops.delete(stop));
-  context.stops.add(stop);
+  const serving = serveSchedule(caller).finally(() => context.stopCallbacks.delete(stop));
+  context.stopCallbacks.add(stop);
 
   function stop(stopOptions?: PatienceOptions): Promise<void> {
-    return stopGracefully(context, { stopping, givingUp, ended: serving }, stopOptions);
+    return stopGracefully(
+      context,
+      { stopController, abortController, ended: serving },
+      stopOptions,
+    );
   }
 
   async function status(options?: ReadOptions): Promise<ScheduleStatus | undefined> {
-    await caller.defining;
+    await caller.pendingWrite;
     return statusOf(context, name, options, caller);
   }
 
@@ -143,7 +147,7 @@ async function statusOf(
   const view = await ask(context, look, { name }, options);
   if (view === undefined) return undefined;
   const times = caller !== undefined && isOwn(caller, view) ? caller.times : undefined;
-  return scheduleStatusOf({ ...view, nextMs: view.nextMs ?? times?.after(view.throughMs) });
+  return scheduleStatusOf({ ...view, nextMs: view.nextMs ?? times?.nextAfter(view.throughMs) });
 }
 
 export function scheduleStatusOf(view: ScheduleView): ScheduleStatus {

@@ -159,7 +159,7 @@ export const scheduleOperations: Operations = {
   commands,
   freeing: commands,
   queries: [look, names],
-  own: [tick, names],
+  internal: [tick, names],
 };
 
 /**

@@ -74,9 +74,9 @@ const queries = [queuePage, lockPage, overview];
 
 /**
  * These queries concern no single name against which a token could be checked. So they are marked
- * as internal (`own`): clients reach them only through routes that check what the caller may see.
+ * as internal: clients reach them only through routes that check what the caller may see.
  */
-export const listOperations: Operations = { commands: [], freeing: [], queries, own: queries };
+export const listOperations: Operations = { commands: [], freeing: [], queries, internal: queries };
 
 /**
  * The status of all schedules. If the processes that run a schedule ended before they had computed

@@ -22,7 +22,7 @@ export async function openKeyStore(
   options: ServeOptions,
 ): ReturnType<typeof openBehindPort> {
   const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
-  const { node, life } = await openBehindPort({
+  const { node, lifecycle } = await openBehindPort({
     ...port,
     open: openNode,
     options: {
@@ -32,7 +32,7 @@ export async function openKeyStore(
       machinesOnDemand: true,
       listeners: { ...listeners, ...port.options.listeners },
     },
-    givenFor: (opened) => ({
+    dependenciesFor: (opened) => ({
       machines,
       watches: new Watches(opened, clock, options.watchesMax),
       keyCounts: {
@@ -48,6 +48,6 @@ export async function openKeyStore(
   const context = { node, machines, limits, clock, observer, signal: closing.signal };
   startResizing({ ...context, machine: resizedKeys(context) });
   startSweeping(context);
-  life.attach({ stop: () => closing.abort() });
-  return { node, life };
+  lifecycle.attach({ stop: () => closing.abort() });
+  return { node, lifecycle };
 }

@@ -29,7 +29,7 @@ const discoverySchemes: Readonly<Record<string, DiscoveryScheme>> = {
     make: makeMulticast,
   },
   ...Object.fromEntries(
-    Object.entries(registrySchemes).map(([name, { form, make }]) => [
+    Object.entries(registrySchemes).map(([name, { syntax: form, make }]) => [
       name,
       { form, make: (url: URL) => make(url, (path) => readLines(path, decodedLines)[0] ?? '') },
     ]),

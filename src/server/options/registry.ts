@@ -15,24 +15,24 @@ type MakeRegistry = (url: URL, secretOf: (path: string) => string) => Discovery;
 
 /** By scheme; one that ends in `s` is the same over TLS. */
 export const registrySchemes: Readonly<
-  Record<string, { readonly form: string; readonly make: MakeRegistry }>
+  Record<string, { readonly syntax: string; readonly make: MakeRegistry }>
 > = {
   redis: {
-    form: 'redis://[USER:PASSWORD@]HOST[:PORT][/DB][?cluster=NAME&member=HOST:PORT]',
+    syntax: 'redis://[USER:PASSWORD@]HOST[:PORT][/DB][?cluster=NAME&member=HOST:PORT]',
     make: makeRedis,
   },
-  rediss: { form: 'rediss://…', make: makeRedis },
+  rediss: { syntax: 'rediss://…', make: makeRedis },
   etcd: {
-    form: 'etcd://[USER:PASSWORD@]HOST[:PORT][?cluster=NAME&member=HOST:PORT]',
+    syntax: 'etcd://[USER:PASSWORD@]HOST[:PORT][?cluster=NAME&member=HOST:PORT]',
     make: makeEtcd,
   },
-  etcds: { form: 'etcds://…', make: makeEtcd },
+  etcds: { syntax: 'etcds://…', make: makeEtcd },
   consul: {
-    form: 'consul://HOST[:PORT][?cluster=NAME&member=HOST:PORT&token-file=PATH]',
+    syntax: 'consul://HOST[:PORT][?cluster=NAME&member=HOST:PORT&token-file=PATH]',
     make: makeConsul,
   },
-  consuls: { form: 'consuls://…', make: makeConsul },
-  dns: { form: 'dns://_PORT._tcp.NAME[?server=ADDRESS[:PORT]]', make: makeDns },
+  consuls: { syntax: 'consuls://…', make: makeConsul },
+  dns: { syntax: 'dns://_PORT._tcp.NAME[?server=ADDRESS[:PORT]]', make: makeDns },
 };
 
 function makeRedis(url: URL): Discovery {

@@ -116,7 +116,7 @@ export async function openServer(
     logger: observer,
   };
   const { splitBytes, splitWritesPerSecond, partitionsMin } = options;
-  const { node, life } =
+  const { node, lifecycle } =
     servicesApi === undefined || services === undefined
       ? await openKeyStore({ api, start, options: nodeOptions }, options)
       : await openBehindPort({
@@ -127,7 +127,7 @@ export async function openServer(
             openNode({ ...given, splitBytes, splitWritesPerSecond, partitionsMin }).catch(
               explainKeyStoreData,
             ),
-          givenFor: () => ({}),
+          dependenciesFor: () => ({}),
         });
   services?.onOpen?.();
   const close = (): Promise<void> => node.close();
@@ -137,7 +137,7 @@ export async function openServer(
       throw error;
     },
   );
-  if (stopWork !== undefined) life.attach({ beforeClose: stopWork });
+  if (stopWork !== undefined) lifecycle.attach({ beforeClose: stopWork });
   return { node, http: api.endpoint, log, removed: removal.promise, close };
 }
 
@@ -261,12 +261,12 @@ function announce(options: AnnounceOptions, server: Server): void {
 function readyText(options: AnnounceOptions, { node, http, log }: Server): string {
   const { nodeId, listen, data, httpSecurity, isJson } = options;
   const partitions = node.partitionIds().length - 1;
-  const { name, choice } = log;
+  const { name, engineChoice } = log;
   const scheme = httpSecurity === undefined ? 'http' : 'https';
   const where = name === 'memory' ? {} : { data };
   const why =
-    choice?.isNotable === true && !isJson
-      ? `kommander log store: ${name}, because ${choice.reason}\n`
+    engineChoice?.isNotable === true && !isJson
+      ? `kommander log store: ${name}, because ${engineChoice.reason}\n`
       : '';
   const fields = { node: nodeId, http: `${scheme}://${http}`, raft: listen, partitions, wal: name };
   return why + eventLine('ready', { ...fields, ...where }, isJson);
@@ -283,7 +283,7 @@ interface ServerLog {
   readonly name: WalName;
   readonly wal: Wal;
   /** Absent: the options name the engine. */
-  readonly choice?: EngineChoice;
+  readonly engineChoice?: EngineChoice;
 }
 
 /**
@@ -296,9 +296,13 @@ export async function openWal(options: ServeOptions, observer: Observer): Promis
   if (name === 'memory') return { name, wal: memoryWal() };
   const path = directoryOf(options);
   if (name !== undefined) return { name, wal: durableEngines[name].wal(path) };
-  const choice = await chooseEngine(path);
-  observer(choiceEvent(path, choice));
-  return { name: choice.engine, wal: durableEngines[choice.engine].wal(path), choice };
+  const engineChoice = await chooseEngine(path);
+  observer(choiceEvent(path, engineChoice));
+  return {
+    name: engineChoice.engine,
+    wal: durableEngines[engineChoice.engine].wal(path),
+    engineChoice,
+  };
 }
 
 function directoryOf({ data }: ServeOptions): string {

@@ -27,7 +27,7 @@ const errorClasses = [TypeError, RangeError, ReferenceError, SyntaxError, URIErr
 
 interface Walk {
   /** What is left of `causeSizeMax`; negative once the value has turned out to be too large. */
-  room: number;
+  remainingSize: number;
   /** The objects that contain the present value, outermost first. */
   readonly path: object[];
 }
@@ -35,9 +35,9 @@ interface Walk {
 /** Leaves out what is not data or closes a cycle, and each property that does not fit whole. */
 export function serializeCause(thrown: unknown): StoredValue | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
-  const walk: Walk = { room: causeSizeMax, path: [] };
+  const walk: Walk = { remainingSize: causeSizeMax, path: [] };
   const stored = thrown === undefined ? undefined : storedValue(thrown, walk);
-  return walk.room < 0 ? undefined : stored;
+  return walk.remainingSize < 0 ? undefined : stored;
 }
 
 /** Builds a new value. Errors get the nearest built-in class. @throws MalformedBytesError */
@@ -63,8 +63,8 @@ export function deserializeCause(stored: unknown, depth = 0): unknown {
 }
 
 function storedValue(value: unknown, walk: Walk): StoredValue | undefined {
-  walk.room -= valueSize + (typeof value === 'string' ? value.length : 0);
-  if (walk.room < 0) return undefined;
+  walk.remainingSize -= valueSize + (typeof value === 'string' ? value.length : 0);
+  if (walk.remainingSize < 0) return undefined;
   if (typeof value !== 'object') return storedPrimitive(value, walk);
   if (value === null) return null;
   if (types.isProxy(value) || walk.path.includes(value) || walk.path.length === depthMax)
@@ -89,8 +89,8 @@ function storedPrimitive(value: unknown, walk: Walk): StoredValue | undefined {
     return Number.isFinite(value) ? value : { $: 'number', value: String(value) };
   if (typeof value !== 'bigint') return undefined;
   // Only the hexadecimal digits of a huge number are quick to compute.
-  walk.room -= value.toString(16).length;
-  return walk.room < 0 ? undefined : { $: 'bigint', value: String(value) };
+  walk.remainingSize -= value.toString(16).length;
+  return walk.remainingSize < 0 ? undefined : { $: 'bigint', value: String(value) };
 }
 
 function storedObject(object: object, walk: Walk): StoredValue | undefined {
@@ -99,9 +99,11 @@ function storedObject(object: object, walk: Walk): StoredValue | undefined {
   if (types.isMap(object)) return { $: 'Map', value: storedItems(object, walk) };
   if (types.isDate(object)) return { $: 'Date', value: String(Number(object.getTime())) };
   if (types.isUint8Array(object)) {
-    walk.room -= object.length;
+    walk.remainingSize -= object.length;
     const kind = Buffer.isBuffer(object) ? 'Buffer' : 'Uint8Array';
-    return walk.room < 0 ? undefined : { $: kind, value: Buffer.from(object).toString('base64') };
+    return walk.remainingSize < 0
+      ? undefined
+      : { $: kind, value: Buffer.from(object).toString('base64') };
   }
   if (ArrayBuffer.isView(object)) return undefined;
   const errorClass = errorClassOf(object);
@@ -123,7 +125,7 @@ function storedItems(items: Iterable<unknown>, walk: Walk): StoredValue[] {
   const stored: StoredValue[] = [];
   for (const item of items) {
     stored.push(storedValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
-    if (walk.room < 0) break;
+    if (walk.remainingSize < 0) break;
   }
   return stored;
 }
@@ -146,17 +148,17 @@ function storedProperties(
   const value: [string, StoredValue][] = [];
   const hidden: [string, StoredValue][] = [];
   for (const name of names) {
-    if (walk.room < 0) break;
+    if (walk.remainingSize < 0) break;
     const descriptor = Object.getOwnPropertyDescriptor(object, name);
     const property: unknown = priorityNames.includes(name)
       ? propertyOf(object, name)
       : descriptor?.value;
     if (property === undefined && !(descriptor !== undefined && 'value' in descriptor)) continue;
-    const { room: budgetBefore } = walk;
-    walk.room -= name.length;
+    const { remainingSize: budgetBefore } = walk;
+    walk.remainingSize -= name.length;
     const isMessage = isTopLevel && name === 'message' && typeof property === 'string';
     const stored = isMessage ? reasonOf(property) : storedValue(property, walk);
-    if (walk.room < 0 && isTopLevel) walk.room = budgetBefore;
+    if (walk.remainingSize < 0 && isTopLevel) walk.remainingSize = budgetBefore;
     else if (stored !== undefined)
       (descriptor?.enumerable === true ? value : hidden).push([name, stored]);
   }

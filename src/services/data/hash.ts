@@ -28,38 +28,38 @@ export class Hash {
     return this;
   }
 
-  word(word: number): void {
+  addWord(word: number): void {
     const low = lowAfter(this.low, word);
     this.high = highAfter(this.high, low);
     this.low = low;
   }
 
   /** Adds any primitive but a symbol. */
-  primitive(value: unknown): void {
+  addPrimitive(value: unknown): void {
     if (typeof value === 'string') {
       this.textLength(value.length);
-      this.characters(value, 0, value.length);
+      this.addCharacters(value, 0, value.length);
     } else if (typeof value === 'number' && Object.is(value | 0, value)) {
-      this.word(tags.integer);
-      this.word(value);
+      this.addWord(tags.integer);
+      this.addWord(value);
     } else if (typeof value === 'number' && !Number.isNaN(value)) {
       float.setFloat64(0, value);
-      this.word(tags.float);
-      this.word(float.getInt32(0));
-      this.word(float.getInt32(4));
+      this.addWord(tags.float);
+      this.addWord(float.getInt32(0));
+      this.addWord(float.getInt32(4));
     } else {
-      this.word(tags.named);
-      this.primitive(String(value));
+      this.addWord(tags.named);
+      this.addPrimitive(String(value));
     }
   }
 
   /** Begins a string, whose characters follow. */
   textLength(length: number): void {
-    this.word((length << 3) | tags.text);
+    this.addWord((length << 3) | tags.text);
   }
 
   /** Adds a part of a string. Every part but the last must have an even length. */
-  characters(text: string, from: number, end: number): void {
+  addCharacters(text: string, from: number, end: number): void {
     let { low, high } = this;
     for (let at = from; at < end; at += 2) {
       const second = at + 1 < end ? text.charCodeAt(at + 1) : 0;

@@ -83,7 +83,7 @@ const bucketCount = 256;
 export class ObjectTable<Value> {
   size = 0;
   /** Counts the Maps searched and the entries that V8 has moved, for callers that bound steps. */
-  work = 0;
+  workCount = 0;
   readonly #buckets: (Map<object, Value>[] | undefined)[] = [];
   readonly #growsInSteps: boolean;
 
@@ -95,7 +95,7 @@ export class ObjectTable<Value> {
   get(object: object, hash = 0): Value | undefined {
     const maps = this.#buckets[bucketOf(hash)];
     if (maps === undefined) return undefined;
-    this.work += 2 * maps.length;
+    this.workCount += 2 * maps.length;
     for (const map of maps) {
       const value = map.get(object);
       if (value !== undefined) return value;
@@ -111,7 +111,7 @@ export class ObjectTable<Value> {
     const sizeMax = this.#growsInSteps ? mapSizeMax(maps.length - 1) : 16_777_216;
     if (maps.length === 0 || maps[maps.length - 1]?.size === sizeMax) maps.push(new Map());
     const map = maps[maps.length - 1] as Map<object, Value>;
-    if ((map.size & (map.size - 1)) === 0) this.work += map.size;
+    if ((map.size & (map.size - 1)) === 0) this.workCount += map.size;
     map.set(object, value);
   }
 }

@@ -25,7 +25,7 @@ interface Shape {
   /** The JSON of such an object. Only `JSON.parse` gives the exact size for arbitrary keys. */
   readonly json: string;
   /** Preallocated objects. They are parsed in batches, to amortize the call of `JSON.parse`. */
-  ready: object[];
+  preallocated: object[];
   usedCount: number;
 }
 
@@ -46,18 +46,20 @@ export class Shapes {
       shape = {
         keys,
         json: `{${keys.map((key) => `${JSON.stringify(key)}:null`).join()}}`,
-        ready: [],
+        preallocated: [],
         usedCount: 0,
       };
       if (this.#byFirstKey.size === shapesMax) this.#byFirstKey.clear();
       this.#byFirstKey.set(cells[0], shape);
     }
-    if (shape.ready.length === 0) {
+    if (shape.preallocated.length === 0) {
       const moreCount = Math.min(shape.usedCount, Math.floor(readyLengthMax / shape.json.length));
-      shape.ready = JSON.parse(`[${`${shape.json},`.repeat(moreCount)}${shape.json}]`) as object[];
+      shape.preallocated = JSON.parse(
+        `[${`${shape.json},`.repeat(moreCount)}${shape.json}]`,
+      ) as object[];
     }
     shape.usedCount += 1;
-    return shape.ready.pop();
+    return shape.preallocated.pop();
   }
 
   /** A copy without spare capacity. */

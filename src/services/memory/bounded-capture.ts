@@ -18,14 +18,14 @@ export function* captureSections(
   sections: readonly Section[],
   budgetBytes: number,
 ): Generator<number, CapturedState[] | undefined> {
-  if (sections.some(({ store }) => store.captured === undefined)) return undefined;
+  if (sections.some(({ store }) => store.adoptCapture === undefined)) return undefined;
   const captures: Capture[] = [];
   const heldBytes = (): number => captures.reduce((sum, each) => sum + each.heldBytes, 0);
   try {
     for (const { value } of sections) {
       const capture = new Capture();
       captures.push(capture);
-      for (const _ of capture.taking(value)) {
+      for (const _ of capture.takeSteps(value)) {
         if (heldBytes() > budgetBytes) return undefined;
         yield heldBytes();
       }
@@ -37,6 +37,6 @@ export function* captureSections(
   if (heldBytes() < capturedBytesMin || heldBytes() > budgetBytes) return undefined;
   yield heldBytes();
   return sections.flatMap(
-    ({ store, value }, at) => store.captured?.(value, captures[at] as Capture) ?? [],
+    ({ store, value }, at) => store.adoptCapture?.(value, captures[at] as Capture) ?? [],
   );
 }

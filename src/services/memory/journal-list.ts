@@ -24,7 +24,7 @@ export class JournalList implements JournalTable {
     this.tally.count(record, recordBytes(record));
   }
 
-  *after(position: number, kind?: RecordKind): Iterable<JournalRecord> {
+  *recordsAfter(position: number, kind?: RecordKind): Iterable<JournalRecord> {
     const start = this.tally.startOf(position, kind);
     if (start === undefined) return;
     for (let at = this.#countThrough(start); at < this.records.length; at++) {
@@ -57,7 +57,7 @@ export class JournalList implements JournalTable {
       kind === 'message' && byPosition.get(position)?.some((it) => it.key === key) === true;
     const positions = [...byPosition.keys()].sort((one, other) => one - other);
     this.#drop((positions[0] ?? 1) - 1, positions.at(-1) ?? 0, isListed);
-    const [first] = this.after(0, 'message');
+    const [first] = this.recordsAfter(0, 'message');
     if (first !== undefined) this.tally.floors.message = first.position - 1;
   }
 

@@ -46,12 +46,12 @@ export interface Sections {
 /** Reading a section throws MalformedBytesError if the snapshot ends within it. */
 export async function readSections(data: SnapshotData): Promise<Sections> {
   const source = new SectionReader(data);
-  const head = await source.exactly(Math.min(magic.byteLength, data.byteLength));
+  const head = await source.readExactly(Math.min(magic.byteLength, data.byteLength));
   const isService = head.equals(magic);
   if (!isService) source.putBack(head);
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (;;) {
-      const byteLength = (await source.exactly(lengthBytes)).readUInt32BE();
+      const byteLength = (await source.readExactly(lengthBytes)).readUInt32BE();
       if (byteLength === 0) return;
       yield* source.take(byteLength);
     }
@@ -84,19 +84,19 @@ async function readInto<Bytes extends Uint8Array>(
 
 class SectionReader {
   restBytes: number;
-  readonly #pieces: AsyncIterator<Uint8Array, undefined>;
+  readonly #chunks: AsyncIterator<Uint8Array, undefined>;
   /** Taken from the snapshot but not given out yet, in reverse order. */
   readonly #buffered: Uint8Array[] = [];
 
   constructor(data: SnapshotData) {
     this.restBytes = data.byteLength;
-    this.#pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
+    this.#chunks = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   }
 
   async *take(byteLength: number): AsyncIterable<Uint8Array> {
     for (let remainingBytes = byteLength; remainingBytes > 0; ) {
       const piece: Uint8Array | undefined =
-        this.#buffered.pop() ?? (await this.#pieces.next()).value;
+        this.#buffered.pop() ?? (await this.#chunks.next()).value;
       if (piece === undefined) throw new MalformedBytesError('the snapshot ends too early');
       if (piece.byteLength > remainingBytes) this.#buffered.push(piece.subarray(remainingBytes));
       const taken = piece.subarray(0, remainingBytes);
@@ -109,10 +109,10 @@ class SectionReader {
   async *rest(): AsyncIterable<Uint8Array> {
     yield* this.take(this.restBytes);
     // A store reports a wrong checksum at the end.
-    while ((await this.#pieces.next()).done !== true);
+    while ((await this.#chunks.next()).done !== true);
   }
 
-  exactly(byteLength: number): Promise<Buffer> {
+  readExactly(byteLength: number): Promise<Buffer> {
     return readInto(Buffer.alloc(byteLength), this.take(byteLength));
   }
 

@@ -14,12 +14,12 @@ export class TimerHeap implements TimerTable {
   readonly heap: HeapTimer[];
   readonly #bySlot = new Map<string, HeapTimer>();
 
-  /** A heap that is not empty needs `indexing`. */
+  /** A heap that is not empty needs `buildIndex`. */
   constructor(heap: HeapTimer[] = []) {
     this.heap = heap;
   }
 
-  *indexing(): Steps {
+  *buildIndex(): Steps {
     for (const timer of this.heap) {
       this.#bySlot.set(slotOf(timer.key, timer.id), timer);
       if (this.#bySlot.size % stepWork === 0) yield pause;

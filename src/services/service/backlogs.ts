@@ -54,8 +54,8 @@ function lagOf(
   const { lowest, isOvertaken } = lowestPositionOf(header.marks, consumer, 'event');
   if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
-  const [pending] = journal.after(position, 'event');
-  const [oldest] = pending === undefined ? [] : journal.after(0, 'event');
+  const [pending] = journal.recordsAfter(position, 'event');
+  const [oldest] = pending === undefined ? [] : journal.recordsAfter(0, 'event');
   // A consumer is usually near one end of the journal, so only the events on the shorter side of
   // its position are summed. The total gives the other side.
   const bytes =

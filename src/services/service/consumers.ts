@@ -228,7 +228,7 @@ export function consumersOf({ header: { marks }, journal }: ServiceStore): Consu
       ...starts.map((start) => (typeof start === 'string' ? 0 : start.lowest)),
     );
     const timesMs = (['event', 'refusal'] as const).flatMap((kind) => {
-      const [pending] = journal.after(Math.min(lowest, marks.lastPosition), kind);
+      const [pending] = journal.recordsAfter(Math.min(lowest, marks.lastPosition), kind);
       return pending?.timeMs ?? [];
     });
     const pendingSinceMs = timesMs.length === 0 ? undefined : Math.min(...timesMs);

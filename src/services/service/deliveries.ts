@@ -203,7 +203,7 @@ export function recordAt(
   { journal }: ServiceStore,
   position: RecordPosition,
 ): JournalRecord | undefined {
-  for (const record of journal.after(position.position - 1)) {
+  for (const record of journal.recordsAfter(position.position - 1)) {
     if (record.position > position.position) break;
     if (record.key === position.key) return record;
   }
@@ -224,7 +224,7 @@ export function failedRecords({ journal }: ServiceStore, request: unknown): Jour
   const { consumer, limit, id } = Object(request) as FailedRequest;
   const records: JournalRecord[] = [];
   let length = 0;
-  for (const record of journal.after(0, 'failed')) {
+  for (const record of journal.recordsAfter(0, 'failed')) {
     if (record.name !== consumer) continue;
     if (id !== undefined && (JSON.parse(record.data) as Failed).id !== id) continue;
     length += record.data.length;

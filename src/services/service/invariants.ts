@@ -60,7 +60,7 @@ function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): voi
   const { tally } = journal;
   const counted = new JournalTally();
   let position = 0;
-  for (const record of journal.after(0)) {
+  for (const record of journal.recordsAfter(0)) {
     assert(position <= record.position, 'Invariant: records are in order');
     position = record.position;
     assert(position <= marks.lastPosition, 'Invariant: no record is above lastPosition');

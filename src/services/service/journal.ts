@@ -90,7 +90,7 @@ function trim(
   const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
   const lastDropped = { event: 0, refusal: 0, failed: 0 };
   let droppedThrough = 0;
-  for (const record of journal.after(0, kind)) {
+  for (const record of journal.recordsAfter(0, kind)) {
     if (record.kind === 'message') continue;
     const isRetained =
       byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
@@ -162,7 +162,7 @@ export function isBlocking(store: ServiceStore, version: Version, consumer: Cons
   const { header, journal } = store;
   for (const kind of consumer.guarded ?? []) {
     if (journal.tally.bytes[kind] <= journalBoundsOf(version).bytesMax) continue;
-    const [oldest] = journal.after(0, kind);
+    const [oldest] = journal.recordsAfter(0, kind);
     if (oldest && oldest.position > guardedPosition(header.marks, consumer, kind)) return true;
   }
   return false;

@@ -114,7 +114,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   if (typeof start === 'string') return start;
   const records: JournalRecord[] = [];
   let [through, scannedCount, textLength, isLast] = [start.lowest, 0, 0, !isProbe];
-  for (const record of isProbe ? [] : journal.after(start.lowest)) {
+  for (const record of isProbe ? [] : journal.recordsAfter(start.lowest)) {
     const isFull = scannedCount >= pageLimits.countMax || textLength >= pageLimits.lengthMax;
     isLast = !isFull || record.position === through;
     if (!isLast) break;

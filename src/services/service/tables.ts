@@ -202,7 +202,7 @@ export interface SqlReading {
 export interface SqlPartition {
   readonly partitionId: PartitionId;
   /** Undefined if the partition has had no command, and so has no database. */
-  readonly ask: ((request: SqlRequest) => Promise<SqlPage>) | undefined;
+  readonly runSql: ((request: SqlRequest) => Promise<SqlPage>) | undefined;
 }
 
 /** These run on the node that the administrator asks. All throw REQUEST_REFUSED. */

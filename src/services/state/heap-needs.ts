@@ -72,11 +72,11 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
     for (let at = firstCountMax, pausedAt = 0; at < objects.length; at++) {
       const object = objects.at(at);
       if (wideKeyCounts.has(object)) continue;
-      const earlierCount = counts.add(fingerprints.of(object));
+      const earlierCount = counts.add(fingerprints.fingerprintOf(object));
       // The second object with a fingerprint makes the first a look-alike too.
       if (earlierCount > 0) rememberedCount += earlierCount === 1 ? 2 : 1;
-      if (fingerprints.work + counts.work < pausedAt + 4 * stepWork) continue;
-      pausedAt = fingerprints.work + counts.work;
+      if (fingerprints.workCount + counts.workCount < pausedAt + 4 * stepWork) continue;
+      pausedAt = fingerprints.workCount + counts.workCount;
       yield pause;
     }
   }
@@ -111,7 +111,7 @@ export function heapNeedsOf(
     count > firstCount ? (measure?.lookAlikeShare ?? estimatedShare(state, count)) : 0;
   const rememberedCount = firstCount + lookAlikeShare * (count - firstCount);
   const largest = measure?.largest?.deref();
-  const looked = largest === undefined ? sample.looked : [...sample.looked, largest];
+  const looked = largest === undefined ? sample.inspected : [...sample.inspected, largest];
   const growthBytes = Math.max(
     sample.growthBytes,
     largest ? growthBytesOf(largest, commandCount) : 0,
@@ -143,23 +143,21 @@ export function growthHeapOf(state: object, commandCount: number): number {
   return sampleOf(state, commandCount).growthBytes;
 }
 
-/**
- * Estimates the number of objects from a breadth-first sample. An object's weight is how many
+/** Estimates the number of objects from a breadth-first sample. An object's weight is how many
  * objects it stands for: each of 8 items taken from a list of 800 has the weight 100. `looked`
- * lists the objects that were examined.
- */
+ * lists the objects */
 function sampleOf(
   state: object,
   commandCount = 0,
-): { objectCount: number; growthBytes: number; looked: object[] } {
+): { objectCount: number; growthBytes: number; inspected: object[] } {
   const weights = new Map([[state, 1]]);
   let objectCount = 0;
   let growthBytes = 0;
-  const looked: object[] = [];
+  const inspected: object[] = [];
   for (const [object, weight] of weights) {
     objectCount += weight;
-    if (looked.length === sampledObjectsMax) continue;
-    looked.push(object);
+    if (inspected.length === sampledObjectsMax) continue;
+    inspected.push(object);
     const { values, count } = valuesOf(object);
     // A large collection is not treated as typical of its siblings: the first customer may have
     // most of the orders.
@@ -173,7 +171,7 @@ function sampleOf(
         weights.set(value, valueWeight);
     }
   }
-  return { objectCount, growthBytes, looked };
+  return { objectCount, growthBytes, inspected };
 }
 
 /** Some values of an object, and how many it has. */

@@ -23,7 +23,7 @@ export function lookAlikeShareOf(state: object, objectCount: number): number {
     if (next?.done !== false) stack.pop();
     else if (isObject(next.value) && !seen.has(next.value) && !wideKeyCounts.has(next.value)) {
       seen.add(next.value);
-      const fingerprint = fingerprints.of(next.value);
+      const fingerprint = fingerprints.fingerprintOf(next.value);
       counts.set(fingerprint, (counts.get(fingerprint) ?? 0) + 1);
       stack.push(valuesIn(next.value));
     }

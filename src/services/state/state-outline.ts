@@ -20,7 +20,7 @@ interface OutlineWalk {
   readonly graph: FoldedGraph;
   readonly keyLists: KeyLists;
   /** The work since the last pause. */
-  work: number;
+  workCount: number;
 }
 
 /** An object with the number of its row in the snapshot's table, which has one row per object. */
@@ -40,7 +40,7 @@ interface HashedPart {
 /** @throws NotDataError */
 export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
   const { graph, keyLists } = yield* withoutBytes(tableOf(state));
-  const walk: OutlineWalk = { graph: yield* fold(graph), keyLists, work: 0 };
+  const walk: OutlineWalk = { graph: yield* fold(graph), keyLists, workCount: 0 };
   let place: NumberedObject | undefined = { object: state, row: 0 };
   // Descend from the root to the focus. Each step is given by the hash of a part's key.
   for (const keyHash of focus.keys) {
@@ -69,7 +69,7 @@ function* outlineAt(walk: OutlineWalk, place: NumberedObject, focus: Focus): Ste
       parts.push([labelOf(part), String(key), String(value), inner !== undefined]);
     else {
       if ((position - focus.from) % groupLength === 0) groups.push(new Hash());
-      for (const word of [key.low, key.high, value.low, value.high]) groups.at(-1)?.word(word);
+      for (const word of [key.low, key.high, value.low, value.high]) groups.at(-1)?.addWord(word);
     }
     return true;
   });
@@ -91,9 +91,9 @@ function* visitParts(
   // The row's edges are in the order of those parts that are objects.
   let edge = firstEdgeOf(graph, place.row);
   for (const parts of partsOf(row)) {
-    walk.work += 256;
+    walk.workCount += 256;
     for (const part of parts) {
-      key.reset().primitive(part.way);
+      key.reset().addPrimitive(part.way);
       value.reset();
       if (!tryHash(walk, key, part.key)) yield* hashText(key, part.key as string);
       let inner: NumberedObject | undefined;
@@ -114,8 +114,8 @@ function* visitParts(
 }
 
 function isStepOver(walk: OutlineWalk): boolean {
-  if (walk.work < 2 * stepWork) return false;
-  walk.work = 0;
+  if (walk.workCount < 2 * stepWork) return false;
+  walk.workCount = 0;
   return true;
 }
 
@@ -137,8 +137,8 @@ function tryHashRow(
   const distance = ((positions[from] as number) - (positions[target] as number)) | 0;
   const size = sizes[target] as number;
   if (isEarlier && (size === 0 || distance < size)) {
-    hash.word(tags.cycle);
-    hash.word(distance);
+    hash.addWord(tags.cycle);
+    hash.addWord(distance);
     return false;
   }
   hash.reset(lows.at(target), highs.at(target));
@@ -149,15 +149,15 @@ function tryHashRow(
 function tryHash(walk: OutlineWalk, hash: Hash, value: unknown): boolean {
   const length = typeof value === 'string' ? value.length : 0;
   if (length > sliceLength) return false;
-  walk.work += 1 + (length >>> 6);
-  hash.primitive(value);
+  walk.workCount += 1 + (length >>> 6);
+  hash.addPrimitive(value);
   return true;
 }
 
 function* hashText(hash: Hash, text: string): Steps {
   hash.textLength(text.length);
   for (let from = 0; from < text.length; from += sliceLength) {
-    hash.characters(text, from, Math.min(from + sliceLength, text.length));
+    hash.addCharacters(text, from, Math.min(from + sliceLength, text.length));
     yield pause;
   }
 }

@@ -44,7 +44,7 @@ export interface StateStore<State> {
   /** A copy of the initial state, as if it came from a snapshot. */
   first(initial: State): State;
   /** Encodes the state in a dry run, for at most a few milliseconds. */
-  tryOut(state: State): void;
+  dryRunEncode(state: State): void;
   snapshot(state: State): Uint8Array | Iterable<Uint8Array>;
   /** As `snapshot`, for a part in a split or a dry run. It leaves the store's estimates alone. */
   partBytes(part: State): Uint8Array | Iterable<Uint8Array>;
@@ -60,7 +60,7 @@ export interface StateStore<State> {
    * Takes over a capture (a quick copy) of the present state. A store with a codec lacks this
    * method.
    */
-  captured?(state: State, capture: Capture): CapturedState;
+  adoptCapture?(state: State, capture: Capture): CapturedState;
   /** Must be called before the state changes. */
   noteChange(): void;
   /** @param commandCount the commands applied since the state was created or restored */
@@ -75,7 +75,7 @@ export interface CapturedState {
   digest(): Steps;
 }
 
-/** The chunks that `tryOut` encodes. */
+/** The chunks that `dryRunEncode` encodes. */
 const dryRunChunksMax = 4;
 /**
  * With a `stateCodec`, a larger state has no dry runs, and is compared only with `compare: true`.
@@ -136,7 +136,7 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
       stateBytes = runSteps<WrittenTable>(withCodecAdvice(tableOf(initial))).byteLength;
       return copyOf(initial);
     },
-    tryOut(state) {
+    dryRunEncode(state) {
       const pieces = withCodecAdvice(tableOf(state));
       for (let count = 0; count < dryRunChunksMax; count++) if (pieces.next().done === true) return;
     },
@@ -163,7 +163,7 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
       yield jsonBytes(yield* withCodecAdvice(outlineOf(state, focus)));
     },
     knowsDigest: () => snapshotDigest !== undefined,
-    captured(state, capture) {
+    adoptCapture(state, capture) {
       snapshotDigest = undefined;
       return capturedState(capture, sampledCountOf(state));
     },
@@ -205,7 +205,7 @@ export function codecStore<State extends object>(
 
   return {
     first: (initial) => codec.decode(encoded(initial)),
-    tryOut(state) {
+    dryRunEncode(state) {
       if (isSmall()) encoded(state);
     },
     snapshot: encoded,

@@ -42,9 +42,11 @@ export function expect(condition: boolean, what: string): asserts condition {
     throw new MalformedBytesError(`not the data of a typed machine: expected ${what}`);
 }
 
-/** Where a link's value goes, unless into an array. A `property` has its name in `#deferred`. */
+/**
+ * Where a link's value goes, unless into an array. A `property` has its name in `#deferredCells`.
+ */
 const slots = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
-/** The target of a link whose value is not a row, but the next item of `#deferred`. */
+/** The target of a link whose value is not a row, but the next item of `#deferredCells`. */
 const noRow = -1;
 const protections = Object.keys(protectors) as readonly unknown[];
 
@@ -54,9 +56,9 @@ export class TableBuilder {
   /** Three numbers per link: its row, its position or one of `slots`, and its target row. */
   readonly #links = new Integers();
   /** The property names and primitive values that the links need, in the order of the links. */
-  readonly #deferred = new Items<unknown>();
+  readonly #deferredCells = new Items<unknown>();
   /** Two numbers per protected object: its row, and its position in `protections`. */
-  readonly #protected = new Integers();
+  readonly #protectedRows = new Integers();
   /** Creates arrays, and plain objects for recently seen lists of keys. */
   readonly #shapes = new Shapes();
   /** Long byte arrays, and the parts that are still to be copied into them. */
@@ -123,8 +125,8 @@ export class TableBuilder {
     const object = this.#completeObject(kind);
     if (this.#protection !== undefined) {
       expect(!ArrayBuffer.isView(object) || this.#protection === 'closed', 'writable bytes');
-      this.#protected.push(this.#objects.length);
-      this.#protected.push(protections.indexOf(this.#protection));
+      this.#protectedRows.push(this.#objects.length);
+      this.#protectedRows.push(protections.indexOf(this.#protection));
     }
     if (this.#count > this.#largestCount)
       [this.#largest, this.#largestCount] = [object, this.#count];
@@ -158,9 +160,9 @@ export class TableBuilder {
       yield pause;
     }
     const repeatedCount = yield* this.#link();
-    for (let at = 0; at < this.#protected.length; at += 2) {
-      const protection = protections[this.#protected.at(at + 1)] as Protection;
-      protectors[protection](this.#objects.at(this.#protected.at(at)));
+    for (let at = 0; at < this.#protectedRows.length; at += 2) {
+      const protection = protections[this.#protectedRows.at(at + 1)] as Protection;
+      protectors[protection](this.#objects.at(this.#protectedRows.at(at)));
       if (at % stepWork === stepWork - 2) yield pause;
     }
     const value = root instanceof Reference ? this.#objectOf(root.row) : root;
@@ -271,7 +273,7 @@ export class TableBuilder {
       let value = cells[at + 1];
       if (value instanceof Reference) {
         this.#addLink(slots.property, value.row);
-        this.#deferred.push(key);
+        this.#deferredCells.push(key);
         value = null;
       }
       if (shaped !== undefined) (object as Record<string, unknown>)[key] = value;
@@ -285,7 +287,7 @@ export class TableBuilder {
 
   #defer(slot: number, cell: unknown): void {
     this.#addLink(slot, cell instanceof Reference ? cell.row : noRow);
-    if (!(cell instanceof Reference)) this.#deferred.push(cell);
+    if (!(cell instanceof Reference)) this.#deferredCells.push(cell);
   }
 
   #addLink(slot: number, target: number): void {
@@ -304,7 +306,7 @@ export class TableBuilder {
       const object = this.#objects.at(links.at(at));
       const slot = links.at(at + 1);
       const target = links.at(at + 2);
-      const value = target === noRow ? this.#deferred.take() : this.#objectOf(target);
+      const value = target === noRow ? this.#deferredCells.take() : this.#objectOf(target);
       if (slot === slots.key) key = value;
       else if (slot !== slots.value) this.#put(object, slot, value);
       else {
@@ -324,7 +326,7 @@ export class TableBuilder {
   #put(object: object, slot: number, value: unknown): void {
     if (slot >= 0) (object as unknown[])[slot] = value;
     else if (slot === slots.property)
-      (object as Record<string, unknown>)[this.#deferred.take() as string] = value;
+      (object as Record<string, unknown>)[this.#deferredCells.take() as string] = value;
     else if (slot === slots.member) (object as Set<unknown>).add(value);
     else expect(Reflect.setPrototypeOf(object, value as object), 'a prototype');
   }

@@ -16,7 +16,7 @@ const list = <Item>(length: number, item: (at: number) => Item): Item[] =>
 
 function captureOf(value: object): Capture {
   const capture = new Capture();
-  runSteps(capture.taking(value));
+  runSteps(capture.takeSteps(value));
   return capture;
 }
 

@@ -103,7 +103,7 @@ export class Capture {
    *
    * @throws NotDataError without the path to the offending value; also whatever a getter throws
    */
-  *taking(root: object): Steps {
+  *takeSteps(root: object): Steps {
     const { objects, heads, cells } = this;
     objects.push(root);
     this.#endRow();
@@ -120,7 +120,7 @@ export class Capture {
         this.#maybeRemember(object, this.heldBytes - startBytes);
       }
       this.#endRow();
-      const work = cells.length + 4 * heads.length + this.#rememberedRows.work / 4;
+      const work = cells.length + 4 * heads.length + this.#rememberedRows.workCount / 4;
       if (work < stepEnd) continue;
       stepEnd = work + stepCells;
       yield pause;

@@ -35,7 +35,7 @@ export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   // A capture does not validate plain objects, so `counting` does, on the live objects. One of them
   // may have stopped being data only after a command removed it from the state. So if one fails,
   // walk the live value, which throws only if the problem is real.
-  if (!(yield* rows.counting())) yield* withoutBytes(tableOf(root));
+  if (!(yield* rows.countSteps())) yield* withoutBytes(tableOf(root));
   return yield* tableOf(root, rows);
 }
 
@@ -47,7 +47,7 @@ class CapturedRows implements Rows {
   /** By row of the capture. */
   readonly #fingerprints = new Integers();
   readonly #counts = new FingerprintCounts();
-  readonly #lookAlikes = new ObjectTable<number>('inSteps');
+  readonly #sameFingerprint = new ObjectTable<number>('inSteps');
   /** Rows of the capture: the one that is being written, and the target of its next reference. */
   #captureRow = 0;
   #target = 0;
@@ -61,15 +61,15 @@ class CapturedRows implements Rows {
    * that the state needs is based on this.
    */
   get rememberedCount(): number {
-    return firstCountMax + this.#lookAlikes.size;
+    return firstCountMax + this.#sameFingerprint.size;
   }
 
-  get work(): number {
-    return this.#lookAlikes.work + 8 * this.objects.takenCount;
+  get workCount(): number {
+    return this.#sameFingerprint.workCount + 8 * this.objects.takenCount;
   }
 
   /** Counts all fingerprints. @returns whether the captured plain objects are still valid data */
-  *counting(): Steps<boolean> {
+  *countSteps(): Steps<boolean> {
     const { heads, objects } = this.#capture;
     const fingerprints = new Fingerprints(new Map());
     let areData = true;
@@ -78,7 +78,7 @@ class CapturedRows implements Rows {
       const isRepeated = typeof head === 'number';
       const fingerprint = isRepeated
         ? this.#fingerprints.at(head)
-        : fingerprints.of(this.#sampleAt(captureRow, head));
+        : fingerprints.fingerprintOf(this.#sampleAt(captureRow, head));
       this.#fingerprints.push(fingerprint);
       this.#counts.add(fingerprint);
       const keys = isRepeated ? undefined : head.keys;
@@ -97,9 +97,9 @@ class CapturedRows implements Rows {
     const next = this.objects.length;
     // `add` returns the count so far. If it is 1, no other reference leads to this object.
     if (this.#counts.add(fingerprint) !== 1) {
-      const known = this.#lookAlikes.get(object, fingerprint);
+      const known = this.#sameFingerprint.get(object, fingerprint);
       if (known !== undefined) return known;
-      this.#lookAlikes.add(object, next, fingerprint);
+      this.#sameFingerprint.add(object, next, fingerprint);
     }
     this.objects.push(object);
     const head = this.#capture.heads.at(captureRow);

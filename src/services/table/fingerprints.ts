@@ -16,7 +16,7 @@ export class Fingerprints {
   readonly #hash = new Hash();
   readonly #keyLists: KeyLists;
   /** The fingerprints of objects with many keys, so that each reference need not list the keys. */
-  readonly #known = new ObjectTable<number>('inSteps');
+  readonly #cache = new ObjectTable<number>('inSteps');
   #valueCount = 0;
   #mayHoldObjects = false;
 
@@ -25,28 +25,30 @@ export class Fingerprints {
   }
 
   /** A measure of the time spent so far. */
-  get work(): number {
-    return this.#valueCount + this.#known.work;
+  get workCount(): number {
+    return this.#valueCount + this.#cache.workCount;
   }
 
   /** The fingerprint of an object, an integer of 32 bits. */
-  of(object: object): number {
+  fingerprintOf(object: object): number {
     const hash = this.#hash.reset();
     this.#mayHoldObjects = false;
     this.#valueCount += 1;
     if (Array.isArray(object)) {
-      hash.word(object.length);
+      hash.addWord(object.length);
       for (let at = 0; at < object.length && at < sampleLength; at++) this.#add(object[at]);
       return hash.high;
     }
     const isPlain = Object.getPrototypeOf(object) === Object.prototype;
     if (!isPlain && this.#tryAddBuiltIn(object)) return hash.high;
-    const known = this.#known.get(object);
+    const known = this.#cache.get(object);
     this.#mayHoldObjects = !isPlain || known !== undefined;
-    return known ?? this.#ofProperties(object);
+    return known ?? this.#hashProperties(object);
   }
 
-  /** Whether the object that was last passed to `of` certainly holds no other objects. */
+  /**
+   * Whether the object that was last passed to `fingerprintOf` certainly holds no other objects.
+   */
   isLeaf(object: object): boolean {
     if (this.#mayHoldObjects) return false;
     // The values of an array include those of named properties.
@@ -56,7 +58,7 @@ export class Fingerprints {
     );
   }
 
-  #ofProperties(object: object): number {
+  #hashProperties(object: object): number {
     const keys = keysOf(object, this.#keyLists);
     this.#valueCount += keys.length;
     this.#add(keys[keys.length - 1]);
@@ -64,22 +66,22 @@ export class Fingerprints {
       this.#add((object as Record<string, unknown>)[keys[at] as string]);
     if (keys.length > sampleLength) {
       this.#mayHoldObjects = true;
-      this.#known.add(object, this.#hash.high);
+      this.#cache.add(object, this.#hash.high);
     }
     return this.#hash.high;
   }
 
   #tryAddBuiltIn(object: object): boolean {
     if (types.isMap(object)) {
-      this.#hash.word(object.size);
+      this.#hash.addWord(object.size);
       this.#addSome(object.keys());
       this.#addSome(object.values());
     } else if (types.isSet(object)) {
-      this.#hash.word(object.size);
+      this.#hash.addWord(object.size);
       this.#addSome(object);
     } else if (types.isDate(object)) this.#add(object.getTime());
     else if (types.isTypedArray(object)) {
-      this.#hash.word(object.length);
+      this.#hash.addWord(object.length);
       this.#addSome(object);
     } else return false;
     return true;
@@ -101,23 +103,23 @@ export class Fingerprints {
     this.#valueCount += 1;
     if (typeof value === 'string') {
       const { length } = value;
-      hash.word(length);
-      hash.characters(value, 0, Math.min(length, sampleLength));
+      hash.addWord(length);
+      hash.addCharacters(value, 0, Math.min(length, sampleLength));
       if (length > sampleLength)
-        hash.characters(value, Math.max(sampleLength, length - sampleLength), length);
-    } else if (typeof value === 'number') hash.primitive(value);
-    else if (typeof value === 'bigint') hash.word(Number(BigInt.asIntN(32, value)));
+        hash.addCharacters(value, Math.max(sampleLength, length - sampleLength), length);
+    } else if (typeof value === 'number') hash.addPrimitive(value);
+    else if (typeof value === 'bigint') hash.addWord(Number(BigInt.asIntN(32, value)));
     else if (isObject(value)) {
       this.#mayHoldObjects = true;
-      hash.word(tags.object);
-    } else hash.word(value === true ? 1 : 0);
+      hash.addWord(tags.object);
+    } else hash.addWord(value === true ? 1 : 0);
   }
 }
 
 /** Counts each fingerprint as never, once or more often, in 6 to 16 bytes outside the heap. */
 export class FingerprintCounts {
   /** A measure of the time that the tables have taken to grow. */
-  work = 0;
+  workCount = 0;
   /** The top 8 bits choose a table, which grows alone. A slot has the other bits and a count. */
   readonly #tables = Array.from({ length: 256 }, () => new Int32Array(256));
   readonly #sizes = new Int32Array(256);
@@ -135,7 +137,7 @@ export class FingerprintCounts {
     this.#sizes[tableIndex] = size;
     if (3 * size <= 2 * slots.length) return 0;
     this.#tables[tableIndex] = doubled(slots);
-    this.work += size >>> 2;
+    this.workCount += size >>> 2;
     return 0;
   }
 }

@@ -74,8 +74,8 @@ export function* fold(graph: Graph): Steps<FoldedGraph> {
   // Mixes the hash of one reference into that of the row on top of the stack.
   const mixIn = (low: number, high: number, reach: number): void => {
     const row = rows[depth] as number;
-    hash.reset(lows.at(row), highs.at(row)).word(low);
-    hash.word(high);
+    hash.reset(lows.at(row), highs.at(row)).addWord(low);
+    hash.addWord(high);
     lows.set(row, hash.low);
     highs.set(row, hash.high);
     reaches[depth] = Math.min(reaches[depth] as number, reach);

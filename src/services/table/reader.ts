@@ -47,13 +47,13 @@ export class TableReader {
    * Recent strings by hash. Equal strings mostly share their memory, and should after a restore
    * too.
    */
-  readonly #recent: (string | undefined)[];
+  readonly #recentStrings: (string | undefined)[];
   readonly #recentHashes: Int32Array;
 
   /** @param byteLength the size of the whole table, or a guess */
   constructor(byteLength: number) {
-    this.#recent = new Array<string | undefined>(byteLength > 4_096 ? 4_096 : 16);
-    this.#recentHashes = new Int32Array(this.#recent.length);
+    this.#recentStrings = new Array<string | undefined>(byteLength > 4_096 ? 4_096 : 16);
+    this.#recentHashes = new Int32Array(this.#recentStrings.length);
   }
 
   get imminentHeapBytes(): number {
@@ -112,23 +112,23 @@ export class TableReader {
   #tryReadCell(nextByte: number): boolean {
     expect(this.#last !== 'item', 'a comma');
     const start = this.#at;
-    let cell = nextByte === ascii.open ? this.#bracketed() : this.#primitive(nextByte);
+    let cell = nextByte === ascii.open ? this.#readBracketed() : this.#readPrimitive(nextByte);
     if (cell === unfinished) {
       this.#at = start;
       if (nextByte === ascii.quote && this.#bytes.length - start > textBytesMax) this.#takePart();
       return false;
     }
-    if (this.#parts.length > 0) cell = this.#joined(cell as string);
+    if (this.#parts.length > 0) cell = this.#joinParts(cell as string);
     this.#last = 'item';
     if (this.#depth === 2) this.#builder.add(cell);
     else if (this.#head.push(cell) === 1) expect(cell === 1, 'a table of version 1');
     return true;
   }
 
-  #bracketed(): unknown {
+  #readBracketed(): unknown {
     this.#at += 1;
     const first = this.#peekByte();
-    const name = first === undefined ? unfinished : this.#primitive(first);
+    const name = first === undefined ? unfinished : this.#readPrimitive(first);
     const last = name === unfinished ? undefined : this.#peekByte();
     if (last === undefined) return unfinished;
     expect(last === ascii.close, 'a cell');
@@ -140,7 +140,7 @@ export class TableReader {
     return BigInt(name.slice(0, -1));
   }
 
-  #primitive(nextByte: number): unknown {
+  #readPrimitive(nextByte: number): unknown {
     if (nextByte === ascii.quote) return this.#text();
     const bytes = this.#bytes;
     const start = this.#at;
@@ -186,35 +186,35 @@ export class TableReader {
     }
     if (end >= length) return unfinished;
     this.#at = end + 1;
-    if (!isPlain) return this.#interned(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
-    if (end - start > 32) return this.#interned(bytes.toString('latin1', start, end));
+    if (!isPlain) return this.#intern(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
+    if (end - start > 32) return this.#intern(bytes.toString('latin1', start, end));
     return this.#shortText(start, end, hash);
   }
 
   /** Reuses a recent string if it can, as it does for the names of kinds and properties. */
   #shortText(start: number, end: number, hash: number): string {
     const bytes = this.#bytes;
-    const slot = hash & (this.#recent.length - 1);
-    const recent = this.#recentHashes[slot] === hash ? this.#recent[slot] : undefined;
+    const slot = hash & (this.#recentStrings.length - 1);
+    const recent = this.#recentHashes[slot] === hash ? this.#recentStrings[slot] : undefined;
     if (recent?.length === end - start) {
       let at = start;
       while (at < end && recent.charCodeAt(at - start) === bytes[at]) at += 1;
       if (at === end) return recent;
     }
     const text = bytes.toString('latin1', start, end);
-    this.#recent[slot] = text;
+    this.#recentStrings[slot] = text;
     this.#recentHashes[slot] = hash;
     return text;
   }
 
-  #interned(text: string): string {
+  #intern(text: string): string {
     let hash = text.length;
     for (let at = text.length - 1; at >= 0; at -= 1 + (text.length >>> 4))
       hash = (Math.imul(hash, 31) + text.charCodeAt(at)) | 0;
-    const slot = hash & (this.#recent.length - 1);
-    const recent = this.#recent[slot];
+    const slot = hash & (this.#recentStrings.length - 1);
+    const recent = this.#recentStrings[slot];
     if (recent === text) return recent;
-    this.#recent[slot] = text;
+    this.#recentStrings[slot] = text;
     return text;
   }
 
@@ -238,11 +238,11 @@ export class TableReader {
     bytes[this.#at] = ascii.quote;
   }
 
-  #joined(last: string): string {
+  #joinParts(last: string): string {
     const parts = [...this.#parts, last];
     this.#parts = [];
     const length = parts.reduce((sum, part) => sum + part.length, 0);
-    if (length <= joinedLengthMax) return this.#interned(parts.join(''));
+    if (length <= joinedLengthMax) return this.#intern(parts.join(''));
     expect(length <= constants.MAX_STRING_LENGTH, 'a text that fits into a string');
     return parts.reduce((text, part) => text + part);
   }

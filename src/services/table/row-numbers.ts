@@ -30,7 +30,7 @@ export interface Rows {
   /** The number of objects that are remembered by identity. */
   readonly rememberedCount: number;
   /** A measure of the time that fingerprints and tables have taken. */
-  readonly work: number;
+  readonly workCount: number;
   /** Work that must be done before the next `numberOf`, if there is any. */
   dueSteps?(): Steps | undefined;
   /** The number of the row that the next reference leads to. A new object gets the next number. */
@@ -44,7 +44,7 @@ export interface Rows {
 export class RowNumbers implements Rows {
   readonly objects: Items<object> = new Items();
   readonly #firstObjects = new Map<object, number>();
-  readonly #lookAlikes = new ObjectTable<number>('inSteps');
+  readonly #sameFingerprint = new ObjectTable<number>('inSteps');
   readonly #keyLists: KeyLists;
   readonly #fingerprints: Fingerprints;
   #counts: FingerprintCounts | undefined;
@@ -55,16 +55,16 @@ export class RowNumbers implements Rows {
   }
 
   get rememberedCount(): number {
-    return this.#firstObjects.size + this.#lookAlikes.size;
+    return this.#firstObjects.size + this.#sameFingerprint.size;
   }
 
-  get work(): number {
-    return this.#fingerprints.work + this.#lookAlikes.work;
+  get workCount(): number {
+    return this.#fingerprints.workCount + this.#sameFingerprint.workCount;
   }
 
   dueSteps(): Steps | undefined {
     const isDue = this.#counts === undefined && this.#firstObjects.size === firstCountMax;
-    return isDue ? this.#takeCensus() : undefined;
+    return isDue ? this.#countReferences() : undefined;
   }
 
   rowOf(object: object): Row | undefined {
@@ -85,14 +85,14 @@ export class RowNumbers implements Rows {
     const next = this.objects.length;
     if (this.#counts === undefined) this.#firstObjects.set(object, next);
     else {
-      const fingerprint = this.#fingerprints.of(object);
+      const fingerprint = this.#fingerprints.fingerprintOf(object);
       // If the census has seen this fingerprint exactly once, the object is not shared, and need
       // not be remembered. The check also raises the count, so that the walk ends even in a cycle
       // that a query has wrongly created after the census.
       if (this.#counts.add(fingerprint) !== 1) {
-        const known = this.#lookAlikes.get(object, fingerprint);
+        const known = this.#sameFingerprint.get(object, fingerprint);
         if (known !== undefined) return known;
-        this.#lookAlikes.add(object, next, fingerprint);
+        this.#sameFingerprint.add(object, next, fingerprint);
       }
     }
     this.objects.push(object);
@@ -100,7 +100,7 @@ export class RowNumbers implements Rows {
   }
 
   /** Counts the fingerprint of every reference to an object that has no number yet. */
-  *#takeCensus(): Steps {
+  *#countReferences(): Steps {
     const census: Census = {
       counts: new FingerprintCounts(),
       waiting: new Items(),
@@ -133,7 +133,8 @@ export class RowNumbers implements Rows {
   }
 
   #isStepOver(census: Census): boolean {
-    const work = census.cellCount + census.counts.work + census.entered.work + this.work;
+    const work =
+      census.cellCount + census.counts.workCount + census.entered.workCount + this.workCount;
     if (work < census.pausedAt + 4 * stepWork) return false;
     census.pausedAt = work;
     return true;
@@ -156,7 +157,7 @@ export class RowNumbers implements Rows {
    * twice.
    */
   #count(census: Census, object: object): void {
-    const fingerprint = this.#fingerprints.of(object);
+    const fingerprint = this.#fingerprints.fingerprintOf(object);
     const isNew = census.counts.add(fingerprint) === 0;
     if (this.#fingerprints.isLeaf(object)) return;
     if (!isNew) {

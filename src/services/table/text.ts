@@ -36,35 +36,35 @@ export class TableText {
   }
 
   /** Writes a few ASCII characters without escaping them. */
-  signs(text: string): void {
+  writeAscii(text: string): void {
     const bytes = this.#reserve(text.length);
     for (let at = 0; at < text.length; at++) bytes[this.length + at] = text.charCodeAt(at);
     this.length += text.length;
   }
 
   /** Writes any text without escaping it. */
-  raw(text: string): void {
+  writeRaw(text: string): void {
     this.length += this.#reserve(3 * text.length).write(text, this.length);
   }
 
   /** Writes a comma and the cell of a primitive. */
-  primitive(value: unknown): void {
+  writePrimitive(value: unknown): void {
     if (typeof value === 'string') this.#text(value);
     else if (typeof value === 'number' && Object.is(value & 0x7fff_ffff, value)) {
-      this.signs(',');
+      this.writeAscii(',');
       this.#digits(value);
-    } else if (Object.is(value, -0)) this.signs(',["-0"]');
-    else if (typeof value === 'boolean') this.signs(value ? ',true' : ',false');
-    else if (value === null || Number.isFinite(value)) this.signs(`,${String(value)}`);
-    else if (typeof value === 'bigint') this.raw(`,["${value}n"]`);
-    else this.signs(typeof value === 'number' ? `,["${value}"]` : ',["undefined"]');
+    } else if (Object.is(value, -0)) this.writeAscii(',["-0"]');
+    else if (typeof value === 'boolean') this.writeAscii(value ? ',true' : ',false');
+    else if (value === null || Number.isFinite(value)) this.writeAscii(`,${String(value)}`);
+    else if (typeof value === 'bigint') this.writeRaw(`,["${value}n"]`);
+    else this.writeAscii(typeof value === 'number' ? `,["${value}"]` : ',["undefined"]');
   }
 
   /** Writes a comma and a cell that refers to a row. */
-  reference(rowNumber: number): void {
-    this.signs(',[');
+  writeReference(rowNumber: number): void {
+    this.writeAscii(',[');
     this.#digits(rowNumber);
-    this.signs(']');
+    this.writeAscii(']');
   }
 
   #text(text: string): void {
@@ -86,8 +86,8 @@ export class TableText {
         return;
       }
     }
-    this.signs(',');
-    this.raw(JSON.stringify(text));
+    this.writeAscii(',');
+    this.writeRaw(JSON.stringify(text));
   }
 
   #digits(value: number): void {

@@ -43,13 +43,13 @@ interface Writer {
   /** The hash of the row that is being written, without the rows that it refers to. */
   readonly hash: Hash;
   readonly graph: Graph;
-  readonly numbers: Rows;
+  readonly rowNumbers: Rows;
   readonly keyLists: KeyLists;
   /** The size of the present line: the characters of its texts, and 4 for each cell. */
   size: number;
   /** Counts references and batches, which may take longer than their bytes show. */
-  work: number;
-  /** The present piece ends when `work` plus the work of `numbers` reaches this value. */
+  workCount: number;
+  /** The present piece ends when `workCount` plus the work of `rowNumbers` reaches this value. */
   workEnd: number;
 }
 
@@ -66,16 +66,16 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
     text: new TableText(),
     hash: new Hash(),
     graph: newGraph(),
-    numbers: rows ?? new RowNumbers(keyLists),
+    rowNumbers: rows ?? new RowNumbers(keyLists),
     keyLists,
     size: 0,
-    work: 0,
+    workCount: 0,
     workEnd: 4 * stepWork,
   };
-  const { text, graph, numbers } = writer;
-  text.signs('[1');
+  const { text, graph, rowNumbers } = writer;
+  text.writeAscii('[1');
   if (isObject(root)) {
-    text.reference(numbers.numberOf(root));
+    text.writeReference(rowNumbers.numberOf(root));
     writer.size += 4;
   } else if (isLongText(root)) yield* writeLongText(writer, root);
   else writePrimitive(writer, root);
@@ -87,9 +87,9 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
     const route = yield* routeTo(graph, graph.edgeEnds.length);
     throw new NotDataError(error.what, yield* pathAlong(root as object, route, keyLists));
   }
-  text.signs(']');
+  text.writeAscii(']');
   yield text.take();
-  const { rememberedCount } = numbers;
+  const { rememberedCount } = rowNumbers;
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
 }
 
@@ -119,29 +119,29 @@ export function smallTableOf(root: unknown): Uint8Array | undefined {
       rows.push(row);
     }
   for (const [at, row] of rows.entries()) {
-    if (at === 0) smallText.signs('[1');
-    else smallText.signs((row as Row).kind === 'Array' ? ',["Array"' : ',["Object"');
+    if (at === 0) smallText.writeAscii('[1');
+    else smallText.writeAscii((row as Row).kind === 'Array' ? ',["Array"' : ',["Object"');
     for (const cell of row.cells)
       if (typeof cell === 'object' && cell !== null)
-        smallText.reference(numbers.get(cell) as number);
-      else smallText.primitive(cell);
-    if (at > 0) smallText.signs(']');
+        smallText.writeReference(numbers.get(cell) as number);
+      else smallText.writePrimitive(cell);
+    if (at > 0) smallText.writeAscii(']');
   }
-  smallText.signs(']');
+  smallText.writeAscii(']');
   return smallText.takeShort();
 }
 
 /** Writes all rows: a generator per row would double the time. @returns the largest collection */
 function* writeRows(writer: Writer): Steps<object | undefined> {
-  const { numbers, keyLists } = writer;
-  const { objects } = numbers;
+  const { rowNumbers, keyLists } = writer;
+  const { objects } = rowNumbers;
   let largest: object | undefined;
   let largestCount = 0;
   while (objects.takenCount < objects.length) {
     const object = objects.take();
-    const row = numbers.rowOf(object) ?? (yield* rowInSteps(object, keyLists));
+    const row = rowNumbers.rowOf(object) ?? (yield* rowInSteps(object, keyLists));
     beginRow(writer, object, row);
-    if (isBytes(row.kind)) yield* writeBytes(writer, numbers.bytesOf(object));
+    if (isBytes(row.kind)) yield* writeBytes(writer, rowNumbers.bytesOf(object));
     let count = 0;
     for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
       // For a short array, `cells` is the array itself, whose length a query may wrongly change.
@@ -149,7 +149,7 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
       for (let at = 0; at < length; at++) {
         const cell = cells[at];
         if (isObject(cell)) {
-          const due = numbers.dueSteps?.();
+          const due = rowNumbers.dueSteps?.();
           if (due !== undefined) yield* due;
           writeReference(writer, cell);
         } else if (isLongText(cell)) yield* writeLongText(writer, cell);
@@ -157,7 +157,7 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
         if (isPieceFull(writer)) yield takePiece(writer);
       }
       count += length;
-      writer.work += row.rest === undefined ? 1 : 256;
+      writer.workCount += row.rest === undefined ? 1 : 256;
       if (isPieceFull(writer)) yield takePiece(writer);
     }
     endRow(writer);
@@ -170,12 +170,12 @@ function isLongText(value: unknown): value is string {
   return typeof value === 'string' && value.length > sliceLength;
 }
 
-function isPieceFull({ text, work, numbers, workEnd }: Writer): boolean {
-  return text.length >= pieceBytes || work + numbers.work >= workEnd;
+function isPieceFull({ text, workCount, rowNumbers, workEnd }: Writer): boolean {
+  return text.length >= pieceBytes || workCount + rowNumbers.workCount >= workEnd;
 }
 
 function takePiece(writer: Writer): Uint8Array {
-  writer.workEnd = writer.work + writer.numbers.work + 4 * stepWork;
+  writer.workEnd = writer.workCount + writer.rowNumbers.workCount + 4 * stepWork;
   return writer.text.take();
 }
 
@@ -183,38 +183,38 @@ function beginRow(writer: Writer, object: object, { kind }: Row): void {
   const { text, hash } = writer;
   const isNewLine = writer.size >= lineSize;
   if (isNewLine) writer.size = 0;
-  text.signs(isNewLine ? ']\n[["' : ',["');
+  text.writeAscii(isNewLine ? ']\n[["' : ',["');
   hash.reset();
-  const protection = writer.numbers.protectionOf(object);
+  const protection = writer.rowNumbers.protectionOf(object);
   if (protection !== undefined) {
-    text.signs(`${protection}","`);
-    hash.primitive(protection);
+    text.writeAscii(`${protection}","`);
+    hash.addPrimitive(protection);
   }
-  text.signs(kind);
-  text.signs('"');
-  hash.word(kinds.indexOf(kind));
+  text.writeAscii(kind);
+  text.writeAscii('"');
+  hash.addWord(kinds.indexOf(kind));
 }
 
 function endRow({ text, hash, graph }: Writer): void {
-  text.signs(']');
+  text.writeAscii(']');
   graph.lows.push(hash.low);
   graph.highs.push(hash.high);
   graph.edgeEnds.push(graph.edges.length);
 }
 
 function writeReference(writer: Writer, object: object): void {
-  const rowNumber = writer.numbers.numberOf(object);
-  writer.text.reference(rowNumber);
+  const rowNumber = writer.rowNumbers.numberOf(object);
+  writer.text.writeReference(rowNumber);
   writer.graph.edges.push(rowNumber);
-  writer.hash.word(tags.object);
+  writer.hash.addWord(tags.object);
   writer.size += 4;
-  writer.work += 4;
+  writer.workCount += 4;
 }
 
 function writePrimitive(writer: Writer, value: unknown): void {
   checkPrimitive(value);
-  writer.text.primitive(value);
-  writer.hash.primitive(value);
+  writer.text.writePrimitive(value);
+  writer.hash.addPrimitive(value);
   writer.size += typeof value === 'string' ? value.length + 4 : 4;
 }
 
@@ -222,32 +222,32 @@ function* writeLongText(writer: Writer, value: string): Steps {
   const { text, hash } = writer;
   writer.size += value.length + 4;
   hash.textLength(value.length);
-  text.signs(',"');
+  text.writeAscii(',"');
   let writtenEnd = 0;
   for (let from = 0; from < value.length; from += sliceLength) {
     const end = Math.min(from + sliceLength, value.length);
-    hash.characters(value, from, end);
+    hash.addCharacters(value, from, end);
     // The halves of a surrogate pair are one character of UTF-8.
     const cut = (value.codePointAt(end - 1) as number) > 0xffff ? end - 1 : end;
-    text.raw(JSON.stringify(value.slice(writtenEnd, cut)).slice(1, -1));
+    text.writeRaw(JSON.stringify(value.slice(writtenEnd, cut)).slice(1, -1));
     writtenEnd = cut;
     if (isPieceFull(writer)) yield takePiece(writer);
   }
-  text.signs('"');
+  text.writeAscii('"');
 }
 
 function* writeBytes(writer: Writer, bytes: Uint8Array): Steps {
   const { text, hash } = writer;
   const { length } = bytes;
   const stepBytes = (3 * sliceLength) / 4;
-  text.signs(',"');
+  text.writeAscii(',"');
   writer.size += 4;
   for (let from = 0; from < length; from += stepBytes) {
     const digits = Buffer.from(bytes.subarray(from, from + stepBytes)).toString('base64');
-    hash.characters(digits, 0, digits.length);
-    text.raw(digits);
+    hash.addCharacters(digits, 0, digits.length);
+    text.writeRaw(digits);
     writer.size += digits.length;
     if (isPieceFull(writer)) yield takePiece(writer);
   }
-  text.signs('"');
+  text.writeAscii('"');
 }

@@ -20,11 +20,11 @@ export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> 
   // The seed decides `'now'` and `random()`. A dry run has no log entry, so it gets a dummy.
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };
-  if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, seed))) return;
+  if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, seed))) return;
   // `log` is SQLite's write-ahead log. `lending` makes entries and WAL checkpoints wait while the
   // child process writes.
-  await database.log.lending((dropUncommitted) =>
-    inPlace(job, { moment: seed, dropUncommitted }, (remote) =>
+  await database.log.runExternalWrite((dropUncommitted) =>
+    inPlace(job, { seed, dropUncommitted }, (remote) =>
       remote.runStages(dryRunStages(database, job), job.onStep),
     ),
   );
@@ -39,7 +39,7 @@ async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
     await removeFile(files, files.triedPath);
     await withRemote(async (remote) => {
       try {
-        await log.reading(async () => {
+        await log.runRead(async () => {
           await remote.open(files.path, seed, true);
           onStep('copying the database');
           await remote.exec(['PRAGMA synchronous = OFF']);
@@ -62,8 +62,8 @@ async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
     });
   };
   try {
-    // `beside` makes the closing of the database wait for this work.
-    await log.beside(async () => {
+    // `runOnOtherFiles` makes the closing of the database wait for this work.
+    await log.runOnOtherFiles(async () => {
       try {
         await work();
       } finally {

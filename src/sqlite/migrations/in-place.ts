@@ -20,7 +20,7 @@ export interface Job {
 }
 
 interface Lent {
-  readonly moment: MigrationSeed;
+  readonly seed: MigrationSeed;
   /** Frees the space in the write-ahead log that an uncommitted transaction has used. */
   readonly dropUncommitted: () => void;
 }
@@ -28,7 +28,7 @@ interface Lent {
 /** Runs `work` in a transaction, which is undone unless `work` commits it. */
 export async function inPlace(
   { database, withRemote }: Job,
-  { moment, dropUncommitted }: Lent,
+  { seed, dropUncommitted }: Lent,
   work: (remote: RemoteConnection) => Promise<void>,
 ): Promise<void> {
   const { files, log } = database;
@@ -36,7 +36,7 @@ export async function inPlace(
     await withRemote(async (remote) => {
       try {
         log.checkAttached();
-        await remote.open(files.path, moment);
+        await remote.open(files.path, seed);
         await remote.exec([...walSettings(files), 'BEGIN IMMEDIATE']);
         // If the write-ahead log was deleted meanwhile, the process has made one of its own, and
         // the node would see none of its writes.

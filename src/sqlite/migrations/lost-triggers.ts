@@ -18,7 +18,7 @@ export function lostTriggers(schema: string, added: string): LostTrigger[] {
   const connection = new Connection(':memory:');
   const { raw } = connection;
   const run = (sql: string): void =>
-    connection.within({ role: 'migration', sources: { timeMs: 0, random: Math.random } }, () =>
+    connection.runInScope({ role: 'migration', sources: { timeMs: 0, random: Math.random } }, () =>
       raw.exec(sql),
     );
   const named = (type: string): LostTrigger[] =>

@@ -66,7 +66,7 @@ export class Migrator {
   /** What the process is doing, in a few words. */
   step: string | undefined;
   /** While this is set, the store's `switchTo` calls it instead of migrating. */
-  standIn: StandIn | undefined;
+  migrationStub: StandIn | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
   readonly #file: DatabaseFile;
@@ -143,7 +143,7 @@ export class Migrator {
    * Applies a batch. If it is a switch whose migration runs in a process, the result is a promise,
    * and later entries wait for it.
    */
-  applying(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
+  applyBatch(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
     const span = this.#switchIn(database, batch.entries);
     if (span === undefined) return batch.apply();
     this.#dryRun?.abort(databaseChangedError());
@@ -176,10 +176,10 @@ export class Migrator {
     const attempt = (job: Job): Promise<void> =>
       switchRemotely(job, {
         entry,
-        rehearse: (standIn) => this.#withStandIn(standIn, () => batch.outcomeOf(entry)),
+        dryRun: (standIn) => this.#withStub(standIn, () => batch.outcomeOf(entry)),
         apply: (standIn) => {
           hasApplied = true;
-          outcomes = this.#withStandIn(standIn, batch.apply);
+          outcomes = this.#withStub(standIn, batch.apply);
         },
         holdQueries: () => this.#holdQueries(),
       });
@@ -192,7 +192,7 @@ export class Migrator {
         const fail: StandIn = () => {
           throw error;
         };
-        return this.#whenWritable(() => this.#withStandIn(fail, batch.apply));
+        return this.#whenWritable(() => this.#withStub(fail, batch.apply));
       },
     );
   }
@@ -210,7 +210,7 @@ export class Migrator {
     for (let count = 1; !this.#isInline(span); count++) {
       const database = (await this.#file.attached()) ?? this.#file.created();
       const signal = AbortSignal.any([
-        database.log.closing,
+        database.log.closeSignal,
         ...(cancelSignal ? [cancelSignal] : []),
       ]);
       const withTrackedRemote = (use: (remote: RemoteConnection) => Promise<void>): Promise<void> =>
@@ -260,8 +260,8 @@ export class Migrator {
 
   async #tryInline(database: Opened, to: number): Promise<void> {
     const { connection, log } = database;
-    // The write-ahead log sets `hold` while this connection must not write.
-    while (log.hold !== undefined) await log.hold;
+    // The write-ahead log sets `writePause` while this connection must not write.
+    while (log.writePause !== undefined) await log.writePause;
     database.transaction.commit();
     // A transaction that is still open belongs to a split or merge.
     if (connection.raw.isTransaction) throw databaseChangedError();
@@ -277,16 +277,17 @@ export class Migrator {
   }
 
   async #whenWritable<Result>(write: () => Result): Promise<Result> {
-    while (this.#file.created().log.hold !== undefined) await this.#file.created().log.hold;
+    while (this.#file.created().log.writePause !== undefined)
+      await this.#file.created().log.writePause;
     return write();
   }
 
-  #withStandIn<Result>(standIn: StandIn, apply: () => Result): Result {
-    this.standIn = standIn;
+  #withStub<Result>(standIn: StandIn, apply: () => Result): Result {
+    this.migrationStub = standIn;
     try {
       return apply();
     } finally {
-      this.standIn = undefined;
+      this.migrationStub = undefined;
     }
   }
 

@@ -100,12 +100,12 @@ export class RemoteConnection {
     const count = lists.flat().length;
     let number = 0;
     for (const [at, stage] of stages.entries()) {
-      if (stage.before !== undefined) await this.#check(stage.before);
+      if (stage.precheck !== undefined) await this.#check(stage.precheck);
       for (const statement of lists[at] ?? []) {
         const { sql, tokens } = statement;
         try {
           checkAllowed(statement, 'migration');
-          stage.changes.note(statement);
+          stage.changes.recordStatement(statement);
           onStep(
             `statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`,
             withoutComments(sql),

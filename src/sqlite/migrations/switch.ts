@@ -32,7 +32,7 @@ export type StandIn = (sources: Sources) => void;
 export interface SwitchEntry {
   readonly entry: CommittedEntry;
   /** Applies it within the open transaction. */
-  rehearse(standIn: StandIn): void;
+  dryRun(standIn: StandIn): void;
   /** Applies and commits it. */
   apply(standIn: StandIn): void;
   /** Makes queries wait. @returns the function that lets them continue */
@@ -58,9 +58,9 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
   const { connection, own, versions, log } = database;
   // `log` is SQLite's write-ahead log. `lending` makes entries and WAL checkpoints wait while the
   // child process writes.
-  return log.lending(async (dropUncommitted) => {
+  return log.runExternalWrite(async (dropUncommitted) => {
     const rehearsal = runRehearsal(job, switchEntry);
-    const moment = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
+    const seed = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
     // Remove the triggers that hash changes (`digest.ts`) now. That would be impossible once the
     // process has dropped their table.
     unwatch(connection, own.summary);
@@ -77,7 +77,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
       isWatched = true;
     };
     try {
-      await inPlace(job, { moment, dropUncommitted }, async (remote) => {
+      await inPlace(job, { seed, dropUncommitted }, async (remote) => {
         // A child process from before a restart may have outlived its node, and committed.
         assert(own.storedIndex() < switchEntry.entry.index, 'a migration runs once');
         await remote.runStages(stagesOf(versions, span), onStep);
@@ -117,7 +117,7 @@ function runRehearsal({ database, span }: Job, switchEntry: SwitchEntry): Rehear
   let timeMs: number | undefined;
   begin(database);
   try {
-    switchEntry.rehearse((sources) => {
+    switchEntry.dryRun((sources) => {
       timeMs = sources.timeMs;
       own.summary.header.version = span.to;
       migrateTimers(versions, recordingTimers, span);

@@ -59,7 +59,7 @@ const noPage: SqlPage = { columns: [], lines: new Uint8Array(), byteCount: 0, is
  */
 export async function* exportPartition(
   version: Version,
-  { partitionId, ask }: SqlPartition,
+  { partitionId, runSql }: SqlPartition,
   scope: ExportScope,
 ): AsyncGenerator<Uint8Array, undefined> {
   const { pageTimeoutMs: timeoutMs } = exportLimits;
@@ -72,7 +72,7 @@ export async function* exportPartition(
     timeoutMs,
   };
   const fetch = (page: number): Promise<SqlPage> =>
-    ask?.({ ...request, page }) ??
+    runSql?.({ ...request, page }) ??
     answerPage({ ...request, page }, { schema: schemaOf(version).sql });
   try {
     for (let page = 0; ; page++) {
@@ -102,12 +102,12 @@ export async function exportPageOf(
     // The database is not closed before the cursor's process is gone.
     const reading = async (): Promise<void> => {
       const abort = (): void => void end(id);
-      log.closing.addEventListener('abort', abort);
+      log.closeSignal.addEventListener('abort', abort);
       resolve(answerPage(request, { path: files.path }));
       await cursors.get(id)?.ended.promise;
-      log.closing.removeEventListener('abort', abort);
+      log.closeSignal.removeEventListener('abort', abort);
     };
-    log.reading(reading).catch(reject);
+    log.runRead(reading).catch(reject);
   });
 }
 

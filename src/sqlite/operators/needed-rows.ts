@@ -26,7 +26,7 @@ export interface Extract {
 interface Column {
   readonly name: string;
   /** The type and the collation, which decide how values compare. */
-  readonly traits: string;
+  readonly typeAndCollation: string;
 }
 
 const laterClauses = ['where', 'group', 'having', 'window', 'order', 'limit'];
@@ -63,7 +63,7 @@ export function extractsFor(
     );
     const list = [...columns.map(({ name }) => quoted(name)), ...rowidColumns];
     const columnDefinitions = [
-      ...columns.map(({ name, traits }) => `${quoted(name)} ${traits}`),
+      ...columns.map(({ name, typeAndCollation }) => `${quoted(name)} ${typeAndCollation}`),
       ...rowidColumns,
     ];
     const [name, selected] = [quoted(table.name), list.join() || 'NULL'];
@@ -158,7 +158,7 @@ export function columnsOf(schema: Schema, table: Table): readonly Column[] {
       const affinity = type === '' || (isStrict && type === 'ANY') ? '' : quoted(type as string);
       return {
         name: name as string,
-        traits: `${affinity} COLLATE ${quoted(parts[at]?.coll as string)}`,
+        typeAndCollation: `${affinity} COLLATE ${quoted(parts[at]?.coll as string)}`,
       };
     });
     knownColumns.set(table, columns);

@@ -26,7 +26,7 @@ export async function pageOf(database: OpenDatabase, request: SqlRequest): Promi
     const job = { path: files.path, sql, timeoutMs, bytesMax, lastCount, label };
     // Closing a database first marks its connection as failed, and then waits for this read. So the
     // job polls the connection, and ends early.
-    await log.reading(async () => {
+    await log.runRead(async () => {
       rows = await runJob(job, () => connection.check());
     });
   }

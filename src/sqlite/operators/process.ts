@@ -39,7 +39,7 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
     return restMs;
   };
   const answer = await withPeriodicCheck(checkedRestMs, (signal) =>
-    readers.lend(partyName, signal, (reader) =>
+    readers.withReader(partyName, signal, (reader) =>
       reader.ask<SelectResponse>({ ...job, step: 'job' }, signal),
     ),
   ).catch((error: unknown) => {

@@ -147,18 +147,22 @@ function runOnScratch(reading: SqlReading, job: Omit<Job, 'timeoutMs'>): Promise
 
 async function selectIn(
   reading: SqlReading,
-  { ask }: SqlPartition,
+  { runSql }: SqlPartition,
   wanted: SelectRequest,
 ): Promise<SqlRows> {
   // A partition that has had no command has no database, so an empty one stands in.
-  if (ask === undefined)
+  if (runSql === undefined)
     return await runOnScratch(reading, { ...wanted, definitions: definitionsOf(reading.version) });
   const id = drawNonce();
-  const { columns, lines, byteCount } = await ask({ ...wanted, id, timeoutMs: reading.restMs() });
+  const { columns, lines, byteCount } = await runSql({
+    ...wanted,
+    id,
+    timeoutMs: reading.restMs(),
+  });
   const pages = [lines];
   for (let from = lines.byteLength; from < byteCount; ) {
     if (reading.restMs() <= 0) throw statementTimedOut();
-    const page = await ask({ id, from });
+    const page = await runSql({ id, from });
     pages.push(page.lines);
     from += page.lines.byteLength;
   }

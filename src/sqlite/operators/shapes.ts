@@ -51,7 +51,8 @@ export function shapeOf(version: Version, wanted: string): TableShape {
     const pairs = raw.prepare(selfReferencesSql).all(table.name) as unknown as Pair[];
     const selfReferences = [...Map.groupBy(pairs, ({ id }) => id).values()].map((parts) =>
       parts.map(({ from, to }) => {
-        const traits = columnsOf(schema, table).find(({ name }) => name === to)?.traits ?? '';
+        const traits =
+          columnsOf(schema, table).find(({ name }) => name === to)?.typeAndCollation ?? '';
         return { from, to, traits, isIndexed: indexed.includes(from) };
       }),
     );

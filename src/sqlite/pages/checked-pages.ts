@@ -60,7 +60,7 @@ export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array
   for (let number = 1; number <= pageCount; ) {
     const count = Math.min(pageLimits.chunkPages, pageCount + 1 - number);
     const chunk = await readPagesInto(file, buffer.subarray(0, count * pageBytes), number);
-    await graph.pass(chunk, number);
+    await graph.checkChunk(chunk, number);
     number += count;
     if (number > pageCount) graph.end();
     yield chunk;

@@ -88,7 +88,7 @@ export class PageGraph {
   }
 
   /** Checks the consecutive pages in `chunk`, and overwrites their unused bytes with zeros. */
-  async pass(chunk: Buffer, firstNumber: number): Promise<void> {
+  async checkChunk(chunk: Buffer, firstNumber: number): Promise<void> {
     const overflows: [Buffer, number][] = [];
     for (let at = 0, number = firstNumber; at < chunk.byteLength; at += pageBytes, number++) {
       const page = chunk.subarray(at, at + pageBytes);

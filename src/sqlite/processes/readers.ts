@@ -37,7 +37,7 @@ class Readers {
    */
   readonly #queues = new Map<string, CallerQueue>();
   /** The most recently used reader is at the end. */
-  readonly #idle: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
+  readonly #idleReaders: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
   #runningCount = 0;
 
   /** The readers that are lent. */
@@ -60,7 +60,7 @@ class Readers {
    * Lends a reader to `use`, which must close the reader's database, or end the reader.
    * @throws QUEUE_FULL, ProcessFailure, the reason of the signal, and what `use` throws
    */
-  async lend<Result>(
+  async withReader<Result>(
     name: string,
     signal: AbortSignal,
     use: (reader: SqlProcess) => Promise<Result>,
@@ -133,7 +133,7 @@ class Readers {
   }
 
   #take(): SqlProcess {
-    for (let idle = this.#idle.pop(); idle !== undefined; idle = this.#idle.pop()) {
+    for (let idle = this.#idleReaders.pop(); idle !== undefined; idle = this.#idleReaders.pop()) {
       idle.timer.cancel();
       if (idle.reader.isAlive) return idle.reader;
     }
@@ -142,16 +142,16 @@ class Readers {
 
   #addIdle(reader: SqlProcess): void {
     const timer = systemClock.setTimer(readerLimits.idleMs, () => {
-      this.#idle.splice(this.#idle.indexOf(idle), 1);
+      this.#idleReaders.splice(this.#idleReaders.indexOf(idle), 1);
       void reader.end();
     });
     const idle = { reader, timer };
-    this.#idle.push(idle);
+    this.#idleReaders.push(idle);
   }
 
   /** Ends the processes that have no work. */
   async endIdle(): Promise<void> {
-    const all = this.#idle.splice(0);
+    const all = this.#idleReaders.splice(0);
     for (const { timer } of all) timer.cancel();
     await Promise.all(all.map(({ reader }) => reader.end()));
   }

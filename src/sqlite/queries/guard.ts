@@ -75,7 +75,7 @@ export class Guard implements SelectRunner {
    * in the second case. `shortage` says that it was stopped for lack of memory, and not of time.
    */
   stop: { readonly select: Select | undefined; readonly shortage?: KommanderError } | undefined;
-  trust: Trust;
+  quickStatements: Trust;
   readonly #clock: Clock;
   readonly #checkHeap: CheckHeap;
   /** An entry goes when the connection forgets its statement. */
@@ -93,7 +93,7 @@ export class Guard implements SelectRunner {
 
   constructor(connection: Connection, trust: Trust, clock: Clock, checkHeap: CheckHeap) {
     this.connection = connection;
-    this.trust = trust;
+    this.quickStatements = trust;
     this.#clock = clock;
     this.#checkHeap = checkHeap;
     connection.raw.function(tickFunction, () => this.#tick(rowsPerTick));
@@ -188,10 +188,10 @@ export class Guard implements SelectRunner {
   noteTime(select: Select, cpuMs: number): void {
     const guarded = this.#guardedFor(select.sql);
     const isQuick = cpuMs <= trustLimits.quickMs;
-    if (isQuick) this.trust.overruns.delete(select.sql);
+    if (isQuick) this.quickStatements.overrunStatements.delete(select.sql);
     if (guarded.gap === 'none') return;
-    if (isQuick) this.trust.grant(trustKeyOf(guarded, select));
-    else this.trust.withdraw(trustKeyOf(guarded, select));
+    if (isQuick) this.quickStatements.grant(trustKeyOf(guarded, select));
+    else this.quickStatements.withdraw(trustKeyOf(guarded, select));
   }
 
   /**
@@ -225,13 +225,13 @@ export class Guard implements SelectRunner {
    * without being stopped (`overruns`).
    */
   #mayBegin(guarded: Guarded, select: Select): boolean {
-    const { overruns } = this.trust;
-    if (overruns.size > 0 && overruns.has(select.sql)) return false;
+    const { overrunStatements } = this.quickStatements;
+    if (overrunStatements.size > 0 && overrunStatements.has(select.sql)) return false;
     const hasNoTicks = guarded.gap === 'any';
-    if (guarded.gap === 'none' || this.trust.has(trustKeyOf(guarded, select), hasNoTicks))
+    if (guarded.gap === 'none' || this.quickStatements.has(trustKeyOf(guarded, select), hasNoTicks))
       return true;
-    if (hasNoTicks || !this.trust.isSmall()) return false;
-    if (guarded.gap === 'pass') this.trust.grant(select.sql);
+    if (hasNoTicks || !this.quickStatements.isSmall()) return false;
+    if (guarded.gap === 'pass') this.quickStatements.grant(select.sql);
     return true;
   }
 
@@ -249,9 +249,10 @@ export class Guard implements SelectRunner {
       // One slow run may be due to a pause of the process, so trust is lost only at the second.
       const isSlow = elapsedMs > 2 * trustLimits.quickMs;
       if (isSlow && guarded.wasSlow && guarded.gap !== 'none')
-        this.trust.withdraw(trustKeyOf(guarded, select));
+        this.quickStatements.withdraw(trustKeyOf(guarded, select));
       guarded.wasSlow = isSlow;
-      if (elapsedMs > this.#budgetMs + guardLimits.pauseMs) this.trust.noteOverrun(select.sql);
+      if (elapsedMs > this.#budgetMs + guardLimits.pauseMs)
+        this.quickStatements.noteOverrun(select.sql);
     }
   }
 
@@ -277,7 +278,7 @@ export class Guard implements SelectRunner {
   #guardedFor(sql: string): Guarded {
     const { connection } = this;
     return connection.attempt(sql, () => {
-      const original = connection.prepared(sql, 'query');
+      const original = connection.prepareCached(sql, 'query');
       let guarded = this.#guarded.get(original);
       if (guarded === undefined) {
         guarded = guardedOf(connection, original);
@@ -301,7 +302,7 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
     return relations.get(name);
   });
   if (ticked === undefined) return unmodified;
-  const partial = connection.own('SELECT 1 FROM pragma_index_list(?) WHERE partial');
+  const partial = connection.prepareInternal('SELECT 1 FROM pragma_index_list(?) WHERE partial');
   // If the planner may use the value of a parameter, SQLite prepares the statement again for each
   // run. So hide the values where they cannot improve the plan.
   const sql = withValuesHiddenFromPlanner(ticked.sql, {
@@ -339,9 +340,12 @@ function shapeOf(plan: readonly string[]): string {
 }
 
 function relationOf(connection: Connection, name: string): Relation | undefined {
-  const row = connection.own('SELECT name, type, wr FROM pragma_table_list(?)').get(name);
+  const row = connection
+    .prepareInternal('SELECT name, type, wr FROM pragma_table_list(?)')
+    .get(name);
   if (row === undefined) return undefined;
-  const textOf = (sql: string): string => String(connection.own(sql).get(row.name ?? '')?.value);
+  const textOf = (sql: string): string =>
+    String(connection.prepareInternal(sql).get(row.name ?? '')?.value);
   if (row.type === 'virtual') return { kind: 'virtual' };
   if (row.type === 'view') {
     const sql = "SELECT sql AS value FROM sqlite_schema WHERE type = 'view' AND name = ?";

@@ -33,11 +33,11 @@ export class Trust {
    * The statements that have run long without reaching a tick. They run in a process until they
    * prove quick again.
    */
-  readonly overruns: Set<string> = new Set();
+  readonly overrunStatements: Set<string> = new Set();
   /** The connection that writes. */
   readonly #connection: Connection;
   /** The `total_changes()` at the last quick run, by the key of a statement. */
-  readonly #quick = new Map<string, number>();
+  readonly #changesAtQuickRun = new Map<string, number>();
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -45,41 +45,42 @@ export class Trust {
 
   isSmall(): boolean {
     const pragma = (name: string): number =>
-      this.#connection.own(`PRAGMA ${name}`).get()?.[name] as number;
+      this.#connection.prepareInternal(`PRAGMA ${name}`).get()?.[name] as number;
     return pragma('page_count') * pragma('page_size') <= trustLimits.smallBytesMax;
   }
 
   /** @param hasNoTicks the statement has no ticks at all */
   has(key: string, hasNoTicks: boolean): boolean {
-    const known = this.#quick.get(key);
+    const known = this.#changesAtQuickRun.get(key);
     if (known === undefined) return false;
     const changeCount = this.#changeCount();
     assert(known <= changeCount, 'trust is measured on one connection');
     const { changeCountMax, blindChangeCountMax } = trustLimits;
     if (changeCount - known > (hasNoTicks ? blindChangeCountMax : changeCountMax)) return false;
-    this.#quick.set(key, changeCount);
+    this.#changesAtQuickRun.set(key, changeCount);
     return true;
   }
 
   grant(key: string): void {
     if (key.length > trustLimits.keyLengthMax) return;
-    this.#quick.delete(key);
-    if (this.#quick.size >= trustLimits.countMax)
-      this.#quick.delete(this.#quick.keys().next().value as string);
-    this.#quick.set(key, this.#changeCount());
+    this.#changesAtQuickRun.delete(key);
+    if (this.#changesAtQuickRun.size >= trustLimits.countMax)
+      this.#changesAtQuickRun.delete(this.#changesAtQuickRun.keys().next().value as string);
+    this.#changesAtQuickRun.set(key, this.#changeCount());
   }
 
   noteOverrun(sql: string): void {
-    if (this.overruns.size >= trustLimits.countMax)
-      this.overruns.delete(this.overruns.keys().next().value as string);
-    this.overruns.add(sql);
+    if (this.overrunStatements.size >= trustLimits.countMax)
+      this.overrunStatements.delete(this.overrunStatements.keys().next().value as string);
+    this.overrunStatements.add(sql);
   }
 
   withdraw(key: string): void {
-    this.#quick.delete(key);
+    this.#changesAtQuickRun.delete(key);
   }
 
   #changeCount(): number {
-    return this.#connection.own('SELECT total_changes() AS count').get()?.count as number;
+    return this.#connection.prepareInternal('SELECT total_changes() AS count').get()
+      ?.count as number;
   }
 }

@@ -52,7 +52,7 @@ export interface Runner {
   readonly clock: Clock;
   readonly checkHeap: CheckHeap;
   /** Runs the application's code on a connection. */
-  readonly within: <Result>(connection: Connection, scope: Scope, run: () => Result) => Result;
+  readonly runInScope: <Result>(connection: Connection, scope: Scope, run: () => Result) => Result;
 }
 
 /** One call of a query, with the session that pins the database state which it reads. */
@@ -114,9 +114,9 @@ export class MovedQuery<Result> {
       assert(readers.runningCount > 0, 'a moved query has a reader');
       const pausing = runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
       // `wanted` is the statement for the reader. Without one, the query only has to run again.
-      if (stop.wanted === undefined) await (pausing ?? sleep(clock, 0));
+      if (stop.request === undefined) await (pausing ?? sleep(clock, 0));
       else {
-        const fetching = this.#fetch(stop.wanted);
+        const fetching = this.#fetch(stop.request);
         const recheck = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
         if (recheck !== undefined && recheck.stop === undefined) return recheck.result;
         this.#addFetched(stop, await fetching);
@@ -133,16 +133,16 @@ export class MovedQuery<Result> {
    * had there (`isInVain`), or the rows are too large to keep
    */
   #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
-    const { clock, within } = this.#runner;
+    const { clock, runInScope } = this.#runner;
     const { session, run } = this.#start;
     const replay = this.#replay;
     const beganMs = clock.monotonicMs();
     replay.beginRun();
     const scope: Scope = { role: 'query', sources: { timeMs: run.timeMs }, runner: replay };
-    const result = within(session.connection, scope, run.read);
+    const result = runInScope(session.connection, scope, run.read);
     this.#longestRunMs = Math.max(this.#longestRunMs, clock.monotonicMs() - beganMs);
     const { stop } = replay;
-    if (stop?.isInVain === true) throw new CannotMove('values');
+    if (stop?.isNondeterministic === true) throw new CannotMove('values');
     if (stop !== undefined && !this.#canCacheRows(replay.byteCount)) throw new CannotMove('rows');
     return { result, stop };
   }
@@ -199,7 +199,7 @@ export class MovedQuery<Result> {
     this.#running = undefined;
     this.#replay.add(stop, fetched);
     if ('rows' in fetched)
-      this.#guard.noteTime(must(stop.wanted, 'rows belong to a statement'), fetched.cpuMs);
+      this.#guard.noteTime(must(stop.request, 'rows belong to a statement'), fetched.cpuMs);
   }
 
   /** Called now and then while the query runs. */
@@ -219,7 +219,11 @@ export class MovedQuery<Result> {
     if (elapsedMs < thresholds.slowMs) return;
     const running = this.#running;
     const unfinished = running && { sql: running.sql, elapsedMs: nowMs - running.sinceMs };
-    const [slowest] = [unfinished, this.#replay.slowest, session.connection.slowest]
+    const [slowest] = [
+      unfinished,
+      this.#replay.slowestStatement,
+      session.connection.slowestStatement,
+    ]
       .filter((each) => each !== undefined)
       .sort((one, other) => other.elapsedMs - one.elapsedMs);
     const described = slowest && describedStatement(session.connection.raw, slowest.sql);

@@ -54,7 +54,7 @@ interface Call<Result> extends Pick<Start<Result>, 'job' | 'slowSql'> {
   /** The replica's database, once the call reads it. */
   database?: OpenDatabase;
   /** Present while it has a `Session`, which pins one state of the database. */
-  moved?: MovedQuery<Result> | undefined;
+  movedQuery?: MovedQuery<Result> | undefined;
 }
 
 /** A reader from the pool, and the signal that aborts its work. */
@@ -78,8 +78,9 @@ export class Queries {
   }
 
   /**
-   * Implements `ServiceStore.querying`. Returns a promise if the query has left the event loop.
-   * `job.unmovable` is set, to the reason, once the query is known to be unable to use a reader.
+   * Implements `ServiceStore.runMovableQuery`. Returns a promise if the query has left the event
+   * loop. `job.unmovable` is set, to the reason, once the query is known to be unable to use a
+   * reader.
    */
   run<Result>(source: QueriedDatabase, job: QueryJob<Result>): Result | Promise<Result> {
     if (!this.#hasProcesses) job.unmovable = 'process';
@@ -109,7 +110,7 @@ export class Queries {
   #runOn<Result>(guard: Guard, job: QueryJob<Result>): Result {
     const { timeMs, read } = job.prepare();
     const scope: Scope = { role: 'query', sources: { timeMs }, runner: guard };
-    const result = this.#host.within(guard.connection, scope, read);
+    const result = this.#host.runInScope(guard.connection, scope, read);
     if (guard.stop?.shortage !== undefined) throw queryTooLarge(job, guard.stop.shortage);
     return result;
   }
@@ -119,7 +120,7 @@ export class Queries {
     const { version } = own.summary.header;
     if (this.#guard?.connection !== connection)
       this.#guard = new Guard(connection, new Trust(connection), clock, checkHeap);
-    else if (version !== this.#version) this.#guard.trust = new Trust(connection);
+    else if (version !== this.#version) this.#guard.quickStatements = new Trust(connection);
     this.#version = version;
     return this.#guard;
   }
@@ -134,7 +135,7 @@ export class Queries {
       // Closing a database marks its connection as failed, and then waits for its readers. This
       // check ends the call, so that the closing can finish.
       call.database?.connection.check();
-      call.moved?.reportIfDue();
+      call.movedQuery?.reportIfDue();
       const remainingMs = job.limits.deadlineMs - clock.monotonicMs();
       if (remainingMs <= 0) throw queryTimedOut(job);
       return remainingMs;
@@ -150,7 +151,7 @@ export class Queries {
     try {
       return await withPeriodicCheck(
         checkedRemainingMs,
-        (signal) => readers.lend(job.name, signal, (reader) => withReader(reader, signal)),
+        (signal) => readers.withReader(job.name, signal, (reader) => withReader(reader, signal)),
         job.limits.signal,
       );
     } catch (error) {
@@ -182,11 +183,11 @@ export class Queries {
     await awaitGap(database, others, signal);
     // Another program may have deleted that log meanwhile, or the database was closed.
     if (!database.log.isAttached()) throw new DatabaseReplaced();
-    return await database.log.reading(async () => {
+    return await database.log.runRead(async () => {
       const session = new Session(database.files.path, reader, signal);
       this.#sessionCount += 1;
       try {
-        const [run, { trust }] = await session.begin(database, () =>
+        const [run, { quickStatements: trust }] = await session.begin(database, () =>
           instance.restoring ? undefined : ([job.prepare(), this.#guardOf(database)] as const),
         );
         return await this.#answer(call, { run, session, trust }, signal);
@@ -208,7 +209,7 @@ export class Queries {
     if (instance.restoring || file.found()?.own.summary.header.version)
       throw new DatabaseReplaced();
     const run: QueryRun<Result> = job.prepare();
-    const { trust } = this.#guardOf(source);
+    const { quickStatements: trust } = this.#guardOf(source);
     let directory: string | undefined;
     let session: Session | undefined;
     try {
@@ -232,9 +233,9 @@ export class Queries {
     start: Pick<Start<Result>, 'run' | 'session' | 'trust'>,
     signal: AbortSignal,
   ): Promise<Result> {
-    assert(call.moved === undefined, 'a call has one session at a time');
+    assert(call.movedQuery === undefined, 'a call has one session at a time');
     const moved = new MovedQuery(this.#host, { ...start, job: call.job, slowSql: call.slowSql });
-    call.moved = moved;
+    call.movedQuery = moved;
     let isMovable = true;
     try {
       return await moved.answer(signal);
@@ -242,7 +243,7 @@ export class Queries {
       isMovable = !(error instanceof CannotMove);
       throw error;
     } finally {
-      call.moved = undefined;
+      call.movedQuery = undefined;
       // A query that cannot move runs again on the event loop, and that run is reported instead.
       if (isMovable) moved.report(false);
     }

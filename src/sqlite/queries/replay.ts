@@ -41,21 +41,21 @@ export type Fetched = { readonly elapsedMs: number; readonly cpuMs: number } & (
 /** Where a run has stopped. */
 export interface Stop {
   /** The position of the statement among those of the run. */
-  readonly at: number;
+  readonly position: number;
   /**
    * The statement that the reader has to run. Without it, the run has only yielded to the event
    * loop.
    */
-  readonly wanted: RowRequest | undefined;
+  readonly request: RowRequest | undefined;
   /**
    * An earlier run had another statement or other values at this position, so the query is not
    * repeatable, and a further run would not help.
    */
-  readonly isInVain: boolean;
+  readonly isNondeterministic: boolean;
 }
 
 interface CachedStatement {
-  readonly wanted: RowRequest;
+  readonly request: RowRequest;
   /** Throws what the statement has thrown. Absent while the reader runs the statement. */
   readonly rows?: () => readonly (readonly unknown[])[];
   /** Absent if the rows are wanted as arrays. */
@@ -69,14 +69,14 @@ type Answered = CachedStatement & Required<Pick<CachedStatement, 'rows'>>;
 export class Replay implements SelectRunner {
   /** Set once the present run is stopped. */
   stop: Stop | undefined;
-  /** An estimate for all rows that are kept. Invariant: the sum over `#cached`. */
+  /** An estimate for all rows that are kept. Invariant: the sum over `#cachedStatements`. */
   byteCount = 0;
   /** The statement that has taken longest in the reader. */
-  slowest: { readonly sql: string; readonly elapsedMs: number } | undefined;
+  slowestStatement: { readonly sql: string; readonly elapsedMs: number } | undefined;
   readonly #guard: Guard;
   readonly #clock: Clock;
   /** By the order in which the query makes its statements. Invariant: it has no gap. */
-  readonly #cached: CachedStatement[] = [];
+  readonly #cachedStatements: CachedStatement[] = [];
   /** In the same order, the number of rows to read ahead where `aheadCount` was too few. */
   readonly #aheadCounts = new Map<number, number>();
   /** The statements that were slow the last time, and are not tried on the event loop. */
@@ -101,12 +101,13 @@ export class Replay implements SelectRunner {
 
   /** Caches the outcome of the statement at which a run has stopped. */
   add(stop: Stop, fetched: Fetched): void {
-    const wanted = must(stop.wanted, 'only a wanted statement is fetched');
+    const wanted = must(stop.request, 'only a wanted statement is fetched');
     const { elapsedMs, cpuMs } = fetched;
     const { sql } = wanted;
     if (cpuMs > trustLimits.quickMs) this.#slowSql.add(sql);
     else this.#slowSql.delete(sql);
-    if (elapsedMs >= (this.slowest?.elapsedMs ?? 0)) this.slowest = { sql, elapsedMs };
+    if (elapsedMs >= (this.slowestStatement?.elapsedMs ?? 0))
+      this.slowestStatement = { sql, elapsedMs };
     const { connection } = this.#guard;
     const fail = (thrown: Thrown) => (): never =>
       connection.attempt(sql, () => {
@@ -116,7 +117,7 @@ export class Replay implements SelectRunner {
       'rows' in fetched
         ? this.#cachedStatementOf(wanted, fetched.rows)
         : failure(wanted, fail(fetched.thrown));
-    this.#cache(stop.at, cached);
+    this.#cache(stop.position, cached);
   }
 
   first(select: Select): object | undefined {
@@ -132,8 +133,8 @@ export class Replay implements SelectRunner {
 
   /** Not a generator: one that a hard time limit has terminated midway could not be closed. */
   iterate(select: Select): Iterator<object> {
-    const at = this.#position;
-    const rowCountMax = this.#aheadCounts.get(at) ?? aheadCount;
+    const position = this.#position;
+    const rowCountMax = this.#aheadCounts.get(position) ?? aheadCount;
     const cached = this.#next(select, rowCountMax);
     let givenCount = 0;
     const end = (): IteratorResult<object> => {
@@ -142,8 +143,8 @@ export class Replay implements SelectRunner {
     };
     const next = (): IteratorResult<object> => {
       if (givenCount === rowCountMax) {
-        this.#aheadCounts.set(at, rowCountMax * aheadFactor);
-        this.stop ??= { at, wanted: undefined, isInVain: false };
+        this.#aheadCounts.set(position, rowCountMax * aheadFactor);
+        this.stop ??= { position, request: undefined, isNondeterministic: false };
         throw queryStoppedError;
       }
       const cells = cached.rows()[givenCount++];
@@ -155,24 +156,28 @@ export class Replay implements SelectRunner {
   /** The rows of the run's next statement, from the cache or the event loop. Else stops the run. */
   #next(select: Select, rowCountMax: number): Answered {
     if (this.stop !== undefined) throw queryStoppedError;
-    const at = this.#position++;
-    const wanted = { ...select, rowCountMax };
-    const cached = this.#cached[at];
-    const isSame = cached !== undefined && isSameSelect(cached.wanted, wanted);
-    if (isSame && cached.wanted.rowCountMax === rowCountMax) {
+    const position = this.#position++;
+    const request = { ...select, rowCountMax };
+    const cached = this.#cachedStatements[position];
+    const isSame = cached !== undefined && isSameSelect(cached.request, request);
+    if (isSame && cached.request.rowCountMax === rowCountMax) {
       if (cached.rows !== undefined) return cached as Answered;
-      throw this.#stopAt({ at, wanted, isInVain: false });
+      throw this.#stopAt({ position, request, isNondeterministic: false });
     }
-    const outcome = this.#tryOnEventLoop(wanted);
-    if (typeof outcome === 'object') return this.#cache(at, outcome);
-    const isInVain = cached !== undefined && !isSame;
-    throw this.#stopAt({ at, wanted: outcome === 'slow' ? wanted : undefined, isInVain });
+    const outcome = this.#tryOnEventLoop(request);
+    if (typeof outcome === 'object') return this.#cache(position, outcome);
+    const isNondeterministic = cached !== undefined && !isSame;
+    throw this.#stopAt({
+      position,
+      request: outcome === 'slow' ? request : undefined,
+      isNondeterministic,
+    });
   }
 
   #stopAt(stop: Stop): Error {
-    const { at, wanted } = stop;
+    const { position, request } = stop;
     this.stop = stop;
-    if (wanted !== undefined) this.#cache(at, { wanted, byteCount: statementBytes });
+    if (request !== undefined) this.#cache(position, { request, byteCount: statementBytes });
     return queryStoppedError;
   }
 
@@ -201,26 +206,26 @@ export class Replay implements SelectRunner {
     }
   }
 
-  #cachedStatementOf(wanted: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
-    assert(rows.length <= wanted.rowCountMax, 'a statement gives no more rows than are wanted');
-    const prepared = this.#guard.connection.prepared(wanted.sql, 'query');
-    const rowOf = wanted.returnsArrays ? undefined : prepared.rowOf;
+  #cachedStatementOf(request: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
+    assert(rows.length <= request.rowCountMax, 'a statement gives no more rows than are wanted');
+    const prepared = this.#guard.connection.prepareCached(request.sql, 'query');
+    const rowOf = request.returnsArrays ? undefined : prepared.rowOf;
     let byteCount = statementBytes;
     for (const cells of rows) byteCount += bytesOf(cells);
-    return { wanted, rows: () => rows, rowOf, byteCount };
+    return { request, rows: () => rows, rowOf, byteCount };
   }
 
   #cache<Kept extends CachedStatement>(at: number, cached: Kept): Kept {
-    assert(at <= this.#cached.length, 'the statements before a kept one are kept');
-    this.byteCount += cached.byteCount - (this.#cached[at]?.byteCount ?? 0);
+    assert(at <= this.#cachedStatements.length, 'the statements before a kept one are kept');
+    this.byteCount += cached.byteCount - (this.#cachedStatements[at]?.byteCount ?? 0);
     assert(this.byteCount >= cached.byteCount, 'the bytes of all kept rows are counted');
-    this.#cached[at] = cached;
+    this.#cachedStatements[at] = cached;
     return cached;
   }
 }
 
-function failure(wanted: RowRequest, fail: () => never): Answered {
-  return { wanted, rows: fail, byteCount: statementBytes };
+function failure(request: RowRequest, fail: () => never): Answered {
+  return { request, rows: fail, byteCount: statementBytes };
 }
 
 function cellsOf(guard: Guard, wanted: RowRequest): unknown[][] {

@@ -138,14 +138,14 @@ export class Session {
     const { connection } = this;
     if (connection.raw.isTransaction) connection.step('COMMIT');
     connection.step('BEGIN');
-    return connection.own(stateSql).get()?.json;
+    return connection.prepareInternal(stateSql).get()?.json;
   }
 
   async #beginInReader({ log }: OpenDatabase): Promise<unknown> {
     const { promise, resolve } = Promise.withResolvers<void>();
     // Pause the applying of entries, so that no commit comes in between. Do not extend an existing
-    // pause (`hold`): overlapping pauses might never end.
-    if (log.hold === undefined) log.holdUntil(promise);
+    // pause: overlapping pauses might never end.
+    if (log.writePause === undefined) log.pauseWritesUntil(promise);
     const timer = systemClock.setTimer(sessionLimits.holdMs, resolve);
     try {
       return await this.#summaryAfter({ step: 'begin' });

@@ -67,8 +67,8 @@ async function fireDueTimers(time: PacedTime, hosts: () => readonly Layers[]): P
 async function firstDueMs(hosts: readonly Layers[]): Promise<number> {
   let firstMs = Number.POSITIVE_INFINITY;
   for (const { replicas } of hosts) {
-    for (const { raft, machine, stopped } of replicas.partitions.values()) {
-      if (raft.role !== Role.leader || stopped !== undefined) continue;
+    for (const { raft, machine, stopError } of replicas.partitions.values()) {
+      if (raft.role !== Role.leader || stopError !== undefined) continue;
       firstMs = Math.min(firstMs, (await machine?.agenda?.())?.dueMs ?? firstMs);
     }
   }
@@ -83,7 +83,7 @@ async function untilQuiet(time: PacedTime, hosts: () => readonly Layers[]): Prom
   const entryCount = (): number =>
     hosts()
       .flatMap(({ replicas }) => [...replicas.partitions.values()])
-      .reduce((sum, { applying }) => sum + applying.lastApplied, 0);
+      .reduce((sum, { applyState }) => sum + applyState.lastApplied, 0);
   const beganMs = time.clock.monotonicMs();
   const spentMs = (): number => time.clock.monotonicMs() - beganMs;
   const idleMs = await fireDueTimers(time, hosts);

@@ -104,8 +104,8 @@ type EntryPosition = Omit<CommittedEntry, 'type' | 'data'>;
 export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
   return keptAlive(async () => {
     checkWithoutBuilds(check);
-    const { news, contents, timestamp, timeMs, wantedSinceMs } = await openTraffic(check);
-    const { from, to } = replayedVersions(check, news);
+    const { buildRecords, contents, timestamp, timeMs, wantedSinceMs } = await openTraffic(check);
+    const { from, to } = replayedVersions(check, buildRecords);
     const directory = await mkdtemp(join(tmpdir(), 'kommander-replay-'));
     const tally = { commandCount: 0, differenceCount: 0, differences: [], sinceMs: timeMs };
     const replay: Replay = { from, to, file: join(directory, 'state'), wantedSinceMs, ...tally };

@@ -47,7 +47,7 @@ interface Cluster {
   readonly network: MemoryNetwork;
   readonly options: TestNodeOptions;
   readonly members: Record<NodeId, Endpoint>;
-  readonly seats: Map<NodeId, NodeSlot>;
+  readonly slots: Map<NodeId, NodeSlot>;
   closing: Promise<void> | undefined;
 }
 
@@ -67,7 +67,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     network: memoryNetwork(),
     options: { ...quickElections, ...common },
     members: {},
-    seats: new Map(),
+    slots: new Map(),
     closing: undefined,
   };
   const nodeIds = 'abcdefghijklmnopqrstuvwxyz'.slice(0, count).split('');
@@ -84,14 +84,14 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
 }
 
 function publicApiOf(cluster: Cluster): TestCluster {
-  const { seats, time, network } = cluster;
+  const { slots, time, network } = cluster;
   const close = (): Promise<void> => (cluster.closing ??= closeAll(cluster));
   return {
     get nodeIds() {
-      return [...seats.keys()];
+      return [...slots.keys()];
     },
     get nodes() {
-      return [...seats.values()].flatMap(({ running }) => running?.node ?? []);
+      return [...slots.values()].flatMap(({ running }) => running?.node ?? []);
     },
     get timeMs() {
       return time.clock.wallMs();
@@ -136,11 +136,11 @@ function publicApiOf(cluster: Cluster): TestCluster {
       }
     },
     heal() {
-      for (const slot of seats.values()) slot.isIsolated = false;
+      for (const slot of slots.values()) slot.isIsolated = false;
       network.heal();
     },
     advance: (ms) =>
-      advance(time, () => [...seats.values()].flatMap(({ running }) => running?.host ?? []), ms),
+      advance(time, () => [...slots.values()].flatMap(({ running }) => running?.host ?? []), ms),
     async settle() {
       await waitFor(cluster, 'the nodes have not applied the same entries', () =>
         isSettled(cluster) ? true : undefined,
@@ -151,9 +151,9 @@ function publicApiOf(cluster: Cluster): TestCluster {
   };
 }
 
-function addSlot({ seats, options }: Cluster, nodeId: NodeId): NodeSlot {
+function addSlot({ slots, options }: Cluster, nodeId: NodeId): NodeSlot {
   const slot = {
-    endpoint: `127.0.0.1:${seats.size + 1}`,
+    endpoint: `127.0.0.1:${slots.size + 1}`,
     wal: memoryWal(),
     builds: new Map(),
     options,
@@ -161,14 +161,14 @@ function addSlot({ seats, options }: Cluster, nodeId: NodeId): NodeSlot {
     change: undefined,
     isIsolated: false,
   };
-  seats.set(nodeId, slot);
+  slots.set(nodeId, slot);
   return slot;
 }
 
-function slotOf({ seats }: Cluster, nodeId: NodeId): NodeSlot {
-  const slot = seats.get(nodeId);
+function slotOf({ slots }: Cluster, nodeId: NodeId): NodeSlot {
+  const slot = slots.get(nodeId);
   if (slot !== undefined) return slot;
-  const known = [...seats.keys()].join(', ');
+  const known = [...slots.keys()].join(', ');
   throw invalidArgument('nodeId', `there is no node "${nodeId}"; the nodes are ${known}`);
 }
 
@@ -177,17 +177,17 @@ async function start(
   nodeId: NodeId,
   overrides?: TestNodeOptions,
 ): Promise<KommanderNode> {
-  const { members, seats, network, time } = cluster;
+  const { members, slots, network, time } = cluster;
   if (cluster.closing !== undefined)
     throw new KommanderError('the test cluster is closed', { code: 'NODE_CLOSED' });
-  const slot = seats.get(nodeId) ?? addSlot(cluster, nodeId);
+  const slot = slots.get(nodeId) ?? addSlot(cluster, nodeId);
   if (slot.running !== undefined || slot.change !== undefined)
     throw invalidArgument('nodeId', `"${nodeId}" is not stopped`);
   const options = { ...slot.options, ...overrides };
   const reserved = reservedOptions.find((name) => name in options);
   if (reserved !== undefined)
     throw invalidOption(reserved, 'is set by the test cluster; leave it out');
-  const others = [...seats.values()].filter((other) => other !== slot);
+  const others = [...slots.values()].filter((other) => other !== slot);
   const membership = Object.hasOwn(members, nodeId)
     ? { members }
     : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
@@ -235,7 +235,7 @@ function trackChange<Result>(slot: NodeSlot, change: Promise<Result>): Promise<R
 }
 
 async function closeAll(cluster: Cluster): Promise<void> {
-  const seats = [...cluster.seats];
+  const seats = [...cluster.slots];
   while (seats.some(([, slot]) => slot.change !== undefined)) await cluster.time.step();
   const running = seats.filter(([, slot]) => slot.running !== undefined);
   // A test that has failed may have left the nodes in any state, and its own error matters more.
@@ -258,8 +258,8 @@ async function waitFor<Found>(
   );
 }
 
-function connectedNodes({ seats }: Cluster): KommanderNode[] {
-  return [...seats.values()].flatMap(({ running, isIsolated }) =>
+function connectedNodes({ slots }: Cluster): KommanderNode[] {
+  return [...slots.values()].flatMap(({ running, isIsolated }) =>
     running === undefined || isIsolated || running.host.node.state === 'failed' ? [] : running.node,
   );
 }
@@ -274,7 +274,7 @@ function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | unde
 }
 
 function isSettled(cluster: Cluster): boolean {
-  if ([...cluster.seats.values()].some((slot) => awaitsPartitions(slot) || isSending(slot)))
+  if ([...cluster.slots.values()].some((slot) => awaitsPartitions(slot) || isSending(slot)))
     return false;
   const replicas = connectedNodes(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
@@ -295,7 +295,7 @@ function isSending({ running, isIsolated }: NodeSlot): boolean {
 function awaitsPartitions({ running, isIsolated }: NodeSlot): boolean {
   if (running === undefined || isIsolated) return false;
   const { control } = running.host;
-  const { obstacle } = control.partitionWork.naming;
-  if (obstacle?.retryable === false || obstacle?.code === 'UPGRADE_NEEDED') return false;
+  const { lastError } = control.partitionWork.machineCreation;
+  if (lastError?.retryable === false || lastError?.code === 'UPGRADE_NEEDED') return false;
   return machinesAwaitingPartitions(control).length > 0;
 }

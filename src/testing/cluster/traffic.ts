@@ -46,7 +46,7 @@ const defaultPeriodMs = 86_400_000;
 
 interface Traffic {
   /** What the cluster had recorded of the machine's builds at the recovery point. */
-  readonly news: BuildNews;
+  readonly buildRecords: BuildNews;
   /** Of the machine's partitions only. @param oldest the deployed code's first version */
   readonly contents: (oldest: number) => AsyncIterable<HistoryContent>;
   /** The time of the recovery point at which the replay ends. */
@@ -77,8 +77,13 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
     );
   }
   const space = Math.max(0, source.map.machines.indexOf(name));
-  const news = { space, history: historyOf(source.map.builds, space) };
-  const commonFields = { news, timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
+  const buildRecords = { space, history: historyOf(source.map.builds, space) };
+  const commonFields = {
+    buildRecords,
+    timestamp: source.timestamp,
+    timeMs,
+    wantedSinceMs: sinceMs,
+  };
   if (history === undefined)
     return {
       ...commonFields,
@@ -89,7 +94,7 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
       sinceMs,
       // Chooses the snapshot to start from. One that is older than any version of the deployed code
       // is skipped, unless it is the last.
-      takes: (base, { map }, isLast) =>
+      shouldRead: (base, { map }, isLast) =>
         nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
     });
   return { ...commonFields, contents };

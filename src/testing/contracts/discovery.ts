@@ -56,7 +56,7 @@ export function discoveryContract(
   rule('every report names well-formed nodes, each once', async (subject) => {
     const reports = await openAndRecord(subject);
     for (const step of subject.steps ?? []) await reports.after(step);
-    for (const nodes of reports.heard) {
+    for (const nodes of reports.received) {
       for (const { nodeId, endpoint } of nodes) {
         parseEndpoint(endpoint, { option: 'endpoint' });
         assert.ok(nodeId === undefined || isNodeId(nodeId), `"${nodeId}" is a node id`);
@@ -74,18 +74,18 @@ export function discoveryContract(
   rule('a report that was given stays as it is', async (subject) => {
     const reports = await openAndRecord(subject);
     for (const step of subject.steps ?? []) await reports.after(step);
-    assert.deepEqual(reports.heard, reports.copies);
+    assert.deepEqual(reports.received, reports.copies);
   });
 
   rule('nothing is reported after close', async (subject) => {
     const reports = await openAndRecord(subject);
     await subject.discovery.close();
-    const count = reports.heard.length;
+    const count = reports.received.length;
     for (const { happen } of subject.steps ?? []) {
       await happen();
       await turns(contextOf(subject));
     }
-    assert.equal(reports.heard.length, count);
+    assert.equal(reports.received.length, count);
   });
 
   rule('what is known from the start by a written list is what is reported', async (subject) => {
@@ -103,7 +103,7 @@ export function discoveryContract(
 }
 
 interface Reports {
-  readonly heard: (readonly DiscoveredNode[])[];
+  readonly received: (readonly DiscoveredNode[])[];
   /** A copy of each report, made when it arrived. */
   readonly copies: (readonly DiscoveredNode[])[];
   /** Resolves as soon as the last report names exactly `expected`, in any order. */
@@ -114,16 +114,16 @@ interface Reports {
 
 /** Opens the discovery, and waits until it has reported the expected nodes. */
 async function openAndRecord(subject: DiscoverySubject): Promise<Reports> {
-  const heard: (readonly DiscoveredNode[])[] = [];
+  const received: (readonly DiscoveredNode[])[] = [];
   const copies: (readonly DiscoveredNode[])[] = [];
   let wake = () => {};
   const reports: Reports = {
-    heard,
+    received,
     copies,
     async until(expected) {
       const wanted = keysOf(expected).sort();
       for (;;) {
-        const last = heard.at(-1);
+        const last = received.at(-1);
         if (last !== undefined && String(keysOf(last).sort()) === String(wanted)) return;
         await new Promise<void>((resolve) => {
           wake = resolve;
@@ -136,7 +136,7 @@ async function openAndRecord(subject: DiscoverySubject): Promise<Reports> {
     },
   };
   const changed = (nodes: readonly DiscoveredNode[]): void => {
-    heard.push(nodes);
+    received.push(nodes);
     copies.push(structuredClone(nodes));
     wake();
   };

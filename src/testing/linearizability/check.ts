@@ -96,7 +96,7 @@ interface Bounds {
 
 /** The progress of one key's check. */
 interface KeyCheck<State, Input, Output> extends KeyHistory<Input, Output> {
-  standing: 'open' | 'linearizable' | UndecidedHistory['reason'];
+  status: 'open' | 'linearizable' | UndecidedHistory['reason'];
   /** Present only while the key is being searched, so that its memory is freed afterwards. */
   search: Search<State, Input, Output> | undefined;
   /** The memory that the search uses. */
@@ -136,7 +136,7 @@ export function checkLinearizability<State, Input, Output>(
       else if (bytes > memoBytesMax) bytes -= close(key, 'memoLimit');
     }
   }
-  return keys.every(({ standing }) => standing === 'linearizable')
+  return keys.every(({ status }) => status === 'linearizable')
     ? { verdict: 'linearizable' }
     : undecided(keys, 'memoLimit');
 }
@@ -156,11 +156,11 @@ function checkedBound(option: keyof LinearizabilityOptions, value: number): numb
 function openKey<State, Input, Output>(
   history: KeyHistory<Input, Output>,
 ): KeyCheck<State, Input, Output> {
-  return { ...history, standing: 'open', search: undefined, bytes: 0, placedCount: 0 };
+  return { ...history, status: 'open', search: undefined, bytes: 0, placedCount: 0 };
 }
 
-function isOpen({ standing }: KeyCheck<unknown, unknown, unknown>): boolean {
-  return standing === 'open';
+function isOpen({ status }: KeyCheck<unknown, unknown, unknown>): boolean {
+  return status === 'open';
 }
 
 /** @returns the bytes that are free now */
@@ -169,7 +169,7 @@ function close(
   standing: 'linearizable' | UndecidedHistory['reason'],
 ): number {
   const { bytes } = key;
-  key.standing = standing;
+  key.status = standing;
   key.placedCount = key.search?.placedCountMax ?? 0;
   key.search = undefined;
   key.bytes = 0;
@@ -182,8 +182,8 @@ function undecided(
   reason: UndecidedHistory['reason'],
 ): UndecidedHistory {
   for (const key of keys.filter(isOpen)) close(key, reason);
-  const [first, ...others] = keys.filter(({ standing }) => standing !== 'linearizable');
-  const { key, placedCount, operations, standing } = must(first, 'a key is not decided');
+  const [first, ...others] = keys.filter(({ status }) => status !== 'linearizable');
+  const { key, placedCount, operations, status: standing } = must(first, 'a key is not decided');
   return {
     verdict: 'unknown',
     reason: standing === 'memoLimit' ? 'memoLimit' : 'timeLimit',

@@ -14,9 +14,9 @@ export interface MarkCounts<State> {
   /** How many of the operations must be placed; they come first. */
   readonly requiredCount: number;
   /** By operation: the mark that it requires, produces, or cannot run with. */
-  readonly needs: Int32Array;
-  readonly makes: Int32Array;
-  readonly avoids: Int32Array;
+  readonly requiredMarks: Int32Array;
+  readonly producedMarks: Int32Array;
+  readonly forbiddenMarks: Int32Array;
   /** By mark: required operations that are not placed and need it. */
   readonly neededCount: number[];
   /** By mark: optional operations that are not placed and need the mark. */
@@ -24,11 +24,11 @@ export interface MarkCounts<State> {
   /** By mark: optional operations that are not placed and avoid it. */
   readonly avoidedCount: number[];
   /** By mark: operations that are not placed and make it. */
-  readonly makerCount: number[];
+  readonly producerCount: number[];
   readonly numbers: Map<string, number>;
   readonly marks: StateMarks<State, unknown, unknown>;
   /** A cache of each state's mark, by the number of the state. */
-  readonly ofState: number[];
+  readonly markByState: number[];
 }
 
 /** Undefined when the model defines no `marks`. */
@@ -40,16 +40,16 @@ export function markCounts<State, Input, Output>(
   if (marks === undefined) return undefined;
   const counts: MarkCounts<State> = {
     requiredCount,
-    needs: new Int32Array(operations.length),
-    makes: new Int32Array(operations.length),
-    avoids: new Int32Array(operations.length),
-    ...{ neededCount: [], wantedCount: [], avoidedCount: [], makerCount: [] },
-    ...{ numbers: new Map(), marks, ofState: [] },
+    requiredMarks: new Int32Array(operations.length),
+    producedMarks: new Int32Array(operations.length),
+    forbiddenMarks: new Int32Array(operations.length),
+    ...{ neededCount: [], wantedCount: [], avoidedCount: [], producerCount: [] },
+    ...{ numbers: new Map(), marks, markByState: [] },
   };
   for (const [at, { input, output }] of operations.entries()) {
-    counts.needs[at] = numberOf(counts, marks.needs(input, output));
-    counts.makes[at] = numberOf(counts, marks.makes(input, output));
-    counts.avoids[at] = numberOf(counts, marks.avoids?.(input, output));
+    counts.requiredMarks[at] = numberOf(counts, marks.needs(input, output));
+    counts.producedMarks[at] = numberOf(counts, marks.makes(input, output));
+    counts.forbiddenMarks[at] = numberOf(counts, marks.avoids?.(input, output));
     add(counts, at, 1);
   }
   return counts;
@@ -61,8 +61,8 @@ export function markOfState<State>(
   state: number,
   { states }: StateTable<State>,
 ): number {
-  counts.ofState[state] ??= numberOf(counts, counts.marks.of(states[state] as State));
-  return counts.ofState[state];
+  counts.markByState[state] ??= numberOf(counts, counts.marks.of(states[state] as State));
+  return counts.markByState[state];
 }
 
 /** Takes an operation that was placed out of the counts. */
@@ -89,13 +89,13 @@ export function isHopelessAfter(
   marks: { readonly before: number; readonly present: number },
 ): boolean {
   const { before, present } = marks;
-  const made = counts.makes[operation] as number;
+  const made = counts.producedMarks[operation] as number;
   if (present !== before && present !== made) {
     throw marksError(
       'an operation led to a mark that it does not make and that was not there before',
     );
   }
-  const needed = counts.needs[operation] as number;
+  const needed = counts.requiredMarks[operation] as number;
   if (needed >= 0 && needed !== before) {
     throw marksError('an operation was possible without the mark that it needs');
   }
@@ -112,20 +112,20 @@ export function marksError(what: string): KommanderError {
 }
 
 function isNeededButUnreachable(
-  { neededCount, makerCount }: MarkCounts<unknown>,
+  { neededCount, producerCount }: MarkCounts<unknown>,
   mark: number,
 ): boolean {
-  return (neededCount[mark] as number) > 0 && makerCount[mark] === 0;
+  return (neededCount[mark] as number) > 0 && producerCount[mark] === 0;
 }
 
 function add(counts: MarkCounts<unknown>, operation: number, by: number): void {
   if (operation < counts.requiredCount) {
-    addTo(counts.neededCount, counts.needs[operation] as number, by);
+    addTo(counts.neededCount, counts.requiredMarks[operation] as number, by);
   } else {
-    addTo(counts.wantedCount, counts.needs[operation] as number, by);
-    addTo(counts.avoidedCount, counts.avoids[operation] as number, by);
+    addTo(counts.wantedCount, counts.requiredMarks[operation] as number, by);
+    addTo(counts.avoidedCount, counts.forbiddenMarks[operation] as number, by);
   }
-  addTo(counts.makerCount, counts.makes[operation] as number, by);
+  addTo(counts.producerCount, counts.producedMarks[operation] as number, by);
 }
 
 function addTo(byMark: number[], mark: number, by: number): void {
@@ -139,8 +139,8 @@ function numberOf(counts: MarkCounts<unknown>, mark: string | undefined): number
   if (number === undefined) {
     number = numbers.size;
     numbers.set(mark, number);
-    const { neededCount, wantedCount, avoidedCount, makerCount } = counts;
-    for (const each of [neededCount, wantedCount, avoidedCount, makerCount]) each.push(0);
+    const { neededCount, wantedCount, avoidedCount, producerCount } = counts;
+    for (const each of [neededCount, wantedCount, avoidedCount, producerCount]) each.push(0);
   }
   return number;
 }

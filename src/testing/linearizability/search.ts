@@ -52,7 +52,7 @@ export interface Search<State, Input, Output> {
   readonly marks: MarkCounts<State> | undefined;
   readonly memo: Memo;
   /** What is placed now, as bit sets of 32-bit words, and the state that it led to. */
-  readonly now: Configuration;
+  readonly current: Configuration;
   /** How many of the required operations are placed. */
   placedRequiredCount: number;
   /** The number of placed operations, which is the used length of the three arrays of the stack. */
@@ -71,7 +71,7 @@ export interface Search<State, Input, Output> {
   /** The most required operations that were placed at once. */
   placedCountMax: number;
   /** Operations that were looked at and records of the memo that were compared, so far. */
-  work: number;
+  workCount: number;
 }
 
 export type SearchOutcome = 'linearizable' | 'illegal' | 'running';
@@ -91,7 +91,7 @@ export function openSearch<State, Input, Output>(
   const array = () => new Int32Array(operations.length);
   const search: Search<State, Input, Output> = {
     ...{ task, events, states, marks, memo: openMemo() },
-    now: {
+    current: {
       ...{ hash: 0, state, firstWord: 0, lastWord: -1 },
       required: new Uint32Array(Math.ceil(requiredCount / 32)),
       optional: new Uint32Array(Math.ceil((operations.length - requiredCount) / 32)),
@@ -99,9 +99,9 @@ export function openSearch<State, Input, Output>(
     ...{ placedRequiredCount: 0, depth: 0 },
     ...{ stack: array(), stackStates: array(), stackLastWords: array() },
     ...{ kind: Kind.readOnly, cursor: firstCall(events, Kind.readOnly) },
-    ...{ legalCutoff: 0, placedCountMax: 0, work: 0 },
+    ...{ legalCutoff: 0, placedCountMax: 0, workCount: 0 },
   };
-  tryRemember(search.memo, search.now);
+  tryRemember(search.memo, search.current);
   if (marks !== undefined && isHopelessFrom(marks, markOfState(marks, state, states))) {
     search.kind = undefined;
   }
@@ -114,12 +114,12 @@ export function runSearch<State, Input, Output>(
   workMax: number,
 ): SearchOutcome {
   const { memo, task } = search;
-  const workEnd = search.work + workMax;
-  while (search.work < workEnd) {
+  const workEnd = search.workCount + workMax;
+  while (search.workCount < workEnd) {
     if (search.placedRequiredCount === task.requiredCount) return 'linearizable';
     const comparedBefore = memo.comparedCount;
     if (!tryPlaceNext(search) && !tryBacktrack(search)) return 'illegal';
-    search.work += memo.comparedCount - comparedBefore;
+    search.workCount += memo.comparedCount - comparedBefore;
   }
   return 'running';
 }
@@ -167,17 +167,17 @@ function tryPlace<State, Input, Output>(
   search: Search<State, Input, Output>,
   operation: number,
 ): boolean {
-  const { task, now } = search;
-  search.work += 1;
+  const { task, current } = search;
+  search.workCount += 1;
   const isOptional = operation >= task.requiredCount;
   if (isOptional && !isWorthTrying(search, operation)) return false;
   const state = stateAfter(search, operation);
   // An optional operation that changes nothing can as well be left out.
-  if (state < 0 || (isOptional && state === now.state)) return false;
-  const before = now.state;
+  if (state < 0 || (isOptional && state === current.state)) return false;
+  const before = current.state;
   push(search, operation, state);
   if (search.placedRequiredCount === task.requiredCount) return true;
-  if (!isHopeless(search, operation, before) && tryRemember(search.memo, now)) return true;
+  if (!isHopeless(search, operation, before) && tryRemember(search.memo, current)) return true;
   pop(search);
   // A read-only operation that fits is always the best choice. If it leads nowhere, no other does.
   if (search.kind === Kind.readOnly) search.kind = undefined;
@@ -189,9 +189,9 @@ function stateAfter<State, Input, Output>(
   search: Search<State, Input, Output>,
   operation: number,
 ): number {
-  const { task, states, now } = search;
+  const { task, states, current } = search;
   const { input, output } = task.operations[operation] as HistoryOperation<Input, Output>;
-  const stepped = task.model.step(states.states[now.state] as State, input, output);
+  const stepped = task.model.step(states.states[current.state] as State, input, output);
   return stepped === undefined ? -1 : numberOfState(states, stepped.state);
 }
 
@@ -201,15 +201,15 @@ function isHopeless<State, Input, Output>(
   operation: number,
   before: number,
 ): boolean {
-  const { task, states, marks, now } = search;
-  const isUnchanged = now.state === before;
+  const { task, states, marks, current } = search;
+  const isUnchanged = current.state === before;
   if (!isUnchanged && task.isReadOnly[operation] === 1) {
     throw marksError('an operation makes no mark and changed the state');
   }
   if (marks !== undefined) {
     const change = {
       before: markOfState(marks, before, states),
-      present: markOfState(marks, now.state, states),
+      present: markOfState(marks, current.state, states),
     };
     if (isHopelessAfter(marks, operation, change)) return true;
   }
@@ -220,8 +220,8 @@ function isHopeless<State, Input, Output>(
 function areNextOutputsPossible<State, Input, Output>(
   search: Search<State, Input, Output>,
 ): boolean {
-  const { task, events, states, now } = search;
-  const state = states.states[now.state] as State;
+  const { task, events, states, current } = search;
+  const state = states.states[current.state] as State;
   for (const kind of [Kind.readOnly, Kind.changing]) {
     let operation = firstCall(events, kind);
     for (let i = 0; i < operationsAskedMax && operation !== events.callEnds[kind]; i++) {
@@ -240,11 +240,11 @@ function areNextOutputsPossible<State, Input, Output>(
  * the model defines `avoids`, the operation must also help another one.
  */
 function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: number): boolean {
-  const { task, now, marks } = search;
-  const earlierTwin = task.earlierTwin[operation - task.requiredCount] as number;
+  const { task, current, marks } = search;
+  const earlierTwin = task.earlierEqual[operation - task.requiredCount] as number;
   if (earlierTwin >= 0) {
     const bit = earlierTwin - task.requiredCount;
-    if ((((now.optional[bit >>> 5] as number) >>> (bit & 31)) & 1) === 0) return false;
+    if ((((current.optional[bit >>> 5] as number) >>> (bit & 31)) & 1) === 0) return false;
   }
   return marks?.marks.avoids === undefined || isMarkNeededNext(search, marks, operation);
 }
@@ -257,19 +257,19 @@ function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: num
  * read-only operations that fit without it are placed already.
  */
 function isMarkNeededNext<State>(
-  { events, now, states }: Search<State, unknown, unknown>,
+  { events, current, states }: Search<State, unknown, unknown>,
   marks: MarkCounts<State>,
   operation: number,
 ): boolean {
   const { next, position } = events;
-  const { needs, avoids } = marks;
-  const made = marks.makes[operation] as number;
-  const present = markOfState(marks, now.state, states);
+  const { requiredMarks, forbiddenMarks } = marks;
+  const made = marks.producedMarks[operation] as number;
+  const present = markOfState(marks, current.state, states);
   const endPosition = position[firstReturn(events)] as number;
   const isAnyEnabled = (kind: Kind): boolean => {
     let other = firstCall(events, kind);
     while ((position[other] as number) < endPosition) {
-      const isEnabled = needs[other] === made || avoids[other] === present;
+      const isEnabled = requiredMarks[other] === made || forbiddenMarks[other] === present;
       if (isEnabled && other !== operation) return true;
       other = next[other] as number;
     }
@@ -283,19 +283,19 @@ function isMarkNeededNext<State>(
 }
 
 function push(search: Search<unknown, unknown, unknown>, operation: number, state: number): void {
-  const { now, events, marks, depth } = search;
+  const { current, events, marks, depth } = search;
   search.stack[depth] = operation;
-  search.stackStates[depth] = now.state;
-  search.stackLastWords[depth] = now.lastWord;
+  search.stackStates[depth] = current.state;
+  search.stackLastWords[depth] = current.lastWord;
   search.depth = depth + 1;
-  now.state = state;
+  current.state = state;
   lift(events, operation);
   togglePlaced(search, operation);
   if (marks !== undefined) countAsPlaced(marks, operation);
   if (operation < search.task.requiredCount) {
     search.placedRequiredCount += 1;
     search.placedCountMax = Math.max(search.placedCountMax, search.placedRequiredCount);
-    now.lastWord = Math.max(now.lastWord, operation >>> 5);
+    current.lastWord = Math.max(current.lastWord, operation >>> 5);
   }
   search.kind = Kind.readOnly;
   search.cursor = firstCall(events, Kind.readOnly);
@@ -303,12 +303,12 @@ function push(search: Search<unknown, unknown, unknown>, operation: number, stat
 
 /** Undoes the last `push`, and leaves the cursor at the operation that was removed. */
 function pop(search: Search<unknown, unknown, unknown>): number {
-  const { now, events, marks, task } = search;
+  const { current, events, marks, task } = search;
   const depth = search.depth - 1;
   const operation = search.stack[depth] as number;
   search.depth = depth;
-  now.state = search.stackStates[depth] as number;
-  now.lastWord = search.stackLastWords[depth] as number;
+  current.state = search.stackStates[depth] as number;
+  current.lastWord = search.stackLastWords[depth] as number;
   putBack(events, operation);
   togglePlaced(search, operation);
   if (marks !== undefined) countAsUnplaced(marks, operation);
@@ -320,19 +320,19 @@ function pop(search: Search<unknown, unknown, unknown>): number {
 
 /** Toggles an operation in the set of placed ones. The events must be up to date already. */
 function togglePlaced(
-  { now, events, task }: Search<unknown, unknown, unknown>,
+  { current, events, task }: Search<unknown, unknown, unknown>,
   operation: number,
 ): void {
   if (operation >= task.requiredCount) {
     const bit = operation - task.requiredCount;
-    now.optional[bit >>> 5] = (now.optional[bit >>> 5] as number) ^ (1 << (bit & 31));
+    current.optional[bit >>> 5] = (current.optional[bit >>> 5] as number) ^ (1 << (bit & 31));
     return;
   }
   const word = operation >>> 5;
-  now.required[word] = (now.required[word] as number) ^ (1 << (operation & 31));
-  now.hash ^= mix(operation + 1);
+  current.required[word] = (current.required[word] as number) ^ (1 << (operation & 31));
+  current.hash ^= mix(operation + 1);
   const first = Math.min(firstCall(events, Kind.readOnly), firstCall(events, Kind.changing));
-  now.firstWord = first >>> 5;
+  current.firstWord = first >>> 5;
 }
 
 /**

@@ -11,7 +11,7 @@ export interface StateTable<State> {
   /** By number. */
   readonly states: State[];
   /** Another state with the same hash, or -1, by number. */
-  readonly nextAlike: number[];
+  readonly nextWithSameHash: number[];
   readonly firstByHash: Map<string, number>;
   hash(state: State): string;
   equals(a: State, b: State): boolean;
@@ -24,7 +24,7 @@ export function stateTable<State>(
 ): StateTable<State> {
   return {
     states: [],
-    nextAlike: [],
+    nextWithSameHash: [],
     firstByHash: new Map(),
     hash: (state) => model.hash?.(state) ?? jsonHash(state),
     equals: equalityOf(model),
@@ -34,15 +34,15 @@ export function stateTable<State>(
 
 /** The number of `state`, which is kept when it is new. */
 export function numberOfState<State>(table: StateTable<State>, state: State): number {
-  const { states, nextAlike, firstByHash } = table;
+  const { states, nextWithSameHash, firstByHash } = table;
   const hash = table.hash(state);
   const first = firstByHash.get(hash) ?? -1;
-  for (let at = first; at >= 0; at = nextAlike[at] as number) {
+  for (let at = first; at >= 0; at = nextWithSameHash[at] as number) {
     if (table.equals(states[at] as State, state)) return at;
   }
   const number = states.length;
   states.push(state);
-  nextAlike.push(first);
+  nextWithSameHash.push(first);
   firstByHash.set(hash, number);
   // The hash and the state, two bytes a character.
   table.bytes += 4 * hash.length + stateOverheadBytes;

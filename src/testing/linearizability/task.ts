@@ -17,7 +17,7 @@ export interface Task<State, Input, Output> {
   /** By operation: 1 when it leaves every state as it is. */
   readonly isReadOnly: Uint8Array;
   /** By optional operation: an equal one that must be placed before it, or -1. */
-  readonly earlierTwin: Int32Array;
+  readonly earlierEqual: Int32Array;
 }
 
 /**
@@ -48,7 +48,7 @@ export function taskOf<State, Input, Output>(
     requiredCount: required.length,
     returnRank: Int32Array.from(required, (operation) => rankOf.get(operation) ?? 0),
     isReadOnly: Uint8Array.from(operations, (each) => (isReadOnly(model, each) ? 1 : 0)),
-    earlierTwin: earlierTwins(optional, required.length),
+    earlierEqual: earlierTwins(optional, required.length),
   };
 }
 

@@ -62,7 +62,7 @@ export interface Host {
   /** The seconds that its clock counts in a true second. */
   readonly rate: number;
   /** What its disk holds for certain. */
-  durable: DurableView;
+  durableView: DurableView;
   /**
    * What the disk held before it was emptied or replaced by an older image, and for which replica.
    * Commits that relied on it were correct.
@@ -83,7 +83,7 @@ export interface Host {
    * cluster has not noticed yet. `readmission`: the node is being readmitted
    * (`processes/operator.ts`).
    */
-  expected: 'wiped' | 'damaged' | 'outdated' | 'readmission' | undefined;
+  expectedLoss: 'wiped' | 'damaged' | 'outdated' | 'readmission' | undefined;
   /** The node's replica id in every partition. */
   replicaId: ReplicaId;
   /** The state machines' own stores. */
@@ -97,7 +97,7 @@ export interface NodeProcess {
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
   /** The option `machines`, in a run with named state machines. */
-  named?: Readonly<Record<MachineName, MachineFactory>>;
+  namedMachines?: Readonly<Record<MachineName, MachineFactory>>;
   /** Which of them has made the machine of each partition. */
   readonly machineNames: Map<PartitionId, MachineName>;
   /** Partitions without a machine. */
@@ -107,14 +107,14 @@ export interface NodeProcess {
   /** The last observed state of each replica, against which the safety checks compare. */
   readonly watches: Map<PartitionId, ReplicaWatch>;
   /** Partitions whose replicas slept after the last step. */
-  readonly sleepers: Set<PartitionId>;
+  readonly sleepingPartitions: Set<PartitionId>;
   /** Until when the state machines of some partitions do not answer. */
   readonly stalls: Map<PartitionId, number>;
   /** The index of the last snapshot that each partition has installed. */
   readonly restoredIndexes: Map<PartitionId, LogIndex>;
   /** Resolved when the process is gone. */
   readonly end: Promise<void>;
-  readonly ended: () => void;
+  readonly onEnded: () => void;
   /** The disk's `failureCount` when this process began. */
   readonly diskFailuresBefore: number;
   /** The disk's `refusedCount` when this process began. */
@@ -191,12 +191,12 @@ export interface ActiveModel {
   /**
    * Undefined if the model has no part in trials, the long faults under which progress is checked.
    */
-  readonly examine: ((trial: TrialView) => Promise<void>) | undefined;
+  readonly checkTrial: ((trial: TrialView) => Promise<void>) | undefined;
   /** A listener of a partition without a state machine was told of this entry. */
-  told(entry: CommittedEntry): void;
+  onDelivered(entry: CommittedEntry): void;
   start(): void;
-  opened(nodeProcess: NodeProcess): void;
-  rush(rush: Rush): void;
+  onOpened(nodeProcess: NodeProcess): void;
+  startBurst(rush: Rush): void;
   finish(): Promise<void>;
 }
 
@@ -235,28 +235,28 @@ export interface World {
     readonly voters: readonly NodeId[];
   }[];
   /** The planned failures of state machines. The plan of faults bounds their number. */
-  machineTroubles: MachineTrouble[];
+  machineFaults: MachineTrouble[];
   /** Partition and node, for each node that was missing in a configuration of the partition. */
   readonly formerMembers: Set<string>;
   /** Partition and node of each replica that has given the digest of a model's altered state. */
   readonly alteredDigests: Set<string>;
   /** Called after a change of the members: these nodes lose power and restart, cut off. */
-  readonly disturb: (nodeIds: readonly NodeId[]) => void;
-  readonly rush: (rush: Rush) => void;
+  readonly crashAndIsolate: (nodeIds: readonly NodeId[]) => void;
+  readonly startBurst: (rush: Rush) => void;
   /** Called when a node reaches a `FaultPoint`. */
-  readonly momentListeners: Set<MomentListener>;
+  readonly faultPointListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
-  readonly touched: Set<NodeProcess>;
+  readonly activeProcesses: Set<NodeProcess>;
   /** The logical time of the history: each call, answer and applied entry takes a number. */
-  nextMoment: number;
+  nextLogicalTime: number;
   /** The end of a lull: clients begin no operation before this time. */
-  lullUntilMs: number;
+  idleUntilMs: number;
   /** The trial under way: a long fault during which others are suppressed, to check progress. */
   trial: Trial | undefined;
   /** The time since which no wall clock has been hours off; infinite while one is. */
   clocksRightSinceMs: number;
   /** Faults and clients have ended. */
-  isOver: boolean;
+  isFinished: boolean;
   /** The first broken rule. */
   violation: ViolationError | undefined;
   stepCount: number;
@@ -287,8 +287,8 @@ export function partitionIds({ ranges, settings }: World): PartitionId[] {
 }
 
 /** Whether a fault that was begun earlier must not strike now. */
-export function areFaultsSuppressed({ isOver, trial }: World): boolean {
-  return isOver || trial !== undefined;
+export function areFaultsSuppressed({ isFinished, trial }: World): boolean {
+  return isFinished || trial !== undefined;
 }
 
 /** Whether the partition has a machine in memory that is never split or merged. */
@@ -339,7 +339,7 @@ export function announceFaultPoint(
   partitionId: PartitionId,
   { host }: NodeProcess,
 ): void {
-  for (const listener of [...world.momentListeners]) listener(moment, partitionId, host.nodeId);
+  for (const listener of [...world.faultPointListeners]) listener(moment, partitionId, host.nodeId);
 }
 
 /** Every error that a caller gets must be a KommanderError. */
@@ -380,12 +380,12 @@ export function newHost(
 ): Host {
   return {
     ...parts,
-    durable: newDurableView(),
+    durableView: newDurableView(),
     durableBefore: undefined,
     nodeProcess: undefined,
     processCount: 0,
     endedAtMs: Number.NEGATIVE_INFINITY,
-    expected: undefined,
+    expectedLoss: undefined,
     machineStores: new Map(),
   };
 }

@@ -10,9 +10,9 @@ const callPath = /^\/[^/?]+\.[^/?]+\/[^/?]+(?:\?|$)/;
 
 export interface LoadedCalls {
   /** Answers a request if it is one of these calls; otherwise calls `other`. Never throws. */
-  take(request: HttpRequest, response: HttpResponse, other: () => void): void;
-  /** As `ClientCalls.answered`. */
-  answered(): Promise<void>;
+  handle(request: HttpRequest, response: HttpResponse, other: () => void): void;
+  /** As `ClientCalls.whenAnswered`. */
+  whenAnswered(): Promise<void>;
 }
 
 /** All calls of clients on one port. */
@@ -25,7 +25,7 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
     calls = clientCalls(context, options);
   }
 
-  function take(request: HttpRequest, response: HttpResponse, other: () => void): void {
+  function handle(request: HttpRequest, response: HttpResponse, other: () => void): void {
     if (!callPath.test(request.url ?? '')) {
       other();
     } else if (calls === undefined) {
@@ -37,7 +37,7 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
       });
       loading ??= load();
       void loading.then(() => {
-        if (!isGone) take(request, response, other);
+        if (!isGone) handle(request, response, other);
       });
     } else if (!calls.tryHandle(request, response)) {
       other();
@@ -45,10 +45,10 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
   }
 
   return {
-    take,
-    async answered() {
+    handle,
+    async whenAnswered() {
       await loading;
-      await calls?.answered();
+      await calls?.whenAnswered();
     },
   };
 }

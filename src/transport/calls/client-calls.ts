@@ -95,18 +95,18 @@ export interface ClientCalls {
    * closes earlier, clients see a lost connection, after which some libraries repeat a write by
    * themselves.
    */
-  answered(): Promise<void>;
+  whenAnswered(): Promise<void>;
 }
 
 interface CallsState {
   readonly context: ClientCallsContext;
   readonly admit: Admit;
   readonly limits: CallLimits;
-  readonly held: HeldBodies;
+  readonly bodyBudget: HeldBodies;
   callCount: number;
   streamCount: number;
   /** Called when the last call is over. */
-  idle: () => void;
+  onIdle: () => void;
 }
 
 /** A request on its way through the RPC library. */
@@ -127,10 +127,13 @@ export function clientCalls(
     admit: options.admit ?? (() => permittedCalls(context.calls)),
     limits,
     // One request always fits.
-    held: { bytesMax: Math.max(limits.bodyBytesHeldMax, dataRequestBytesMax(context)), bytes: 0 },
+    bodyBudget: {
+      bytesMax: Math.max(limits.bodyBytesHeldMax, dataRequestBytesMax(context)),
+      bytes: 0,
+    },
     callCount: 0,
     streamCount: 0,
-    idle: () => {},
+    onIdle: () => {},
   };
   const { handlers } = routerOf(context);
   const byPath = new Map(handlers.map((handler) => [handler.requestPath, handler]));
@@ -147,10 +150,10 @@ export function clientCalls(
       });
       return true;
     },
-    async answered() {
+    async whenAnswered() {
       if (state.callCount === 0) return;
       const { promise, resolve } = Promise.withResolvers<void>();
-      state.idle = resolve;
+      state.onIdle = resolve;
       const timer = context.clock.setTimer(drainMsMax, resolve);
       await promise;
       timer.cancel();
@@ -194,7 +197,7 @@ function dataRequestBytesMax({ calls }: ClientCallsContext): number {
 
 async function answerCall(state: CallsState, call: PendingRequest): Promise<void> {
   const { request, response, handler } = call;
-  const { held, limits } = state;
+  const { bodyBudget, limits } = state;
   const timeout = { clock: state.context.clock, timeoutMs: limits.clientMsMax };
   const universalRequest = universalRequestOf(call);
   const responseClosed = closeOf(response);
@@ -202,7 +205,7 @@ async function answerCall(state: CallsState, call: PendingRequest): Promise<void
   const body =
     state.callCount > limits.callsMax
       ? Promise.reject<Uint8Array>(tooMany('calls', limits.callsMax))
-      : wholeBody(request, { bytesMax: requestBytesMax(state.context, handler), held });
+      : wholeBody(request, { bytesMax: requestBytesMax(state.context, handler), bodyBudget });
   const contextValues = createContextValues();
   const admitted = admittedBody(state, { ...call, contextValues }, body);
   const answering = handler({ ...universalRequest, contextValues, body: admitted });
@@ -210,8 +213,8 @@ async function answerCall(state: CallsState, call: PendingRequest): Promise<void
   // Either may come first.
   void Promise.allSettled([body, answering, responseClosed]).then(([read]) => {
     state.callCount -= 1;
-    if (read.status === 'fulfilled') held.bytes -= read.value.byteLength;
-    if (state.callCount === 0) state.idle();
+    if (read.status === 'fulfilled') bodyBudget.bytes -= read.value.byteLength;
+    if (state.callCount === 0) state.onIdle();
   });
   hangUpUnless(body, request, timeout);
   const answer = await answering;

@@ -49,7 +49,7 @@ async function ask(
     admit: () =>
       permittedCalls(fakeCalls({ members: () => members, leaderOf: () => 'a', ...answers })),
   });
-  const server = createServer((request, response) => void routes.take(request, response));
+  const server = createServer((request, response) => void routes.handle(request, response));
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;

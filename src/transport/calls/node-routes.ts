@@ -28,7 +28,7 @@ interface NodeRoute extends BoundedRoute {
 
 interface NodeRequest {
   /** The value of the path parameter, such as `{partition}`. */
-  readonly captured: string;
+  readonly pathParameter: string;
   readonly body: Uint8Array;
   readonly signal: AbortSignal;
 }
@@ -80,7 +80,10 @@ export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRout
       if (method !== 'POST' && body.byteLength > 0) {
         throw invalidArgument('body', 'this request takes no body');
       }
-      return { status: 200, body: `${await route.answer(caller, { captured, body, signal })}\n` };
+      return {
+        status: 200,
+        body: `${await route.answer(caller, { pathParameter: captured, body, signal })}\n`,
+      };
     },
   });
 }
@@ -108,14 +111,14 @@ async function members(calls: PermittedCalls): Promise<string> {
 
 const partitionIdMax = 0x7fff_ffff;
 
-async function leader(calls: PermittedCalls, { captured }: NodeRequest): Promise<string> {
-  if (!/^\d{1,10}$/.test(captured) || Number(captured) > partitionIdMax) {
+async function leader(calls: PermittedCalls, { pathParameter }: NodeRequest): Promise<string> {
+  if (!/^\d{1,10}$/.test(pathParameter) || Number(pathParameter) > partitionIdMax) {
     throw invalidArgument(
       'partition',
       `the partition in the path must be a number from 0 to ${partitionIdMax}`,
     );
   }
-  const partitionId = Number(captured);
+  const partitionId = Number(pathParameter);
   return JSON.stringify({ partitionId, ...(await calls.leader(partitionId)) });
 }
 

@@ -105,11 +105,11 @@ export class DirectClient {
     const fail = (error: Error): void => settle(toTransportError(endpoint, error));
     const target = { peer: undefined, endpoint, addresses };
     const session = openPeerSession(node, target, {
-      connected: () =>
+      onConnected: () =>
         void converse({ node, session, endpoint, secret }, request).then(settle, fail),
-      refused: fail,
-      retiring() {},
-      lost: (reason, cause) => fail(cause ?? new Error(reason)),
+      onRefused: fail,
+      onGoAway() {},
+      onLost: (reason, cause) => fail(cause ?? new Error(reason)),
     });
     return session;
   }

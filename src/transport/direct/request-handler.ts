@@ -53,7 +53,7 @@ export class DirectHandler {
    * By connection: what the introduction (the first of its two HTTP requests) has established. Set
    * to undefined once the connection has used its one direct request.
    */
-  readonly #introduced: WeakMap<Http2Session, Omit<RequestTranscript, 'digest'> | undefined> =
+  readonly #introductions: WeakMap<Http2Session, Omit<RequestTranscript, 'digest'> | undefined> =
     new WeakMap();
   #answeringCount = 0;
 
@@ -62,7 +62,7 @@ export class DirectHandler {
   }
 
   /** Handles a request to `introduceRoute` or `askRoute`. */
-  take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const session = must(stream.session, 'a stream that is open has its session');
     const exchange: DirectRequestContext = { session, stream, headers };
     try {
@@ -77,14 +77,14 @@ export class DirectHandler {
 
   #introduce({ session, stream, headers }: DirectRequestContext): void {
     const { context, security, settings } = this.#gate.node;
-    if (this.#introduced.has(session)) throw malformed('a connection has one introduction');
+    if (this.#introductions.has(session)) throw malformed('a connection has one introduction');
     const client = readIntroduction(headers);
     const socket = tlsSocketOf(session.socket);
     const problem = socket && security.tls?.peerProblem(socket, client.nodeId);
     if (problem !== undefined) throw notAuthenticated(problem.message);
     if (security.secrets !== undefined && client.nonce === undefined) throw missingNonceError();
     const server = { nodeId: context.identity.nodeId, nonce: security.secrets && drawProofNonce() };
-    this.#introduced.set(session, { client, server, channelBinding: channelBindingOf(session) });
+    this.#introductions.set(session, { client, server, channelBinding: channelBindingOf(session) });
     const deadline = setDeadline(context.clock, requestTimeoutMs(settings), () =>
       this.#gate.drop(session),
     );
@@ -94,12 +94,12 @@ export class DirectHandler {
 
   #authenticated(exchange: DirectRequestContext): Required<DirectRequestContext> {
     const { session, headers } = exchange;
-    const introduced = this.#introduced.get(session);
+    const introduced = this.#introductions.get(session);
     if (introduced === undefined)
       throw malformed(
         `a request to ${introduceRoute} must come first on the same connection; a proxy such as nginx with grpc_pass separates the two, so join at the node's own address or through a TCP proxy`,
       );
-    this.#introduced.set(session, undefined);
+    this.#introductions.set(session, undefined);
     const transcript = { ...introduced, digest: String(headers[digestHeader]) };
     const secrets = this.#gate.node.security.secrets?.current();
     const secret = secrets?.find((each) => hasProof(headers, requestProof(each, transcript)));

@@ -20,7 +20,7 @@ export interface GrpcEvents extends ConnectionEvents {
    * The peer advertises that it also accepts plain sockets (socket/socket-or-grpc.ts). Called
    * before any other answer of the peer is read.
    */
-  offered?(offer: string): void;
+  onSocketOffer?(offer: string): void;
 }
 
 /** Connects to a peer over gRPC. */
@@ -28,10 +28,10 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
   const sender = new StreamSender(node, target, events);
   let isOver = false;
   // A destroyed session can still report an error, when another connection has taken its place.
-  const lost = (reason: string): void => {
-    if (!isOver) events.lost(reason);
+  const onLost = (reason: string): void => {
+    if (!isOver) events.onLost(reason);
   };
-  const session = openPeerSession(node, target, { ...events, lost, connected: call });
+  const session = openPeerSession(node, target, { ...events, onLost, onConnected: call });
 
   return {
     finish() {
@@ -64,12 +64,12 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
       checkResponse(headers);
       stream.on('data', take);
     });
-    stream.on('error', (error: Error) => lost(sessionReasonOf(error)));
+    stream.on('error', (error: Error) => onLost(sessionReasonOf(error)));
     stream.on('end', () =>
-      lost(withFaultCode('the peer ended the stream', ConnectionFault.closed)),
+      onLost(withFaultCode('the peer ended the stream', ConnectionFault.closed)),
     );
     stream.on('close', () => {
-      lost(withFaultCode('the stream was closed', ConnectionFault.closed));
+      onLost(withFaultCode('the stream was closed', ConnectionFault.closed));
       session.close();
     });
   }
@@ -79,8 +79,8 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
     const status = Number(headers[':status']);
     const contentType = String(headers['content-type'] ?? 'no content type').slice(0, 64);
     if (status !== 200 || !contentType.startsWith('application/grpc'))
-      return lost(foreignAnswer(status, contentType));
+      return onLost(foreignAnswer(status, contentType));
     const offer = headers[offerHeader];
-    if (typeof offer === 'string') events.offered?.(offer);
+    if (typeof offer === 'string') events.onSocketOffer?.(offer);
   }
 }

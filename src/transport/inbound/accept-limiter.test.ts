@@ -30,7 +30,7 @@ function openBench(perSecondMax: number): Bench {
           begin: () => begun.push(name),
           reject: () => turnedAway.push(name),
         };
-        limiter.enter(connection);
+        limiter.enqueue(connection);
         return connection;
       }),
   };
@@ -67,8 +67,8 @@ test('a connection that was closed while waiting is not accepted, and takes no p
   const { clock, limiter, begun, come } = openBench(1);
   const [, second] = come('a', 2);
   assert.ok(second !== undefined);
-  limiter.leave(second);
-  limiter.leave(second);
+  limiter.remove(second);
+  limiter.remove(second);
   come('b', 1);
   await clock.run(1_000);
   assert.deepEqual(begun, ['a1', 'b1']);

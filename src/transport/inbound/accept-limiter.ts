@@ -28,7 +28,7 @@ export class AcceptLimiter {
    * Token bucket: how many connections may be accepted now. Invariant: 0 <= allowance <=
    * perSecondMax.
    */
-  #allowance: number;
+  #tokenCount: number;
   #countedMs: number;
   #timer: Timer | undefined;
 
@@ -36,7 +36,7 @@ export class AcceptLimiter {
   constructor(clock: Clock, perSecondMax: number) {
     this.#clock = clock;
     this.#perSecondMax = perSecondMax;
-    this.#allowance = perSecondMax;
+    this.#tokenCount = perSecondMax;
     this.#countedMs = clock.monotonicMs();
   }
 
@@ -44,10 +44,10 @@ export class AcceptLimiter {
    * Accepts a connection now or later, or rejects it. One of its callbacks is called once, unless
    * it is removed first.
    */
-  enter(connection: WaitingConnection): void {
+  enqueue(connection: WaitingConnection): void {
     this.#refillAllowance();
-    if (this.#waitingCount === 0 && this.#allowance >= 1) {
-      this.#allowance -= 1;
+    if (this.#waitingCount === 0 && this.#tokenCount >= 1) {
+      this.#tokenCount -= 1;
       connection.begin();
       return;
     }
@@ -60,7 +60,7 @@ export class AcceptLimiter {
   }
 
   /** Removes a connection from the queue, if it is waiting. */
-  leave(connection: WaitingConnection): void {
+  remove(connection: WaitingConnection): void {
     const queue = this.#waiting.get(connection.address);
     const at = queue?.indexOf(connection) ?? -1;
     if (queue === undefined || at < 0) return;
@@ -80,7 +80,7 @@ export class AcceptLimiter {
   #turn(): void {
     this.#timer = undefined;
     this.#refillAllowance();
-    while (this.#allowance >= 1) {
+    while (this.#tokenCount >= 1) {
       const [next] = this.#waiting;
       if (next === undefined) return;
       const [address, queue] = next;
@@ -88,7 +88,7 @@ export class AcceptLimiter {
       this.#waiting.delete(address);
       if (queue.length > 0) this.#waiting.set(address, queue);
       this.#waitingCount -= 1;
-      this.#allowance -= 1;
+      this.#tokenCount -= 1;
       connection?.begin();
     }
     if (this.#waitingCount > 0) this.#timer = this.#clock.setTimer(turnMs, () => this.#turn());
@@ -103,14 +103,14 @@ export class AcceptLimiter {
     for (const queue of this.#waiting.values()) if (queue.length > longest.length) longest = queue;
     const connection = longest.at(-1);
     if (connection === undefined) return;
-    this.leave(connection);
+    this.remove(connection);
     connection.reject();
   }
 
   #refillAllowance(): void {
     const nowMs = this.#clock.monotonicMs();
     const earned = ((nowMs - this.#countedMs) * this.#perSecondMax) / 1_000;
-    this.#allowance = Math.min(this.#perSecondMax, this.#allowance + earned);
+    this.#tokenCount = Math.min(this.#perSecondMax, this.#tokenCount + earned);
     this.#countedMs = nowMs;
   }
 }

@@ -40,7 +40,7 @@ export class InboundLanes {
    * Lanes replaced by a newer one of the same process, at most one each. Invariant: the newer one
    * is in `#lanes`.
    */
-  readonly #former: Map<string, FormerLane> = new Map();
+  readonly #replacedLanes: Map<string, FormerLane> = new Map();
   /** Lanes whose process is being checked, and who waits for the result. */
   readonly #challenges: Map<InboundLane, Challenge> = new Map();
 
@@ -54,7 +54,7 @@ export class InboundLanes {
    * @param decide called once, immediately or within a second; undefined admits the caller
    */
   admit(handshake: Handshake, decide: (error: KommanderError | undefined) => void): void {
-    const rival = this.#rivalOf(handshake);
+    const rival = this.#conflictingLane(handshake);
     if (rival === undefined) return decide(undefined);
     this.#challenge(rival, (isAlive) => {
       if (isAlive) return decide(copiedNodeError(handshake, rival.handshake));
@@ -74,13 +74,13 @@ export class InboundLanes {
 
   add(lane: InboundLane): void {
     const key = keyOf(lane.handshake);
-    this.#former.get(key)?.lane.end();
-    assert(!this.#former.has(key), 'a closed lane is no longer listed');
+    this.#replacedLanes.get(key)?.lane.end();
+    assert(!this.#replacedLanes.has(key), 'a closed lane is no longer listed');
     const present = this.#lanes.get(key);
     this.#lanes.set(key, lane);
     if (present === undefined) return;
     const deadline = this.#clock.setTimer(finishMsMax, () => present.end());
-    this.#former.set(key, { lane: present, deadline });
+    this.#replacedLanes.set(key, { lane: present, deadline });
   }
 
   /**
@@ -89,12 +89,12 @@ export class InboundLanes {
    */
   remove(lane: InboundLane): void {
     const key = keyOf(lane.handshake);
-    const former = this.#former.get(key);
+    const former = this.#replacedLanes.get(key);
     const isPresent = this.#lanes.get(key) === lane;
     if (isPresent) this.#lanes.delete(key);
     if (former !== undefined && (isPresent || former.lane === lane)) {
       former.deadline.cancel();
-      this.#former.delete(key);
+      this.#replacedLanes.delete(key);
       if (isPresent) this.#lanes.set(key, former.lane);
     }
     this.#settle(lane, false);
@@ -102,7 +102,7 @@ export class InboundLanes {
 
   /** Closes all lanes for which `isUnwanted` returns true. */
   endWhere(isUnwanted: (lane: InboundLane) => boolean): void {
-    const former = [...this.#former.values()].map(({ lane }) => lane);
+    const former = [...this.#replacedLanes.values()].map(({ lane }) => lane);
     const lanes = [...this.#lanes.values(), ...former];
     for (const lane of lanes) if (isUnwanted(lane)) lane.end();
   }
@@ -111,7 +111,7 @@ export class InboundLanes {
    * A lane of another process with the same identity. The control lane is preferred, because there
    * the answer to a PING does not wait behind bulk data.
    */
-  #rivalOf({ nodeId, startId }: Handshake): InboundLane | undefined {
+  #conflictingLane({ nodeId, startId }: Handshake): InboundLane | undefined {
     return [Lane.control, Lane.bulk, Lane.snapshot]
       .map((lane) => this.#lanes.get(keyOf({ lane, nodeId })))
       .find((lane) => lane !== undefined && lane.handshake.startId !== startId);
@@ -126,11 +126,11 @@ export class InboundLanes {
     // A session allows only a few PINGs at a time and fails the others, so all waiting callers
     // share one PING.
     if (present !== undefined) {
-      present.asking.push(onResult);
+      present.callbacks.push(onResult);
       return;
     }
     const timer = setDeadline(this.#clock, challengeMsMax, () => this.#settle(rival, false));
-    this.#challenges.set(rival, { asking: [onResult], timer });
+    this.#challenges.set(rival, { callbacks: [onResult], timer });
     // A failed PING means nothing: the lane closes, or the time runs out.
     rival.link.ping((error) => {
       if (error === null) this.#settle(rival, true);
@@ -142,7 +142,7 @@ export class InboundLanes {
     if (challenge === undefined) return;
     this.#challenges.delete(rival);
     challenge.timer.cancel();
-    for (const onResult of challenge.asking) onResult(isAlive);
+    for (const onResult of challenge.callbacks) onResult(isAlive);
   }
 }
 
@@ -153,7 +153,7 @@ interface FormerLane {
 }
 
 interface Challenge {
-  readonly asking: ((isAlive: boolean) => void)[];
+  readonly callbacks: ((isAlive: boolean) => void)[];
   readonly timer: Timer;
 }
 

@@ -41,7 +41,7 @@ export interface Listener {
   /** The TCP connection of a new session. */
   connectionOf(session: Http2Session): Socket | undefined;
   /** The connection is an authenticated peer's: it is never closed to make room for others. */
-  keep(link: Link): void;
+  markAsPeer(link: Link): void;
   /** Accepts no more connections; resolves when the present ones have closed. */
   close(): Promise<void>;
 }
@@ -85,8 +85,8 @@ export function openListener(node: NetworkNode): Listener {
       const { address, port } = server.address() as AddressInfo;
       return formatEndpoint({ host: address, port });
     },
-    connectionOf: (session) => connections.of(session.socket),
-    keep: (link) => connections.keep(link.socket),
+    connectionOf: (session) => connections.tcpSocketOf(session.socket),
+    markAsPeer: (link) => connections.markAsPeer(link.socket),
     async close() {
       http1.close();
       connections.endUnauthenticated();
@@ -149,17 +149,17 @@ class Connections {
     this.#waiting.add(socket);
     socket.on('close', () => {
       this.#waiting.delete(socket);
-      this.#limiter.leave(connection);
+      this.#limiter.remove(connection);
     });
-    this.#limiter.enter(connection);
+    this.#limiter.enqueue(connection);
   }
 
   /** The TCP connection below `socket`, unless it is a peer's. */
-  of(socket: Socket): Socket | undefined {
+  tcpSocketOf(socket: Socket): Socket | undefined {
     return this.#unauthenticated.get(keyOf(socket));
   }
 
-  keep(socket: Socket): void {
+  markAsPeer(socket: Socket): void {
     const key = keyOf(socket);
     const tcpSocket = this.#unauthenticated.get(key);
     if (tcpSocket === undefined) return;

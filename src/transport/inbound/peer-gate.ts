@@ -19,7 +19,7 @@ export interface PeerGateOptions {
   /** Called when a peer's handshake was accepted. */
   readonly onHandshake: (peer: NodeId) => void;
   /** Called when a connection turns out to be a peer's. */
-  readonly keep: (link: Link) => void;
+  readonly markAsPeer: (link: Link) => void;
   /**
    * The random token with which gRPC responses advertise plain sockets (`offerHeader`); undefined
    * if the node takes no plain sockets.
@@ -65,7 +65,7 @@ export class PeerGate {
    *
    * @param caller with the secret that it authenticated with, if there is a shared secret
    */
-  judge(
+  checkHandshake(
     link: Link,
     { handshake, secret }: Pick<InboundLane, 'handshake' | 'secret'>,
     decide: (error: KommanderError | undefined) => void,
@@ -91,7 +91,7 @@ export class PeerGate {
   /** Registers the lane of an admitted peer. */
   addLane(lane: InboundLane): void {
     this.lanes.add(lane);
-    this.#options.keep(lane.link);
+    this.#options.markAsPeer(lane.link);
     this.#options.onHandshake(lane.handshake.nodeId);
   }
 
@@ -101,7 +101,7 @@ export class PeerGate {
    */
   keepSession(session: Http2Session): void {
     widenFlowControl(session, this.node.settings);
-    this.node.sessions.keep(session);
+    this.node.sessions.exemptFromIdleTimeout(session);
   }
 
   /** Passes a peer's frame on to the node. */

@@ -40,7 +40,7 @@ export class HandshakeClient {
    * @throws NOT_AUTHENTICATED this node has no secret
    * @throws MALFORMED_MESSAGE the challenge is invalid, or the second one
    */
-  prove(link: Link, serverNonce: Uint8Array): Uint8Array {
+  answerChallenge(link: Link, serverNonce: Uint8Array): Uint8Array {
     const { handshake, nonce: clientNonce } = this;
     if (this.#secret === undefined || clientNonce === undefined)
       throw this.#notShared('asks for a shared secret, and this node has none');

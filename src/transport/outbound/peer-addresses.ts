@@ -50,11 +50,11 @@ export class PeerAddresses {
     // A lookup that is still running was too slow for the previous attempt.
     const isSlow = this.#pendingLookup !== undefined;
     if (isSlow && this.#lastAddresses !== undefined) return this.#lastAddresses;
-    this.#pendingLookup ??= this.#ask(host);
+    this.#pendingLookup ??= this.#lookUpHost(host);
     return this.#pendingLookup;
   }
 
-  async #ask(host: string): Promise<readonly LookupAddress[]> {
+  async #lookUpHost(host: string): Promise<readonly LookupAddress[]> {
     try {
       this.#lastAddresses = await this.#resolve(host);
       return this.#lastAddresses;

@@ -70,7 +70,7 @@ function nodeWith(clock: Clock): NetworkNode {
       frameBytesTarget: frameBytesMax,
       headroomBytes: prefixBytes,
     }),
-    connects: new ConnectQueue(clock, seededRandom(1)),
+    connectQueue: new ConnectQueue(clock, seededRandom(1)),
     sessions: new SessionMonitor(clock, settings.keepAliveMs),
     random: seededRandom(1),
     refusals: new RefusalLog(clock, () => {}),
@@ -111,7 +111,7 @@ function openLane() {
         events,
         state: 'open',
         sentCount: 0,
-        accept: (accepted) => events.accepted(accepted, sender),
+        accept: (accepted) => events.onAccepted(accepted, sender),
       };
       connections.push(connection);
       return {
@@ -140,7 +140,9 @@ test('a lane that is renewed during a handshake does another one, since the firs
   connection(1).accept(answer);
   assert.equal(connections.length, 3);
   lane.renew();
-  connection(2).events.refused(new KommanderError('an old secret', { code: 'NOT_AUTHENTICATED' }));
+  connection(2).events.onRefused(
+    new KommanderError('an old secret', { code: 'NOT_AUTHENTICATED' }),
+  );
   assert.equal(connections.length, 4);
   connection(3).accept(answer);
   assert.equal(connections.length, 4);
@@ -158,7 +160,7 @@ test('the loss of a connection is reported even if it was about to be replaced',
   lane.wake();
   connection(0).accept(answer);
   lane.renew();
-  connection(0).events.lost('gone');
+  connection(0).events.onLost('gone');
   assert.equal(lane.trySend(numberedFrame(1)), false);
   connection(1).accept(answer);
   assert.deepEqual(told, [true, false, true]);
@@ -188,7 +190,7 @@ test('a lane that is closed while it is renewed leaves no connection and no time
   lane.renew();
   lane.wake();
   connection(1).accept(answer);
-  connection(0).events.lost('late');
+  connection(0).events.onLost('late');
   assert.deepEqual(
     connections.map(({ state }) => state),
     ['closed', 'closed'],
@@ -201,16 +203,16 @@ test('a connection that is going away is used until a new one has replaced it, a
   const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
   connection(0).accept(answer);
-  connection(0).events.retiring();
+  connection(0).events.onGoAway();
   assert.equal(connections.length, 1);
   clock.advance(1_000);
-  connection(0).events.retiring();
-  connection(0).events.retiring();
+  connection(0).events.onGoAway();
+  connection(0).events.onGoAway();
   assert.equal(connections.length, 2);
   assert.equal(lane.trySend(numberedFrame(1)), true);
   assert.equal(connection(0).sentCount, 1);
   connection(1).accept(answer);
-  connection(0).events.lost('its end');
+  connection(0).events.onLost('its end');
   assert.deepEqual([connection(0).state, connection(1).state], ['finishing', 'open']);
   assert.deepEqual(told, [true]);
 });
@@ -242,10 +244,10 @@ async function connectTo(
   const retiring = Promise.withResolvers<void>();
   const target = targetAt(`127.0.0.1:${(server.address() as AddressInfo).port}`);
   const connection = openConnection(node, target, {
-    accepted: (_answer, sender) => accepted.resolve(sender),
-    refused: accepted.reject,
-    retiring: () => retiring.resolve(),
-    lost: (reason) => accepted.reject(new Error(reason)),
+    onAccepted: (_answer, sender) => accepted.resolve(sender),
+    onRefused: accepted.reject,
+    onGoAway: () => retiring.resolve(),
+    onLost: (reason) => accepted.reject(new Error(reason)),
   });
   return {
     sender: await accepted.promise,

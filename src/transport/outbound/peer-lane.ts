@@ -31,16 +31,16 @@ export interface LaneTarget {
 
 /**
  * Callbacks of a connection. None is called before `open` has returned, and none matters after the
- * first `refused` or `lost`: a connection can report its end several times.
+ * first `onRefused` or `onLost`: a connection can report its end several times.
  */
 export interface ConnectionEvents {
   /** The peer accepted the handshake, and `sender` takes frames. */
-  accepted(answer: AcceptedHandshake, sender: FrameSender): void;
-  refused(error: KommanderError): void;
+  onAccepted(answer: AcceptedHandshake, sender: FrameSender): void;
+  onRefused(error: KommanderError): void;
   /** The peer, or a proxy, asks to close this connection soon. Data in flight still arrives. */
-  retiring(): void;
+  onGoAway(): void;
   /** The connection is closed or unusable. */
-  lost(reason: string): void;
+  onLost(reason: string): void;
 }
 
 /** Takes the frames of a connection whose handshake was accepted. */
@@ -116,7 +116,7 @@ export class PeerLane {
     this.#retry?.cancel();
     this.#retry = undefined;
     // The queue starts one attempt per turn of the event loop, over all lanes and peers.
-    this.#node.connects.enter(this.#begin);
+    this.#node.connectQueue.enqueue(this.#begin);
   }
 
   /**
@@ -139,7 +139,7 @@ export class PeerLane {
 
   close(): void {
     this.#isClosed = true;
-    this.#node.connects.leave(this.#begin);
+    this.#node.connectQueue.remove(this.#begin);
     this.#retry?.cancel();
     this.#retry = undefined;
     for (const attempt of [this.#current, this.#successor])
@@ -154,10 +154,10 @@ export class PeerLane {
       this.#handleLoss(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
     );
     const connection = this.#options.openConnection(this.#node, this.#options.target, {
-      accepted: (answer, sender) => this.#accept(attempt, answer, sender),
-      refused: (error) => this.#refuse(attempt, error),
-      retiring: () => this.#replace(attempt),
-      lost: (reason) => this.#handleLoss(attempt, reason),
+      onAccepted: (answer, sender) => this.#accept(attempt, answer, sender),
+      onRefused: (error) => this.#refuse(attempt, error),
+      onGoAway: () => this.#replace(attempt),
+      onLost: (reason) => this.#handleLoss(attempt, reason),
     });
     const attempt: ConnectAttempt = {
       connection,
@@ -171,7 +171,7 @@ export class PeerLane {
   #accept(attempt: ConnectAttempt, answer: AcceptedHandshake, sender: FrameSender): void {
     if (!this.#isCurrent(attempt)) return;
     const { context, counters } = this.#node;
-    const error = this.#mismatch(answer);
+    const error = this.#identityError(answer);
     if (error !== undefined) return this.#refuse(attempt, error);
     const former = attempt === this.#successor ? this.#current : undefined;
     // The incarnation grows with each start of the peer. If it differs, the connection that is
@@ -209,7 +209,11 @@ export class PeerLane {
   }
 
   /** Validates the cluster, node id and protocol version in the peer's answer. */
-  #mismatch({ clusterId, nodeId, protocolVersion }: AcceptedHandshake): KommanderError | undefined {
+  #identityError({
+    clusterId,
+    nodeId,
+    protocolVersion,
+  }: AcceptedHandshake): KommanderError | undefined {
     const expected = this.#node.context.identity.clusterId;
     const { peer } = this.#options.target;
     const { protocolVersionMax } = this.#node.settings;

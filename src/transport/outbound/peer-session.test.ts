@@ -51,8 +51,8 @@ test('a session ends when its secret is removed, also while it finishes', {
   const inbound = once(server, 'session') as Promise<[Http2Session]>;
   await new Promise<void>((resolve) => {
     // A connection that finishes does not hear what it is told.
-    const ignored = { refused: () => {}, retiring: () => {}, lost: () => {} };
-    openPeerSession(node, target, { connected: resolve, ...ignored });
+    const ignored = { onRefused: () => {}, onGoAway: () => {}, onLost: () => {} };
+    openPeerSession(node, target, { onConnected: resolve, ...ignored });
   });
   const [session] = await inbound;
   session.on('error', () => {}); // it may end with a reset
@@ -82,8 +82,8 @@ test('when all addresses of a name fail, the reason names each failure', async (
   const lookup: LookupFunction = (_name, _options, found) => setImmediate(found, null, both);
   const endpoint = `localhost:${(await freePorts(1))[0]}`;
   const target = { peer: 'b', endpoint, addresses: { lookup } as PeerAddresses };
-  const reason = await new Promise<string>((lost) => {
-    openPeerSession(node, target, { connected() {}, refused() {}, retiring() {}, lost });
+  const reason = await new Promise<string>((onLost) => {
+    openPeerSession(node, target, { onConnected() {}, onRefused() {}, onGoAway() {}, onLost });
   });
   assert.match(reason, /127\.0\.0\.1.*, .*::1/);
 });

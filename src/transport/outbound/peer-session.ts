@@ -21,12 +21,12 @@ import {
 /** Callbacks of a session. Its end can be reported several times. */
 export interface SessionEvents {
   /** The connection is established, and the peer's certificate is right if there is one. */
-  connected(): void;
+  onConnected(): void;
   /** The certificate does not belong to the peer. */
-  refused(error: KommanderError): void;
+  onRefused(error: KommanderError): void;
   /** The session takes no new streams, and closes when the present ones have ended. */
-  retiring(): void;
-  lost(reason: string, cause?: Error): void;
+  onGoAway(): void;
+  onLost(reason: string, cause?: Error): void;
 }
 
 /** Opens a session; no callback is called before this has returned. */
@@ -49,21 +49,21 @@ export function openPeerSession(
     // The peer may have closed the connection in the same packet.
     if (session.destroyed || session.closed) return;
     const problem = certificateProblem(node, session.socket, target.peer);
-    if (problem !== undefined) return events.refused(problem);
+    if (problem !== undefined) return events.onRefused(problem);
     widenFlowControl(session, node.settings);
-    events.connected();
+    events.onConnected();
   });
   session.on('error', (error: Error) => {
-    if (isKommanderError(error)) events.refused(error);
-    else events.lost(sessionReasonOf(error), error);
+    if (isKommanderError(error)) events.onRefused(error);
+    else events.onLost(sessionReasonOf(error), error);
   });
   session.on('goaway', (code) => {
-    if (code === constants.NGHTTP2_NO_ERROR) events.retiring();
-    else events.lost('the peer is going away');
+    if (code === constants.NGHTTP2_NO_ERROR) events.onGoAway();
+    else events.onLost('the peer is going away');
   });
   destroyWhenSecretRemoved(node, session);
   session.on('close', () =>
-    events.lost(withFaultCode('the connection was closed', ConnectionFault.closed)),
+    events.onLost(withFaultCode('the connection was closed', ConnectionFault.closed)),
   );
   return session;
 }

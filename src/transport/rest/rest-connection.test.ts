@@ -76,7 +76,7 @@ test('a frame with many items arrives, however small the limit of a frame is', {
   timeout,
 }, async (t) => {
   const bench = openBench(t, { frameBytesMax: 65_536 });
-  const [a, b] = await bench.connected('a', 'b');
+  const [a, b] = await bench.connectedPair('a', 'b');
   const items = Array.from({ length: 20 }, (_, i) => appendFrame(i + 1, 60_000).items).flat();
   assert.equal(a.transport.send('b', Lane.bulk, { timestamp: 1, items }), true);
   await Promise.race([
@@ -101,7 +101,7 @@ test('a server that accepts one request at a time gets all of them in order', {
   for (let i = 0; i < 100; i++)
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(i)), true);
   assert.equal(a.transport.send('b', Lane.control, appendFrame(1, 3_000_000)), true);
-  while (numbers.length < 101) await bench.turn();
+  while (numbers.length < 101) await bench.nextTurn();
   assert.deepEqual(
     numbers,
     Array.from({ length: 101 }, (_, i) => i),
@@ -125,7 +125,7 @@ test('the queue is bounded within a frame, too', { timeout }, async (t) => {
   const pair = [must(heartbeat, 'a frame has an item'), must(append, 'a frame has an item')];
   const items = Array.from({ length: 100 }, () => pair).flat();
   assert.equal(a.transport.send('b', Lane.control, { timestamp: 1, items }), false);
-  while (postedCount < requestsUnderWayMax) await bench.turn();
+  while (postedCount < requestsUnderWayMax) await bench.nextTurn();
   const { framesDropped } = (a.transport as NetworkTransport).stats();
   assert.equal(framesDropped, items.length - requestsUnderWayMax - 4);
 });
@@ -149,7 +149,7 @@ test('requests may be answered in any order, and GOAWAY ends the connection', {
   await a.until(() => a.reachability.at(-1)?.isReachable === true);
   for (let i = 0; i < 160; i++)
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(i)), true);
-  while (answeredCount < 160) await bench.turn();
+  while (answeredCount < 160) await bench.nextTurn();
   must(sessions[0], 'a node opens two connections').goaway();
   await a.until(() => a.reachability.at(-1)?.isReachable === false);
   await a.until(() => a.reachability.at(-1)?.isReachable === true);

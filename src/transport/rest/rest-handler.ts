@@ -38,7 +38,7 @@ interface HandshakeRequest {
   readonly session: Http2Session;
   readonly stream: ServerHttp2Stream;
   /** Set when the caller has proved that it has the secret: then our answers carry proofs too. */
-  readonly proven: ProvenHandshake | undefined;
+  readonly provenHandshake: ProvenHandshake | undefined;
 }
 
 /** Handles the requests of peers that use REST. */
@@ -51,23 +51,23 @@ export class RestHandler {
    * Requests of a handshake that are being received: one per connection, since the callers are not
    * authenticated.
    */
-  readonly #arriving: WeakMap<Http2Session, ServerHttp2Stream> = new WeakMap();
+  readonly #pendingHandshakes: WeakMap<Http2Session, ServerHttp2Stream> = new WeakMap();
 
   constructor(gate: PeerGate) {
     this.#gate = gate;
   }
 
   /** Handles a request to a path for peers. */
-  take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const session = must(stream.session, 'a stream that is open has its session');
-    const exchange: HandshakeRequest = { session, stream, proven: undefined };
+    const exchange: HandshakeRequest = { session, stream, provenHandshake: undefined };
     const lane = this.#lanes.get(session);
     if (headers[':method'] !== 'POST' || this.#gate.isClosed) {
       answerAndClose(stream, { ':status': 405, allow: 'POST' }, 'only POST is taken here');
     } else if (headers[':path'] === handshakeRoute) this.#read(exchange);
     else if (lane === undefined)
       this.#refuse(exchange, malformed(`send the first request to ${handshakeRoute}`));
-    else lane.take(stream, headers);
+    else lane.handle(stream, headers);
   }
 
   /**
@@ -77,14 +77,14 @@ export class RestHandler {
   #read(exchange: HandshakeRequest): void {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
-    if (this.#arriving.has(session))
+    if (this.#pendingHandshakes.has(session))
       return this.#refuse(exchange, malformed('another handshake is being received'));
-    this.#arriving.set(session, stream);
+    this.#pendingHandshakes.set(session, stream);
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
       this.#gate.drop(session),
     );
     const arrived = (): void => {
-      if (this.#arriving.get(session) === stream) this.#arriving.delete(session);
+      if (this.#pendingHandshakes.get(session) === stream) this.#pendingHandshakes.delete(session);
     };
     stream.on('close', () => {
       deadline.cancel();
@@ -107,12 +107,12 @@ export class RestHandler {
       if (secrets !== undefined && challenge !== undefined) {
         this.#challenges.delete(session);
         const proof = Buffer.from(decodeProof(body), 'hex');
-        const proven = challenge.check(secrets, proof);
-        this.#judge({ ...exchange, proven }, challenge.handshake);
+        const provenHandshake = challenge.check(secrets, proof);
+        this.#checkHandshake({ ...exchange, provenHandshake }, challenge.handshake);
         return;
       }
       const { nonce, ...handshake } = decodeHandshake(body);
-      if (secrets === undefined) return this.#judge(exchange, handshake);
+      if (secrets === undefined) return this.#checkHandshake(exchange, handshake);
       if (nonce === undefined) throw missingNonceError();
       const newChallenge = new Challenge(session, handshake, Buffer.from(nonce, 'hex'));
       this.#challenges.set(session, newChallenge);
@@ -123,10 +123,10 @@ export class RestHandler {
     }
   }
 
-  #judge(exchange: HandshakeRequest, handshake: Handshake): void {
-    const { session, stream, proven } = exchange;
+  #checkHandshake(exchange: HandshakeRequest, handshake: Handshake): void {
+    const { session, stream, provenHandshake } = exchange;
     const gate = this.#gate;
-    gate.judge(session, { handshake, secret: proven?.secret }, (error) => {
+    gate.checkHandshake(session, { handshake, secret: provenHandshake?.secret }, (error) => {
       if (gate.isClosed || stream.destroyed || stream.closed) return;
       if (error !== undefined) return this.#refuse(exchange, error, handshake);
       if (!this.#lanes.has(session)) return this.#accept(exchange, handshake);
@@ -134,13 +134,13 @@ export class RestHandler {
     });
   }
 
-  #accept({ session, stream, proven }: HandshakeRequest, handshake: Handshake): void {
+  #accept({ session, stream, provenHandshake }: HandshakeRequest, handshake: Handshake): void {
     const { context, settings } = this.#gate.node;
     const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
     const accepted = { ...context.identity, protocolVersion };
-    const proof = proofText(proven, acceptedAnswer(accepted));
+    const proof = proofText(provenHandshake, acceptedAnswer(accepted));
     answerJson(stream, 200, encodeAnswer({ accepted, proof }));
-    const lane = new RestLane(this.#gate, { handshake, session, proven });
+    const lane = new RestLane(this.#gate, { handshake, session, provenHandshake });
     this.#lanes.set(session, lane);
     this.#gate.keepSession(session);
     this.#gate.addLane(lane);
@@ -148,12 +148,12 @@ export class RestHandler {
 
   /** Sends the reason, and closes the session. */
   #refuse(
-    { session, stream, proven }: HandshakeRequest,
+    { session, stream, provenHandshake }: HandshakeRequest,
     error: KommanderError,
     caller?: Handshake,
   ): void {
     this.#gate.countRefused(session, caller?.nodeId, error);
-    const proof = proofText(proven, refusedAnswer(error));
+    const proof = proofText(provenHandshake, refusedAnswer(error));
     this.#gate.closeAfter(stream);
     answerJson(stream, 403, encodeAnswer({ refused: error, proof }));
   }

@@ -54,15 +54,15 @@ export class RestLane implements InboundLane {
     options: {
       readonly handshake: Handshake;
       readonly session: Http2Session;
-      readonly proven: ProvenHandshake | undefined;
+      readonly provenHandshake: ProvenHandshake | undefined;
     },
   ) {
-    const { handshake, session, proven } = options;
+    const { handshake, session, provenHandshake } = options;
     this.#gate = gate;
     this.handshake = handshake;
     this.link = session;
-    this.secret = proven?.secret;
-    this.#key = proven && frameKey(proven.secret, proven.transcript);
+    this.secret = provenHandshake?.secret;
+    this.#key = provenHandshake && frameKey(provenHandshake.secret, provenHandshake.transcript);
     session.on('close', () => this.end());
   }
 
@@ -74,7 +74,7 @@ export class RestLane implements InboundLane {
   }
 
   /** Receives a request; its items are delivered in order. */
-  take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     if (this.#isStopped) return stream.close(http2Constants.NGHTTP2_REFUSED_STREAM);
     const sequence = sequenceOf(headers);
     const isInWindow =

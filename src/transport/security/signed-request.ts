@@ -21,7 +21,7 @@ export const requestWindowMs = 60_000;
 /** Nonces remembered by a node: enough for 4,300 calls per second, in at most 20 MB. */
 const noncesMaxDefault = 262_144;
 /**
- * Limit of the time spans in `#forgotten`. Beyond it, the two closest spans are merged.
+ * Limit of the time spans in `#evictedRanges`. Beyond it, the two closest spans are merged.
  */
 const forgottenSpansMax = 4;
 
@@ -81,14 +81,14 @@ export class RequestChecker {
    * When this checker started. Calls signed before then are refused, because a previous process may
    * have accepted them already.
    */
-  readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
+  readonly #startTime: { readonly wallMs: number; readonly monotonicMs: number };
   /**
    * The spans of signing times whose nonces were evicted, ascending. If the clock is set back,
    * those calls could be replayed, so these times are refused. A single span would not do. Suppose
    * the clock is an hour ahead for a while, and is then corrected: one span from the first evicted
    * time to the last would include the present, and refuse all calls for an hour.
    */
-  readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
+  readonly #evictedRanges: { readonly fromMs: number; endMs: number }[] = [];
 
   constructor(
     ring: Pick<SecretRing, 'current'>,
@@ -100,7 +100,7 @@ export class RequestChecker {
     this.#clock = clock;
     this.#nodeId = nodeId;
     this.#noncesMax = noncesMax;
-    this.#started = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
+    this.#startTime = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
   }
 
   /**
@@ -152,7 +152,7 @@ export class RequestChecker {
   }
 
   #noteForgotten(span: { readonly fromMs: number; endMs: number }): void {
-    const spans = this.#forgotten;
+    const spans = this.#evictedRanges;
     spans.push(span);
     spans.sort((a, b) => a.fromMs - b.fromMs);
     if (spans.length <= forgottenSpansMax) return;
@@ -164,7 +164,7 @@ export class RequestChecker {
   }
 
   #mayBeForgotten(timeMs: number): boolean {
-    const { wallMs, monotonicMs } = this.#started;
+    const { wallMs, monotonicMs } = this.#startTime;
     // If the clock was far ahead at the start and has been corrected since, all calls would seem to
     // be signed before the start. In that case, use the time of the start according to the present
     // clock.
@@ -172,7 +172,7 @@ export class RequestChecker {
     const startMs = wallMs - correctedMs > requestWindowMs ? correctedMs : wallMs;
     return (
       timeMs < startMs ||
-      this.#forgotten.some(({ fromMs, endMs }) => timeMs >= fromMs && timeMs < endMs)
+      this.#evictedRanges.some(({ fromMs, endMs }) => timeMs >= fromMs && timeMs < endMs)
     );
   }
 

@@ -18,7 +18,7 @@ test('a node starts one connection per turn, the first one at once, and all in t
   const begin = Array.from({ length: 4 }, () => (): void => {
     perTurn[perTurn.length - 1] = (perTurn.at(-1) ?? 0) + 1;
   });
-  for (const one of begin) connects.enter(one);
+  for (const one of begin) connects.enqueue(one);
   assert.deepEqual(perTurn, [1]);
   await clock.settle();
   assert.deepEqual(perTurn, [1, 1, 1, 1, 0, 0]);
@@ -30,14 +30,14 @@ test('an attempt that waits is started once, and never after it was removed', as
   const begun: string[] = [];
   const enter = (name: string) => {
     const begin = (): void => void begun.push(name);
-    connects.enter(begin);
+    connects.enqueue(begin);
     return begin;
   };
   enter('first');
   const second = enter('second');
   const third = enter('third');
-  connects.enter(third);
-  connects.leave(second);
+  connects.enqueue(third);
+  connects.remove(second);
   await clock.settle();
   assert.deepEqual(begun, ['first', 'third']);
 });

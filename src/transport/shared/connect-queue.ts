@@ -12,7 +12,7 @@ export class ConnectQueue {
   readonly #random: Random;
   readonly #waiting: Set<() => void> = new Set();
   /** An attempt has started in this turn. */
-  #isTaken = false;
+  #hasStartedThisTurn = false;
 
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
@@ -20,19 +20,19 @@ export class ConnectQueue {
   }
 
   /** Calls `begin` now or in a later turn. Does nothing if it is queued already. */
-  enter(begin: () => void): void {
+  enqueue(begin: () => void): void {
     this.#waiting.add(begin);
-    if (!this.#isTaken) this.#next();
+    if (!this.#hasStartedThisTurn) this.#next();
   }
 
   /** Removes `begin` from the queue, if it is there. */
-  leave(begin: () => void): void {
+  remove(begin: () => void): void {
     this.#waiting.delete(begin);
   }
 
   #next(): void {
     const begin = [...this.#waiting][this.#random.below(Math.max(1, this.#waiting.size))];
-    this.#isTaken = begin !== undefined;
+    this.#hasStartedThisTurn = begin !== undefined;
     if (begin === undefined) return;
     this.#waiting.delete(begin);
     this.#clock.defer(() => this.#next());

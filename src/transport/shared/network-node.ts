@@ -60,7 +60,7 @@ export interface NetworkNode {
   readonly settings: NetworkSettings;
   readonly counters: TransportCounters;
   readonly encoder: FrameEncoder;
-  readonly connects: ConnectQueue;
+  readonly connectQueue: ConnectQueue;
   readonly sessions: SessionMonitor;
   readonly random: Random;
   readonly refusals: RefusalLog;

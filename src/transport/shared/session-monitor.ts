@@ -43,7 +43,7 @@ const closeGraceMsMax = 1_000;
 interface WatchedSocket extends Link {
   begin(): void;
   /** Whether the connection has worked since `begin` or the last call. */
-  review(): boolean;
+  checkAlive(): boolean;
   ping(): void;
 }
 
@@ -96,7 +96,7 @@ export class SessionMonitor {
     const watched: Watched = this.#watch(link, link.socket, {
       connection: undefined,
       listen() {
-        if (link.review()) watched.unansweredCount = 0;
+        if (link.checkAlive()) watched.unansweredCount = 0;
       },
       probe() {
         watched.unansweredCount += 1;
@@ -112,7 +112,7 @@ export class SessionMonitor {
   }
 
   /** Exempts the inbound session of a peer from the idle timeout. */
-  keep(session: Http2Session): void {
+  exemptFromIdleTimeout(session: Http2Session): void {
     const watched = this.#sessions.get(session);
     if (watched !== undefined) watched.idleTurns = Number.NEGATIVE_INFINITY;
   }

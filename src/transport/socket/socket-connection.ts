@@ -28,7 +28,7 @@ const answerTimeoutFraction = 1 / 4;
 
 export interface SocketEvents extends ConnectionEvents {
   /** Something listens at the endpoint, but has not taken the socket. No other event follows. */
-  declined(reason: string): void;
+  onDeclined(reason: string): void;
 }
 
 /** Connects to a peer over a plain socket. */
@@ -90,22 +90,22 @@ export function connectSocket(
       link,
       stream: socket,
       takeSignal: (flags) => link.takeSignal(flags),
-      accepted: () => sessions.addSocket(link),
+      onAccepted: () => sessions.addSocket(link),
     });
     socket.on('data', take);
   }
 
   function fail(error: Error): void {
     if (stage === 'over') return;
-    if (isKommanderError(error)) events.refused(error);
+    if (isKommanderError(error)) events.onRefused(error);
     else lose(connectionReasonOf(error));
   }
 
   function lose(reason: string): void {
     if (stage === 'over') return;
-    if (stage !== 'asking') return events.lost(reason);
+    if (stage !== 'asking') return events.onLost(reason);
     close();
-    events.declined(reason);
+    events.onDeclined(reason);
   }
 
   function close(): void {

@@ -24,18 +24,19 @@ export class SocketLink implements Link {
   #pingCount = 0;
   #pongCount = 0;
   /** Who waits for the answer to the PING of this number. */
-  #waiting: { readonly number: number; readonly answered: (error: null) => void } | undefined;
+  #pendingPings: { readonly number: number; readonly callback: (error: null) => void } | undefined;
   #unsentCount = 0;
   /**
-   * The socket's `bytesRead` at the last `review`, plus the bytes of the signals that have come
+   * The socket's `bytesRead` at the last `checkAlive`, plus the bytes of the signals that have come
    * since. Any further bytes belong to frames.
    */
   #reviewedBytes = 0;
   /**
-   * Since the last `review`: whether a PING has come, and whether the peer has shown it hears us.
+   * Since the last `checkAlive`: whether a PING has come, and whether the peer has shown it hears
+   * us.
    */
   #isPinged = false;
-  #isHeard = false;
+  #hasReceived = false;
 
   /** @param head what was read together with the end of the HTTP headers */
   constructor(socket: Socket, head: Uint8Array) {
@@ -44,7 +45,7 @@ export class SocketLink implements Link {
     if (head.byteLength > 0) socket.unshift(new Uint8Array(head));
   }
 
-  /** The handshake is over: what was read for it is no sign of life for the next `review`. */
+  /** The handshake is over: what was read for it is no sign of life for the next `checkAlive`. */
   begin(): void {
     this.#reviewedBytes = this.socket.bytesRead;
   }
@@ -57,10 +58,10 @@ export class SocketLink implements Link {
     this.socket.destroy(error);
   }
 
-  /** Only the latest `answered` is called. */
-  ping(answered?: (error: null) => void): void {
+  /** Only the latest `callback` is called. */
+  ping(callback?: (error: null) => void): void {
     this.#pingCount += 1;
-    if (answered !== undefined) this.#waiting = { number: this.#pingCount, answered };
+    if (callback !== undefined) this.#pendingPings = { number: this.#pingCount, callback };
     this.#signal(ping);
   }
 
@@ -71,13 +72,13 @@ export class SocketLink implements Link {
    * receiver counts the bytes of frames as answers, and tells the sender that they are arriving. A
    * PING of the peer proves nothing: the peer may be able to send, but not to receive.
    */
-  review(): boolean {
+  checkAlive(): boolean {
     const hasReceived = this.socket.bytesRead > this.#reviewedBytes;
-    const hasWorked = hasReceived || this.#isHeard;
+    const hasWorked = hasReceived || this.#hasReceived;
     if (hasReceived && !this.#isPinged) this.#signal(receiving);
     this.#reviewedBytes = this.socket.bytesRead;
     this.#isPinged = false;
-    this.#isHeard = false;
+    this.#hasReceived = false;
     return hasWorked;
   }
 
@@ -94,15 +95,15 @@ export class SocketLink implements Link {
         throw malformed(`${unsentSignalsMax} answers to PINGs were not read`);
       return this.#signal(pong);
     }
-    this.#isHeard = true;
+    this.#hasReceived = true;
     if (flags === signalFlags.receiving) return;
     if (flags !== signalFlags.pong) throw malformed(`a message has the unknown flags ${flags}`);
     if (this.#pongCount === this.#pingCount) throw malformed('an answer came without a PING');
     this.#pongCount += 1;
-    const waiting = this.#waiting;
+    const waiting = this.#pendingPings;
     if (waiting?.number !== this.#pongCount) return;
-    this.#waiting = undefined;
-    waiting.answered(null);
+    this.#pendingPings = undefined;
+    waiting.callback(null);
   }
 
   /**

@@ -54,16 +54,16 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
   function overSocket(): Connection {
     return connectSocket(node, target, {
       ...events,
-      accepted(answer, sender) {
+      onAccepted(answer, sender) {
         choice.triedOffer = undefined;
         logTransportChange(lane, 'socket');
-        events.accepted(answer, sender);
+        events.onAccepted(answer, sender);
       },
-      refused(error) {
+      onRefused(error) {
         choice.triedOffer = undefined;
-        events.refused(error);
+        events.onRefused(error);
       },
-      declined(reason) {
+      onDeclined(reason) {
         choice.declinedFor = reason;
         connection = overGrpc();
       },
@@ -74,14 +74,14 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
     let isOffered = false;
     return connectGrpc(node, target, {
       ...events,
-      accepted(answer, sender) {
+      onAccepted(answer, sender) {
         const reason = isOffered
           ? `something between the nodes does not pass a plain socket: ${choice.declinedFor}`
           : 'the peer runs an earlier release, or was told to use gRPC or REST';
         logTransportChange(lane, 'grpc', reason);
-        events.accepted(answer, sender);
+        events.onAccepted(answer, sender);
       },
-      offered(offer) {
+      onSocketOffer(offer) {
         isOffered = true;
         if (hasTriedOffer || offer === choice.triedOffer) return;
         hasTriedOffer = true;

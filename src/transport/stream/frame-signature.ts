@@ -104,20 +104,20 @@ const scratch: Buffer = Buffer.allocUnsafeSlow(headBytes + oneCallBytesMax);
 class Signatures {
   readonly #key: Uint8Array;
   /** Input of the inner hash: the first key block and the frame's number. */
-  readonly #head: Uint8Array;
+  readonly #innerInput: Uint8Array;
   /** Input of the outer hash: the second key block and the inner hash. */
-  readonly #outer: Buffer;
+  readonly #outerInput: Buffer;
   /** Number of the next frame. */
   #number = 0;
 
   constructor(key: Uint8Array) {
     assert(key.byteLength === proofBytes, 'a frame key is a hash');
     this.#key = key;
-    this.#head = new Uint8Array(headBytes).fill(0x36, 0, blockBytes);
-    this.#outer = Buffer.alloc(blockBytes + proofBytes, 0x5c);
+    this.#innerInput = new Uint8Array(headBytes).fill(0x36, 0, blockBytes);
+    this.#outerInput = Buffer.alloc(blockBytes + proofBytes, 0x5c);
     for (const [at, byte] of key.entries()) {
-      this.#head[at] = byte ^ 0x36;
-      this.#outer[at] = byte ^ 0x5c;
+      this.#innerInput[at] = byte ^ 0x36;
+      this.#outerInput[at] = byte ^ 0x5c;
     }
   }
 
@@ -128,24 +128,28 @@ class Signatures {
    *   the frame's number
    */
   next(chunks: readonly Uint8Array[], skippedBytes: number): string {
-    writeUint53(this.#head, blockBytes, this.#number);
+    writeUint53(this.#innerInput, blockBytes, this.#number);
     this.#number += 1;
     let end = headBytes - skippedBytes;
     for (const chunk of chunks) end += chunk.byteLength;
-    if (end > scratch.byteLength) return this.#ofLarge(chunks, skippedBytes);
+    if (end > scratch.byteLength) return this.#signLarge(chunks, skippedBytes);
     let at = headBytes - skippedBytes;
     for (const chunk of chunks) {
       scratch.set(chunk, at);
       at += chunk.byteLength;
     }
     // The head is written last, since it overwrites the headroom.
-    scratch.set(this.#head);
-    this.#outer.write(hash('sha256', scratch.subarray(0, end), 'binary'), blockBytes, 'latin1');
-    return hash('sha256', this.#outer, 'binary');
+    scratch.set(this.#innerInput);
+    this.#outerInput.write(
+      hash('sha256', scratch.subarray(0, end), 'binary'),
+      blockBytes,
+      'latin1',
+    );
+    return hash('sha256', this.#outerInput, 'binary');
   }
 
-  #ofLarge(chunks: readonly Uint8Array[], skippedBytes: number): string {
-    const hmac = createHmac('sha256', this.#key).update(this.#head.subarray(blockBytes));
+  #signLarge(chunks: readonly Uint8Array[], skippedBytes: number): string {
+    const hmac = createHmac('sha256', this.#key).update(this.#innerInput.subarray(blockBytes));
     for (const [at, chunk] of chunks.entries())
       hmac.update(at === 0 ? chunk.subarray(skippedBytes) : chunk);
     return hmac.digest('binary');

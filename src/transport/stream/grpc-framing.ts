@@ -136,7 +136,10 @@ export class MessageSplitter {
   }
 
   #split(chunk: Uint8Array): void {
-    this.#read?.note(chunk, this.#partial !== undefined && this.#messageLength >= freeingBytesMin);
+    this.#read?.noteChunk(
+      chunk,
+      this.#partial !== undefined && this.#messageLength >= freeingBytesMin,
+    );
     let at = 0;
     while (at < chunk.byteLength && !this.#isStopped) {
       if (this.#partial !== undefined) at = this.#fill(chunk, at);
@@ -179,7 +182,7 @@ export class MessageSplitter {
     if (length === undefined) return at;
     const end = at + length;
     if (end <= chunk.byteLength) {
-      this.#read?.keep();
+      this.#read?.retain();
       this.#onMessage(chunk.subarray(at, end));
       return end;
     }

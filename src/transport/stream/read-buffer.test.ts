@@ -18,9 +18,9 @@ function prefixed(byteLength: number, fill: number): Buffer {
 test('a buffer is freed only if no byte of it can be in use', () => {
   const isFreed = (...ranges: (readonly [from: number, end: number])[]): boolean => {
     const [read, bytes] = [new ReadBuffer(), new Uint8Array(100)];
-    for (const range of ranges) read.note(bytes.subarray(...range), true);
+    for (const range of ranges) read.noteChunk(bytes.subarray(...range), true);
     assert.ok(!bytes.buffer.detached, 'Node.js may still be reading it');
-    read.note(new Uint8Array(1), true);
+    read.noteChunk(new Uint8Array(1), true);
     return bytes.buffer.detached;
   };
   assert.ok(isFreed([9, 40], [49, 91]));

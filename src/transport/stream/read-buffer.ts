@@ -19,7 +19,7 @@ export class ReadBuffer {
    * Notes the next chunk. If it lies in another buffer, Node.js has finished with the former one.
    * @param mayFree whether to free that one, if all of its payload was copied
    */
-  note({ buffer, byteOffset, byteLength }: Uint8Array, mayFree: boolean): void {
+  noteChunk({ buffer, byteOffset, byteLength }: Uint8Array, mayFree: boolean): void {
     if (buffer !== this.#buffer) {
       if (mayFree) this.#free();
       this.#buffer = buffer;
@@ -31,7 +31,7 @@ export class ReadBuffer {
   }
 
   /** Keeps the buffer from being freed, because a view of the latest chunk was passed on. */
-  keep(): void {
+  retain(): void {
     this.#copiedEnd = undefined;
   }
 

@@ -19,7 +19,7 @@ const streamBytesMax = 1_048_576;
 interface WaitingFrame {
   readonly frame: EncodedFrame;
   /** Called when the stream has sent it, or is destroyed. */
-  readonly sent: (() => void) | undefined;
+  readonly onSent: (() => void) | undefined;
 }
 
 export interface SendQueueOptions {
@@ -82,7 +82,7 @@ export class SendQueue implements FrameSender {
       if (this.#bytes === 0 && bufferedBytes < streamBytesMax) {
         this.#write(signed, isLast ? sent : undefined);
       } else {
-        this.#frames.push({ frame: signed, sent: isLast ? sent : undefined });
+        this.#frames.push({ frame: signed, onSent: isLast ? sent : undefined });
         this.#bytes += signed.byteLength;
       }
       counters.framesSent += 1;
@@ -113,7 +113,7 @@ export class SendQueue implements FrameSender {
     while (this.#bytes > 0 && this.#stream.writableLength < streamBytesMax) {
       const next = must(this.#frames[this.#head++], 'the queue has frames from its head on');
       this.#bytes -= next.frame.byteLength;
-      this.#write(next.frame, next.sent);
+      this.#write(next.frame, next.onSent);
     }
     if (this.#head * 2 >= this.#frames.length) {
       this.#frames = this.#frames.slice(this.#head);

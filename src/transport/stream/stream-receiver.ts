@@ -54,7 +54,7 @@ interface PeerStream {
   readonly gate: PeerGate;
   readonly carrier: ReceivingCarrier;
   /** Set when the caller has proved that it has a secret: then our answers carry proofs too. */
-  proven: ProvenHandshake | undefined;
+  provenHandshake: ProvenHandshake | undefined;
 }
 
 /** Handles a stream whose request has `headers`, and whose response has begun. */
@@ -63,7 +63,7 @@ export function receiveStream(
   headers: IncomingHttpHeaders,
   carrier: ReceivingCarrier,
 ): void {
-  const call: PeerStream = { gate, carrier, proven: undefined };
+  const call: PeerStream = { gate, carrier, provenHandshake: undefined };
   try {
     carrier.check?.();
     const handshake = readHandshake(headers);
@@ -91,7 +91,7 @@ function requestProof(call: PeerStream, challenge: Challenge): void {
     stream.pause();
     deadline.cancel();
     try {
-      call.proven = challenge.check(secrets, readProof(message));
+      call.provenHandshake = challenge.check(secrets, readProof(message));
     } catch (error) {
       if (!isKommanderError(error, 'NOT_AUTHENTICATED')) throw error;
       return refuse(call, handshake.nodeId, error);
@@ -104,9 +104,9 @@ function requestProof(call: PeerStream, challenge: Challenge): void {
 }
 
 function judge(call: PeerStream, handshake: Handshake): void {
-  const { gate, proven } = call;
+  const { gate, provenHandshake } = call;
   const { link, stream } = call.carrier;
-  gate.judge(link, { handshake, secret: proven?.secret }, (error) => {
+  gate.checkHandshake(link, { handshake, secret: provenHandshake?.secret }, (error) => {
     if (gate.isClosed || !stream.writable || stream.closed) return;
     if (error === undefined) accept(call, handshake);
     else refuse(call, handshake.nodeId, error);
@@ -114,10 +114,12 @@ function judge(call: PeerStream, handshake: Handshake): void {
 }
 
 function accept(call: PeerStream, handshake: Handshake): void {
-  const { gate, carrier, proven } = call;
+  const { gate, carrier, provenHandshake } = call;
   const { link, stream, takeSignal } = carrier;
   const { context, settings } = gate.node;
-  const checker = proven && new FrameChecker(frameKey(proven.secret, proven.transcript));
+  const checker =
+    provenHandshake &&
+    new FrameChecker(frameKey(provenHandshake.secret, provenHandshake.transcript));
   const messageBytesMax =
     settings.frameBytesMax + (checker === undefined ? 0 : signatureFieldBytes);
   const deliver = (message: Uint8Array): void => {
@@ -129,7 +131,7 @@ function accept(call: PeerStream, handshake: Handshake): void {
   const lane: InboundLane = {
     handshake,
     link,
-    secret: proven?.secret,
+    secret: provenHandshake?.secret,
     end() {
       splitter.stop();
       carrier.cancel();
@@ -141,7 +143,7 @@ function accept(call: PeerStream, handshake: Handshake): void {
     gate.lanes.remove(lane);
   });
   const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
-  stream.write(acceptedEvent(context.identity, protocolVersion, proven));
+  stream.write(acceptedEvent(context.identity, protocolVersion, provenHandshake));
   carrier.begin(chunkTaker(call, splitter, handshake));
   gate.addLane(lane);
 }
@@ -167,13 +169,13 @@ function chunkTaker(
       if (!isExpected) throw error;
       splitter.stop();
       call.gate.countMalformed(accepted?.nodeId, error.message);
-      call.carrier.refuse(refusedEvent(error, call.proven), error, false);
+      call.carrier.refuse(refusedEvent(error, call.provenHandshake), error, false);
     }
   };
 }
 
 function refuse(call: PeerStream, peer: NodeId | undefined, error: KommanderError): void {
-  const { gate, carrier, proven } = call;
+  const { gate, carrier, provenHandshake } = call;
   gate.countRefused(carrier.link, peer, error);
-  carrier.refuse(refusedEvent(error, proven), error, true);
+  carrier.refuse(refusedEvent(error, provenHandshake), error, true);
 }

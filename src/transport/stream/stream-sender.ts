@@ -22,7 +22,7 @@ export interface SendingCarrier {
   /** See `SplitterOptions`. */
   readonly takeSignal?: (flags: number) => void;
   /** Called when the peer has accepted the handshake, before the lane hears of it. */
-  accepted?(): void;
+  onAccepted?(): void;
 }
 
 /** One outbound stream, from its handshake to its end. */
@@ -34,7 +34,7 @@ export class StreamSender {
   readonly #events: ConnectionEvents;
   #queue: SendQueue | undefined;
   /** Events of the peer no longer matter. */
-  #isOver = false;
+  #isFinished = false;
 
   constructor(node: NetworkNode, target: LaneTarget, events: ConnectionEvents) {
     this.client = new HandshakeClient(node, target);
@@ -54,8 +54,8 @@ export class StreamSender {
         splitter.push(chunk);
       } catch (error) {
         splitter.stop();
-        if (isKommanderError(error, 'NOT_AUTHENTICATED')) events.refused(error);
-        else if (isKommanderError(error, 'MALFORMED_MESSAGE')) events.lost(error.message);
+        if (isKommanderError(error, 'NOT_AUTHENTICATED')) events.onRefused(error);
+        else if (isKommanderError(error, 'MALFORMED_MESSAGE')) events.onLost(error.message);
         else throw error;
       }
     };
@@ -67,33 +67,33 @@ export class StreamSender {
    * @returns false if the handshake was not accepted, so that there is nothing to wait for
    */
   tryFinish(): boolean {
-    this.#isOver = true;
+    this.#isFinished = true;
     this.#queue?.end();
     return this.#queue !== undefined;
   }
 
   /** Ignores whatever the peer still says. */
   stop(): void {
-    this.#isOver = true;
+    this.#isFinished = true;
   }
 
   #handle(carrier: SendingCarrier, bytes: Uint8Array): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     const { client } = this;
     const { link, stream } = carrier;
     const event = readEvent(bytes);
     if (event.case === 'challenged') {
-      stream.write(proofMessage(client.prove(link, event.value.nonce)));
+      stream.write(proofMessage(client.answerChallenge(link, event.value.nonce)));
     } else if (event.case === 'accepted') {
       if (this.#queue !== undefined) throw malformed('a handshake was accepted twice');
       client.checkAccepted(event, event.value.proof);
       const { protocolVersion, incarnation } = event.value;
       const [target, key] = [this.#target, client.frameKey()];
       this.#queue = new SendQueue(this.#node, { target, stream, protocolVersion, key });
-      carrier.accepted?.();
-      this.#events.accepted({ ...event.value, incarnation: Number(incarnation) }, this.#queue);
+      carrier.onAccepted?.();
+      this.#events.onAccepted({ ...event.value, incarnation: Number(incarnation) }, this.#queue);
     } else if (event.case === 'refused')
-      this.#events.refused(client.errorOf(event, event.value.proof));
+      this.#events.onRefused(client.errorOf(event, event.value.proof));
     // Unknown events come from newer versions, and can be ignored.
   }
 }

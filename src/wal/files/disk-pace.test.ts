@@ -8,10 +8,10 @@ async function threadAfter(durationsMs: readonly number[]): Promise<string> {
   const pace = newPace();
   for (const ms of durationsMs) noteShortSync(pace, ms);
   let thread = 'pool';
-  const inline = (): void => {
+  const runInline = (): void => {
     thread = 'caller';
   };
-  await shortCall(pace, { inline, pooled: () => Promise.resolve() }, false);
+  await shortCall(pace, { runInline, runInPool: () => Promise.resolve() }, false);
   return thread;
 }
 
@@ -36,7 +36,7 @@ test('a disk that stalls stays in the pool until many syncs were quick', async (
 test('the first call of a batch gives the sockets a turn, unless the batch is urgent', async () => {
   const pace = { ...newPace(), isUrgent: true };
   const order: string[] = [];
-  const call = { inline: () => void order.push('disk'), pooled: () => Promise.resolve() };
+  const call = { runInline: () => void order.push('disk'), runInPool: () => Promise.resolve() };
   for (let batch = 0; batch < 2; batch++) {
     const sent = new Promise(setImmediate).then(() => order.push('socket'));
     await Promise.all([shortCall(pace, call, true), sent]);

@@ -38,8 +38,8 @@ export interface DiskPace {
 /** A call that waits for the disk, in its two forms. */
 export interface DiskCall {
   /** Undefined if the call cannot be made on the calling thread. */
-  readonly inline: (() => void) | undefined;
-  readonly pooled: () => Promise<void>;
+  readonly runInline: (() => void) | undefined;
+  readonly runInPool: () => Promise<void>;
 }
 
 export function newPace(): DiskPace {
@@ -54,15 +54,15 @@ export function newPace(): DiskPace {
  * @returns the duration of the call in milliseconds
  */
 export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean): Promise<number> {
-  const { inline } = call;
+  const { runInline } = call;
   const isInline =
-    inline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
+    runInline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
   const mustYield = isInline && isFirst && !pace.isUrgent;
   pace.isUrgent = false;
   if (mustYield) await new Promise(setImmediate);
   const startMs = performance.now();
-  if (isInline) inline();
-  else await call.pooled();
+  if (isInline) runInline();
+  else await call.runInPool();
   const tookMs = performance.now() - startMs;
   // Unlike `blocking`, this does not add to `turnMs`, which limits the blocking reads in one turn
   // of the event loop: a batch of writes has had a turn of its own.

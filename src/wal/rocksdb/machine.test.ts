@@ -37,7 +37,7 @@ test('if RocksDB does not run on a machine, the error says what is missing', () 
   for (const [facts, reason] of cases) {
     for (const packageBuild of ['brought', 'missing'] as const) {
       const obstacle = rocksDbObstacle({ ...good, ...facts, packageBuild });
-      assert.equal(obstacle?.bars, 'never', 'installing the package does not help');
+      assert.equal(obstacle?.rulesOut, 'never', 'installing the package does not help');
       assert.match(obstacle.reason, reason);
     }
   }
@@ -48,12 +48,12 @@ test('a build of the package that was made on the machine is used wherever it is
   assert.equal(rocksDbObstacle({ ...good, architecture: 'arm64', ...own }), undefined);
   assert.equal(rocksDbObstacle({ ...good, glibcVersion: undefined, ...own }), undefined);
   const cpuFeatures = new Set(['sse2']);
-  assert.equal(rocksDbObstacle({ ...good, cpuFeatures, ...own })?.bars, 'never');
+  assert.equal(rocksDbObstacle({ ...good, cpuFeatures, ...own })?.rulesOut, 'never');
 });
 
 test('where RocksDB could run, a missing package is to be installed', () => {
   const obstacle = rocksDbObstacle({ ...good, packageBuild: 'missing' });
-  assert.equal(obstacle?.bars, 'install');
+  assert.equal(obstacle?.rulesOut, 'install');
   assert.throws(() => checkRocksDb('open', { ...good, packageBuild: 'missing' }), {
     code: 'MISSING_DEPENDENCY',
     message: /npm install @nxtedition\/rocksdb.*--wal segment/,
@@ -68,13 +68,13 @@ test('if RocksDB does not run, the error names engines that do', () => {
 });
 
 test('where RocksDB is not safe, it opens existing stores but creates no new ones', () => {
-  assert.deepEqual(rocksDbObstacle(mac)?.bars, 'newStores');
+  assert.deepEqual(rocksDbObstacle(mac)?.rulesOut, 'newStores');
   assert.match(rocksDbObstacle(mac)?.reason ?? '', /macOS .* power loss/);
-  assert.equal(rocksDbObstacle({ ...mac, packageBuild: 'own' })?.bars, 'newStores');
+  assert.equal(rocksDbObstacle({ ...mac, packageBuild: 'own' })?.rulesOut, 'newStores');
   checkRocksDb('open', mac);
   assert.throws(() => checkRocksDb('beginStore', mac), { code: 'MISSING_DEPENDENCY' });
   const hidden = rocksDbObstacle({ ...good, cpuFeatures: undefined });
-  assert.equal(hidden?.bars, 'newStores');
+  assert.equal(hidden?.rulesOut, 'newStores');
 });
 
 test('what is known of this machine is what its system says', () => {

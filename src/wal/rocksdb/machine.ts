@@ -37,7 +37,7 @@ export interface RocksDbObstacle {
    * What the obstacle rules out. `never`: RocksDB does not run. `newStores`: it runs, but no new
    * store should use it. `install`: it can be installed.
    */
-  readonly bars: 'never' | 'newStores' | 'install';
+  readonly rulesOut: 'never' | 'newStores' | 'install';
 }
 
 /** The oldest glibc with which the binary for Linux loads. */
@@ -54,17 +54,17 @@ export function rocksDbObstacle(machine: Machine): RocksDbObstacle | undefined {
   const { platform, packageBuild } = machine;
   const never =
     (packageBuild === 'own' ? undefined : whyNoBinary(machine)) ?? whyNoProcessor(machine);
-  if (never !== undefined) return { reason: never, bars: 'never' };
+  if (never !== undefined) return { reason: never, rulesOut: 'never' };
   if (packageBuild === 'missing')
-    return { reason: `the package ${packageName} is not installed`, bars: 'install' };
+    return { reason: `the package ${packageName} is not installed`, rulesOut: 'install' };
   if (platform === 'darwin') {
     const reason =
       'on macOS RocksDB does not make the disk write, and a power loss may take acknowledged writes';
-    return { reason, bars: 'newStores' };
+    return { reason, rulesOut: 'newStores' };
   }
   if (isLinuxX64(machine) && machine.cpuFeatures === undefined) {
     const reason = 'the features of the processor are not known: /proc/cpuinfo cannot be read';
-    return { reason, bars: 'newStores' };
+    return { reason, rulesOut: 'newStores' };
   }
   return undefined;
 }
@@ -102,15 +102,15 @@ function whyNoProcessor(machine: Machine): string | undefined {
  */
 export function checkRocksDb(use: 'open' | 'beginStore', machine: Machine = thisMachine()): void {
   const obstacle = rocksDbObstacle(machine);
-  if (obstacle === undefined || (obstacle.bars === 'newStores' && use === 'open')) return;
-  const advice = obstacle.bars === 'install' ? `install it (${installCommand}), or use` : 'use';
+  if (obstacle === undefined || (obstacle.rulesOut === 'newStores' && use === 'open')) return;
+  const advice = obstacle.rulesOut === 'install' ? `install it (${installCommand}), or use` : 'use';
   throw new KommanderError(
     `the RocksDB log store cannot be used here: ${obstacle.reason}; ${advice} another engine: --wal segment, or none ` +
       'named (in a program: segmentWal, or durableWal)',
     {
       code: 'MISSING_DEPENDENCY',
       details:
-        obstacle.bars === 'install' ? { install: installCommand } : { reason: obstacle.reason },
+        obstacle.rulesOut === 'install' ? { install: installCommand } : { reason: obstacle.reason },
     },
   );
 }

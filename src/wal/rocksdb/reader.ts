@@ -59,9 +59,9 @@ export async function readRocksDbStore(
     await keepLogsAside(mirror.path);
     const handle = await opener.open(mirror.path);
     return {
-      async *items(only) {
+      async *items(partitionId) {
         if (mirror.hasLostLog) yield damageItem('the file is missing', { file: lostLogName });
-        yield* itemsOf(handle, { path: mirror.path, only });
+        yield* itemsOf(handle, { path: mirror.path, partitionId });
       },
       async close() {
         await handle.close();
@@ -108,11 +108,11 @@ function fileIn(message: string): string | undefined {
 
 interface Scope {
   readonly path: string;
-  readonly only: PartitionId | undefined;
+  readonly partitionId: PartitionId | undefined;
 }
 
 async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<StoreItem> {
-  const { only } = scope;
+  const { partitionId: only } = scope;
   /** The partitions that have records, in ascending order like their keys. */
   const partitionIds = new Set<PartitionId>();
   let lastBatch = 0;

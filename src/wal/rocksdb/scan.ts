@@ -44,7 +44,7 @@ interface StoreScan {
  * @throws WAL_CORRUPT a record is damaged, or a run is missing or in the wrong place
  */
 export async function scanStore(handle: Pick<RocksDbHandle, 'scan'>): Promise<ScannedStore> {
-  const tails: Tails = { kept: new Map(), bytes: 0 };
+  const tails: Tails = { byPartition: new Map(), bytes: 0 };
   const store: StoreScan = { partitions: new Map(), meta: new Map(), lastBatch: 0, tails };
   const scan = handle.scan({ from: keysFrom, end: keysEnd, chunkBytes });
   try {

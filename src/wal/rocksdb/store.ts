@@ -42,15 +42,15 @@ export interface OpenStore {
   /**
    * The batch that is being written. Until it is done, the index in memory is ahead of the store.
    */
-  putting: Promise<number | undefined> | undefined;
+  pendingBatch: Promise<number | undefined> | undefined;
   /** Reads that are using the handle. */
-  readonly reading: Set<Promise<unknown>>;
+  readonly pendingReads: Set<Promise<unknown>>;
   /** Bytes written since RocksDB was opened. The logs of RocksDB are no larger than this. */
   loggedBytes: number;
   /** Disk space reserved for the next open (`rocksdb/reserve.ts`). */
   keptBytes: number;
   /** The running attempt to reserve more space. */
-  keeping: Promise<void> | undefined;
+  pendingReservation: Promise<void> | undefined;
 }
 
 /**
@@ -78,8 +78,12 @@ export async function openStore(
     const partitions = indexOf(scanned);
     // RocksDB has written what it recovered to tables, and synced them.
     const batches = { lastBatch, syncedBatch: lastBatch, openedBatch: lastBatch };
-    const idle = { interruption: undefined, putting: undefined, reading: new Set<never>() };
-    const space = { loggedBytes: 0, keptBytes: 0, keeping: undefined };
+    const idle = {
+      interruption: undefined,
+      pendingBatch: undefined,
+      pendingReads: new Set<never>(),
+    };
+    const space = { loggedBytes: 0, keptBytes: 0, pendingReservation: undefined };
     const store: OpenStore = { handle, partitions, tails, ...batches, ...idle, ...space };
     // The disk may be full at the next start, too.
     if (wasReserveFreed) await fillReserve(store, location);
@@ -125,7 +129,7 @@ async function checkNothingLost(
 
 export async function closeStore(store: OpenStore, isHealthy: boolean): Promise<void> {
   const { interruption, syncedBatch, openedBatch, handle } = store;
-  await store.keeping;
+  await store.pendingReservation;
   if (interruption?.isClosed === true) return;
   try {
     if (isHealthy && interruption === undefined && syncedBatch > openedBatch)
@@ -167,8 +171,8 @@ function wantedBytesOf({ loggedBytes }: OpenStore, reserveBytes: number): number
 
 /** Starts to reserve more space. Only `closeStore` waits for the result. */
 export function startGrowingReserve(store: OpenStore, location: StorePlace): void {
-  store.keeping ??= fillReserve(store, location).finally(() => {
-    store.keeping = undefined;
+  store.pendingReservation ??= fillReserve(store, location).finally(() => {
+    store.pendingReservation = undefined;
   });
 }
 

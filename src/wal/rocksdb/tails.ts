@@ -24,7 +24,7 @@ interface Tail {
 }
 
 export interface Tails {
-  readonly kept: Map<PartitionId, Tail>;
+  readonly byPartition: Map<PartitionId, Tail>;
   /** The size of all runs that were ever kept. */
   bytes: number;
 }
@@ -40,13 +40,14 @@ export function keepRun(
 ): void {
   const fromIndex = base.index + 1;
   if (lastIndex < fromIndex) return;
-  if (run.firstIndex <= fromIndex) tails.kept.set(partitionId, { fromIndex, runs: [], bytes: 0 });
-  const tail = tails.kept.get(partitionId);
+  if (run.firstIndex <= fromIndex)
+    tails.byPartition.set(partitionId, { fromIndex, runs: [], bytes: 0 });
+  const tail = tails.byPartition.get(partitionId);
   if (tail === undefined) return;
   const bytes = run.value.byteLength + runOverheadBytes;
   tail.bytes += bytes;
   if (tail.bytes > tailLimits.tailBytesMax || tails.bytes + bytes > tailLimits.totalBytesMax) {
-    tails.kept.delete(partitionId);
+    tails.byPartition.delete(partitionId);
     return;
   }
   tails.bytes += bytes;
@@ -57,14 +58,17 @@ export function keepRun(
  * Drops all tails if the batch has entries: new entries may overwrite cached ones, and they show
  * that the node has finished starting.
  */
-export function dropTails({ kept }: Tails, { writes }: WalBatch): void {
-  if (kept.size > 0 && writes.some(({ entries }) => entries.length > 0)) kept.clear();
+export function dropTails({ byPartition }: Tails, { writes }: WalBatch): void {
+  if (byPartition.size > 0 && writes.some(({ entries }) => entries.length > 0)) byPartition.clear();
 }
 
 /** Runs that contain the range, if they were kept. Each tail is given out once. */
-export function takeTail({ kept }: Tails, range: ReadRange): readonly Uint8Array[] | undefined {
-  const tail = kept.get(range.partitionId);
+export function takeTail(
+  { byPartition }: Tails,
+  range: ReadRange,
+): readonly Uint8Array[] | undefined {
+  const tail = byPartition.get(range.partitionId);
   if (tail === undefined || range.fromIndex < tail.fromIndex) return undefined;
-  kept.delete(range.partitionId);
+  byPartition.delete(range.partitionId);
   return tail.runs;
 }

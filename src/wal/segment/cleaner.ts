@@ -60,16 +60,16 @@ export interface Cleaner {
    * What was live in the victim at the beginning and has not been read yet. In reverse order: the
    * last element is next.
    */
-  waiting: Survivor[];
+  unreadSurvivors: Survivor[];
   /**
    * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays
    * until that survivor is no longer needed.
    */
-  damaged: Survivor | undefined;
+  damagedSurvivor: Survivor | undefined;
   /** What was read and can be written with the next batch. */
   moves: Move[];
   /** The read in progress. */
-  reading: Promise<void> | undefined;
+  pendingRead: Promise<void> | undefined;
   /** The batch with the last copy. Once this batch is synced, the victim is removed. */
   emptyAtBatch: number | undefined;
   /** The file of the last victim is being removed or turned into the spare file. */
@@ -79,10 +79,10 @@ export interface Cleaner {
 export function newCleaner(): Cleaner {
   return {
     victim: undefined,
-    waiting: [],
-    damaged: undefined,
+    unreadSurvivors: [],
+    damagedSurvivor: undefined,
     moves: [],
-    reading: undefined,
+    pendingRead: undefined,
     emptyAtBatch: undefined,
     isRetiring: false,
   };
@@ -109,34 +109,34 @@ export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents
     if (!isWorthCleaning(store, cleaner)) return;
     const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
     cleaner.victim = victim;
-    cleaner.waiting = survivorsOf(store, victim);
+    cleaner.unreadSurvivors = survivorsOf(store, victim);
   }
-  const isIdle = cleaner.reading === undefined && cleaner.moves.length === 0;
-  if (!isIdle || cleaner.waiting.length === 0 || isBlockedByDamage(store, cleaner)) return;
-  cleaner.reading = readNextSurvivors(store, cleaner, events)
+  const isIdle = cleaner.pendingRead === undefined && cleaner.moves.length === 0;
+  if (!isIdle || cleaner.unreadSurvivors.length === 0 || isBlockedByDamage(store, cleaner)) return;
+  cleaner.pendingRead = readNextSurvivors(store, cleaner, events)
     .catch((cause: unknown) => events.failed(cause))
     .finally(() => {
-      cleaner.reading = undefined;
+      cleaner.pendingRead = undefined;
     });
 }
 
 /** Whether the damaged survivor is still needed. */
 function isBlockedByDamage(store: SegmentStore, cleaner: Cleaner): boolean {
-  const { damaged, victim } = cleaner;
-  if (damaged === undefined || victim === undefined) return false;
-  if (isAlive(store, damaged, victim.number)) return true;
-  cleaner.damaged = undefined;
+  const { damagedSurvivor, victim } = cleaner;
+  if (damagedSurvivor === undefined || victim === undefined) return false;
+  if (isAlive(store, damagedSurvivor, victim.number)) return true;
+  cleaner.damagedSurvivor = undefined;
   return false;
 }
 
 function isWorthCleaning(store: SegmentStore, { isRetiring }: Cleaner): boolean {
-  const { segments, segmentBytes, totalBytes, liveBytes, hasSpare } = store;
+  const { segments, segmentBytes, totalBytes, liveBytes, hasSpareFile } = store;
   const oldest = segments[0];
   if (oldest === undefined || segments.length < 2) return false;
   const deadBytes = totalBytes - liveBytes;
   if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
   // The oldest segment has no live entries. Take it now if its file is needed as the spare.
-  if (!hasSpare && !isRetiring) return true;
+  if (!hasSpareFile && !isRetiring) return true;
   const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
   const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
   return isDiskTight || deadBytes > liveBytes + idleBytesMax;
@@ -176,8 +176,8 @@ async function readNextSurvivors(
   let bytes = 0;
   // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
   const readNext = readingAhead((range) => readFrom(store, number, range), movedBytesMax);
-  while (cleaner.waiting.length > 0 && bytes < movedBytesMax) {
-    const survivor = must(cleaner.waiting.pop(), 'there is one');
+  while (cleaner.unreadSurvivors.length > 0 && bytes < movedBytesMax) {
+    const survivor = must(cleaner.unreadSurvivors.pop(), 'there is one');
     if (!isAlive(store, survivor, number)) continue;
     const { partitionId, offset, byteLength } = survivor;
     const read = await readNext({ position: offset, byteLength });
@@ -185,8 +185,8 @@ async function readNextSurvivors(
       checkSurvivor(survivor, read, segmentName(number));
     } catch (error) {
       if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-      cleaner.waiting.push(survivor);
-      cleaner.damaged = survivor;
+      cleaner.unreadSurvivors.push(survivor);
+      cleaner.damagedSurvivor = survivor;
       events.damaged(partitionId, error);
       return;
     }
@@ -224,7 +224,7 @@ const noMoves: PlannedMoves = { records: [], doneCount: 0, isLast: false };
  */
 export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: number): PlannedMoves {
   const { victim } = cleaner;
-  if (victim === undefined || cleaner.reading !== undefined) return noMoves;
+  if (victim === undefined || cleaner.pendingRead !== undefined) return noMoves;
   if (cleaner.emptyAtBatch !== undefined) return noMoves;
   const budget = Math.min(Math.max(movedBytesMin, batchBytes), movedBytesMax);
   const records: StreamRecord[] = [];
@@ -241,7 +241,7 @@ export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: num
     if (!isAlive(store, survivor, victim.number)) continue;
     add({ kind, partitionId, body, isMoved: kind === StreamKind.run });
   }
-  if (cleaner.waiting.length > 0) return { records, doneCount, isLast: false };
+  if (cleaner.unreadSurvivors.length > 0) return { records, doneCount, isLast: false };
   for (const record of pinnedRecords(store, victim.number)) {
     if (bytes >= budget) return { records, doneCount, isLast: false };
     add(record);

@@ -59,13 +59,13 @@ function owner(
       return stepCount;
     },
     died,
-    async before(_kind, growthBytes) {
+    async beforeStep(_kind, growthBytes) {
       await step();
       if (growthBytes === 0) return;
       if (random.below(isFull ? 3 : 6) === 0) isFull = !isFull;
       if (isFull) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
     },
-    after: step,
+    afterStep: step,
   };
 }
 

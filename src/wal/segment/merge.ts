@@ -78,15 +78,15 @@ function mergeChanges(
   changes: PartitionSummary,
   segmentNumber: number,
 ): void {
-  const { hardState, base, dropped, compaction, cutIndex, moved, runs } = changes;
+  const { hardState, base, discardedAt, compaction, cutIndex, movedRuns, runs } = changes;
   if (hardState !== undefined) {
     partition.hardState = hardState;
     partition.hardStateAt = segmentNumber;
   }
   if (base !== undefined) partition.base = { ...base, segmentNumber };
   // `dropped`: a new base in this segment has discarded the whole log before it.
-  if (dropped !== undefined) partition.runs = [];
-  const mark = compaction ?? dropped;
+  if (discardedAt !== undefined) partition.runs = [];
+  const mark = compaction ?? discardedAt;
   if (mark !== undefined) {
     partition.compaction = mark;
     partition.compactionAt = segmentNumber;
@@ -94,7 +94,7 @@ function mergeChanges(
   // This segment's own `runs` replace all older entries from `cutIndex` on. `moved` are the
   // cleaner's copies of older runs.
   if (cutIndex > 0) partition.runs.length = firstRunPositionFrom(partition.runs, cutIndex);
-  if (moved.length > 0) partition.runs = withMoved(partition.runs, moved, segmentNumber);
+  if (movedRuns.length > 0) partition.runs = withMoved(partition.runs, movedRuns, segmentNumber);
   for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
 }
 

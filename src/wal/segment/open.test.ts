@@ -7,10 +7,15 @@ import type { MergedPartition } from './merge.ts';
 import { mergeSegment } from './merge.ts';
 import { emptySummary, type SegmentSummary, type SummaryRun } from './summary.ts';
 
-function summaryWith(runs: { readonly moved?: SummaryRun[]; readonly runs?: SummaryRun[] }) {
+function summaryWith(runs: { readonly movedRuns?: SummaryRun[]; readonly runs?: SummaryRun[] }) {
   const summary: SegmentSummary = emptySummary();
-  const rest = { hardState: undefined, base: undefined, dropped: undefined, compaction: undefined };
-  summary.partitions.set(1, { ...rest, cutIndex: 0, moved: [], runs: [], ...runs });
+  const rest = {
+    hardState: undefined,
+    base: undefined,
+    discardedAt: undefined,
+    compaction: undefined,
+  };
+  summary.partitions.set(1, { ...rest, cutIndex: 0, movedRuns: [], runs: [], ...runs });
   return summary;
 }
 
@@ -32,7 +37,7 @@ function gathered(summaries: readonly SegmentSummary[]): readonly (readonly [num
 test('copies replace the runs that they are copies of, or fill the gap if those are gone', () => {
   const summaries = [
     summaryWith({ runs: runsAt([4, 5, 6, 9]) }),
-    summaryWith({ moved: runsAt([1, 2, 5, 7, 10]) }),
+    summaryWith({ movedRuns: runsAt([1, 2, 5, 7, 10]) }),
   ];
   assert.deepEqual(gathered(summaries), [
     ...[1, 2].map((index) => [index, 2]),
@@ -50,7 +55,7 @@ test('a segment full of copies joins a long log in one pass (slow)', () => {
   const indexes = Array.from({ length: 1_000_000 }, (_, i) => i + 1);
   const summaries = [
     summaryWith({ runs: runsAt(indexes.slice(copyCount)) }),
-    summaryWith({ moved: runsAt(indexes.slice(0, copyCount)) }),
+    summaryWith({ movedRuns: runsAt(indexes.slice(0, copyCount)) }),
   ];
   const before = process.cpuUsage();
   assert.equal(gathered(summaries).length, indexes.length);

@@ -135,7 +135,9 @@ async function readSegments(
       }
       const bytes = await file.read({ position: 0, byteLength: segment.byteLength });
       const scanned =
-        firstBreak === undefined ? scanSegment(bytes, { ...segment, before: chainEnd }) : undefined;
+        firstBreak === undefined
+          ? scanSegment(bytes, { ...segment, previousEnd: chainEnd })
+          : undefined;
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;

@@ -81,11 +81,14 @@ async function mergedStore(path: string): Promise<MergedStore> {
     }
     expected = number + 1;
     const bytes = await segmentBytes(path, number);
-    const later = async function* (): AsyncGenerator<{ number: number; bytes: Uint8Array }> {
+    const laterSegments = async function* (): AsyncGenerator<{
+      number: number;
+      bytes: Uint8Array;
+    }> {
       for (const each of numbers.slice(position + 1))
         yield { number: each, bytes: await segmentBytes(path, each) };
     };
-    const after = await readSegment(store, { number, bytes, join: chainEnd, later });
+    const after = await readSegment(store, { number, bytes, join: chainEnd, laterSegments });
     isSealed = after !== undefined && recordsEnd(bytes, number) < bytes.byteLength;
     if (after === undefined) break;
     chainEnd = after;
@@ -122,7 +125,10 @@ interface SegmentWalk {
   /** The checksum and batch number that the segment's first record must continue. */
   readonly join: ChainEnd;
   /** The later segments. */
-  readonly later: () => AsyncGenerator<{ readonly number: number; readonly bytes: Uint8Array }>;
+  readonly laterSegments: () => AsyncGenerator<{
+    readonly number: number;
+    readonly bytes: Uint8Array;
+  }>;
 }
 
 /**
@@ -142,7 +148,7 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
   let isEndOfLog = false;
   for (;;) {
     let offset = from;
-    const start = { number, from, before: chainEnd, areRunsChecked: false };
+    const start = { number, from, previousEnd: chainEnd, areRunsChecked: false };
     for (const batch of wholeBatches(records, start)) {
       for (const record of batch.records) {
         const { bodyOffset, bodyBytes } = record;
@@ -202,7 +208,7 @@ function nextRecord(bytes: Uint8Array, offset: number, number: number): number |
  * segment without records is always the last one.
  */
 async function isContinuedByNextSegment(walk: SegmentWalk, chainEnd: ChainEnd): Promise<boolean> {
-  for await (const { number, bytes } of walk.later()) {
+  for await (const { number, bytes } of walk.laterSegments()) {
     const first = tryReadRecord(bytes, 0, number);
     return first !== undefined && chainEnd.crc !== undefined && first.previousCrc === chainEnd.crc;
   }
@@ -219,7 +225,7 @@ async function wasBatchSynced(
     leftoversIn(records, offset, { number: walk.number, lastBatch }).syncedBatch > (lastBatch ?? 0)
   )
     return true;
-  for await (const { number, bytes } of walk.later()) {
+  for await (const { number, bytes } of walk.laterSegments()) {
     if (leftoversIn(bytes, 0, { number, lastBatch }).syncedBatch > (lastBatch ?? 0)) return true;
   }
   return false;

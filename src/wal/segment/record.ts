@@ -128,11 +128,11 @@ export interface EncodedBatch {
  */
 export function encodeBatchRecords(
   records: readonly StreamRecord[],
-  place: StreamPosition,
+  position: StreamPosition,
   previousCrc: number,
   buffer?: Uint8Array,
 ): EncodedBatch {
-  assert(place.syncedBatch < place.batchNumber, 'a batch names an earlier one as synced');
+  assert(position.syncedBatch < position.batchNumber, 'a batch names an earlier one as synced');
   let copiedBytes = 0;
   for (const { body } of records) {
     const isCopied = body.byteLength < copiedBytesMax;
@@ -149,7 +149,12 @@ export function encodeBatchRecords(
   for (let i = 0; i < records.length; i++) {
     const record = records[i] as StreamRecord;
     const { body } = record;
-    writeHeader(staging, at, { record, place, previousCrc: crc, isLast: i === records.length - 1 });
+    writeHeader(staging, at, {
+      record,
+      position,
+      previousCrc: crc,
+      isLast: i === records.length - 1,
+    });
     crc = writeChecksum(staging, at, record);
     bodyOffsets.push(byteLength + recordHeaderBytes);
     byteLength += recordBytes(body.byteLength);
@@ -172,24 +177,24 @@ function writeHeader(
   at: number,
   header: {
     readonly record: StreamRecord;
-    readonly place: StreamPosition;
+    readonly position: StreamPosition;
     readonly previousCrc: number;
     readonly isLast: boolean;
   },
 ): void {
-  const { record, place, previousCrc, isLast } = header;
+  const { record, position, previousCrc, isLast } = header;
   target[at + 4] = formatVersion;
   target[at + 5] = record.kind;
   target[at + 6] =
     (isLast ? flagLast : 0) |
     (record.dropsLog === true ? flagDropsLog : 0) |
     (record.isMoved === true ? flagMoved : 0);
-  writeUint32(target, at + 8, place.segmentNumber);
+  writeUint32(target, at + 8, position.segmentNumber);
   writeUint32(target, at + 12, record.body.byteLength);
   writeUint32(target, at + 16, previousCrc);
   writeUint32(target, at + 20, record.partitionId);
-  writeUint53(target, at + 24, place.batchNumber);
-  writeUint53(target, at + 32, place.syncedBatch);
+  writeUint53(target, at + 24, position.batchNumber);
+  writeUint53(target, at + 32, position.syncedBatch);
 }
 
 function writeChecksum(target: Uint8Array, at: number, { kind, body }: StreamRecord): number {

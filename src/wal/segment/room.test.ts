@@ -49,13 +49,13 @@ async function openOnCountingDisk(seed = 1) {
     isFull: false,
     grownBytes: 0,
     readCount: 0,
-    async before(step: FileStep, growthBytes: number) {
+    async beforeStep(step: FileStep, growthBytes: number) {
       if (disk.isFull && growthBytes > 0)
         throw Object.assign(new Error('full'), { code: 'ENOSPC' });
       disk.grownBytes += growthBytes;
       if (step === 'read') disk.readCount += 1;
     },
-    async after() {},
+    async afterStep() {},
   };
   const files = simulatedFiles(seededRandom(seed));
   const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(disk) });

@@ -102,7 +102,8 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
  * must leave the end of the segment free, as the reserve.
  */
 export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: SpaceNeed): boolean {
-  const reservedBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
+  const reservedBytes =
+    mayUseReserve || store.nextSegment !== undefined ? 0 : reserveBytesOf(store);
   return roomBytes + reservedBytes <= leftBytesOf(store);
 }
 
@@ -125,16 +126,16 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   } catch (error) {
     // On a full disk, an essential batch (one without application data, such as a vote) may use the
     // reserve file as a short next segment. After a crash, that file may have been renamed already,
-    // and is then `store.prepared`.
-    const shortBytes = store.prepared?.byteLength ?? store.reserveBytes ?? 0;
+    // and is then `store.nextSegment`.
+    const shortBytes = store.nextSegment?.byteLength ?? store.reserveBytes ?? 0;
     const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
     if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;
     await prepare(store, shortBytes, useReserveAsNextFile);
   }
   if (last !== undefined && !store.isSealed) await seal(store, last);
-  const next = must(store.prepared, 'it was prepared');
+  const next = must(store.nextSegment, 'it was prepared');
   next.summary = nextSummary;
-  store.prepared = undefined;
+  store.nextSegment = undefined;
   store.segments.push(next);
   store.totalBytes += next.byteLength;
   store.isSealed = false;
@@ -163,8 +164,8 @@ function leftBytesOf(store: SegmentStore): number {
  */
 export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
   const last = must(store.segments.at(-1), 'something was written');
-  if (store.endOffset * 3 < last.byteLength || store.prepared !== undefined) return;
-  if (store.preparing !== undefined) return;
+  if (store.endOffset * 3 < last.byteLength || store.nextSegment !== undefined) return;
+  if (store.pendingPreallocation !== undefined) return;
   prepare(store, store.segmentBytes).catch((error: unknown) => {
     if (!isKommanderError(error, 'DISK_FULL')) events.failed(error);
   });
@@ -176,12 +177,12 @@ async function prepare(
   byteLength: number,
   provideFile = createNextFile,
 ): Promise<void> {
-  if (store.preparing !== undefined) await store.preparing.catch(() => {});
+  if (store.pendingPreallocation !== undefined) await store.pendingPreallocation.catch(() => {});
   // A second file with the same number could replace the first one after records were written to
   // it.
-  assert(store.preparing === undefined, 'one file is prepared at a time');
-  const { prepared } = store;
-  if (prepared !== undefined && prepared.byteLength >= byteLength) return;
+  assert(store.pendingPreallocation === undefined, 'one file is prepared at a time');
+  const { nextSegment } = store;
+  if (nextSegment !== undefined && nextSegment.byteLength >= byteLength) return;
   const preparing = changeDirectory(store, async () => {
     try {
       await provideFile(store, byteLength);
@@ -189,12 +190,12 @@ async function prepare(
       throw isOutOfSpace(cause) ? diskFull(store, byteLength, cause) : cause;
     }
     await store.files.syncNames();
-    store.prepared = segmentOf(nextNumber(store), byteLength, undefined);
+    store.nextSegment = segmentOf(nextNumber(store), byteLength, undefined);
   });
-  store.preparing = preparing.finally(() => {
-    store.preparing = undefined;
+  store.pendingPreallocation = preparing.finally(() => {
+    store.pendingPreallocation = undefined;
   });
-  await store.preparing;
+  await store.pendingPreallocation;
 }
 
 async function useReserveAsNextFile(store: SegmentStore): Promise<void> {
@@ -206,26 +207,26 @@ async function useReserveAsNextFile(store: SegmentStore): Promise<void> {
  * Gives the name of the next segment to a file of the right size. Can be repeated after a failure.
  */
 async function createNextFile(store: SegmentStore, byteLength: number): Promise<void> {
-  const { files, prepared } = store;
+  const { files, nextSegment } = store;
   // The first segment is never sparse. Any other may be, even a reused one, so the reserve file
   // must exist first.
   const mayHaveHoles = store.segments.length > 0 && files.allowsHoles?.() === true;
   if (mayHaveHoles && store.reserveBytes === undefined) await makeReserve(store);
-  const isRecycled = byteLength === store.segmentBytes && store.hasSpare;
+  const isRecycled = byteLength === store.segmentBytes && store.hasSpareFile;
   if (!isRecycled) await makeDraft(store, byteLength, wantsHoles(store));
-  if (prepared !== undefined) {
-    store.prepared = undefined;
-    await closeFile(store, prepared);
+  if (nextSegment !== undefined) {
+    store.nextSegment = undefined;
+    await closeFile(store, nextSegment);
   }
   // Replaces a prepared file that is too short, so that there is always a file after a footer.
   await files.rename(isRecycled ? spareName : draftName, segmentName(nextNumber(store)));
-  if (isRecycled) store.hasSpare = false;
+  if (isRecycled) store.hasSpareFile = false;
 }
 
 async function makeReserve(store: SegmentStore): Promise<void> {
   // Delete the spare file first: on a full disk, that is the only way to get space for the reserve.
   await store.files.remove(spareName);
-  store.hasSpare = false;
+  store.hasSpareFile = false;
   const byteLength = reserveBytesOf(store);
   await makeDraft(store, byteLength, false);
   await store.files.rename(draftName, reserveName);
@@ -314,14 +315,14 @@ export function retireOldest(store: SegmentStore): Promise<void> {
   return changeDirectory(store, async () => {
     while (oldest.readerCount > 0) {
       await new Promise<void>((resolve) => {
-        oldest.idle = resolve;
+        oldest.onIdle = resolve;
       });
     }
     await closeFile(store, oldest);
-    const becomesSpare = oldest.byteLength === store.segmentBytes && !store.hasSpare;
+    const becomesSpare = oldest.byteLength === store.segmentBytes && !store.hasSpareFile;
     if (becomesSpare) await store.files.rename(segmentName(oldest.number), spareName);
     else await store.files.remove(segmentName(oldest.number));
-    store.hasSpare ||= becomesSpare;
+    store.hasSpareFile ||= becomesSpare;
     // The removal must be durable before a newer segment is removed: a gap would look like a lost
     // file, and replaced entries would come back.
     await store.files.syncNames();

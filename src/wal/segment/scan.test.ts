@@ -7,7 +7,7 @@ import { encodeBatchRecords, StreamKind, type StreamRecord } from './record.ts';
 import { scanSegment } from './scan.ts';
 
 const number = 3;
-const segment = { number, name: '0000000003.segment', before: { crc: 77, batch: 9 } };
+const segment = { number, name: '0000000003.segment', previousEnd: { crc: 77, batch: 9 } };
 
 function hardState(term: number): StreamRecord {
   const body = encodeHardState({ term, votedFor: 1, commitIndex: 0 });
@@ -47,7 +47,7 @@ test('the numbers of batches must be consecutive', () => {
 });
 
 test('the oldest segment there is may begin with any batch', () => {
-  const oldest = { ...segment, before: { crc: undefined, batch: undefined } };
+  const oldest = { ...segment, previousEnd: { crc: undefined, batch: undefined } };
   const bytes = segmentOf({ batchNumber: 40, crc: 123 }, { batchNumber: 41 });
   assert.equal(scanSegment(bytes, oldest).lastBatch, 41);
 });

@@ -50,15 +50,15 @@ export interface ChainEnd {
  */
 export function scanSegment(
   bytes: Uint8Array,
-  segment: { readonly number: number; readonly name: string; readonly before: ChainEnd },
+  segment: { readonly number: number; readonly name: string; readonly previousEnd: ChainEnd },
 ): ScannedSegment {
-  const { number, name, before } = segment;
+  const { number, name, previousEnd } = segment;
   const summary = emptySummary();
   let endOffset = 0;
-  let end = before;
+  let end = previousEnd;
   const startOffsets: number[] = [];
   let unsyncedCount = 0;
-  for (const batch of wholeBatches(bytes, { number, from: 0, before, areRunsChecked: true })) {
+  for (const batch of wholeBatches(bytes, { number, from: 0, previousEnd, areRunsChecked: true })) {
     for (const record of batch.records) {
       decodeOrThrowCorrupt(positionOf(bytes, record, name), () =>
         noteRecord(summary, record, bodyOf(bytes, record)),
@@ -93,13 +93,13 @@ export function* wholeBatches(
   start: {
     readonly number: number;
     readonly from: number;
-    readonly before: ChainEnd;
+    readonly previousEnd: ChainEnd;
     readonly areRunsChecked: boolean;
   },
 ): Generator<WholeBatch> {
-  const { number, from, before, areRunsChecked } = start;
-  let { crc } = before;
-  let batch = before.batch === undefined ? undefined : before.batch + 1;
+  const { number, from, previousEnd, areRunsChecked } = start;
+  let { crc } = previousEnd;
+  let batch = previousEnd.batch === undefined ? undefined : previousEnd.batch + 1;
   let records: ReadRecord[] = [];
   for (let offset = from; ; ) {
     const record = tryReadRecord(bytes, offset, number);

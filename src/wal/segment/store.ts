@@ -34,7 +34,7 @@ export interface Segment {
   /** Reads in progress. */
   readerCount: number;
   /** Called when the last read has ended. */
-  idle: (() => void) | undefined;
+  onIdle: (() => void) | undefined;
   /** Present for the current segment, and for a segment without a footer. */
   summary: SegmentSummary | undefined;
 }
@@ -58,7 +58,7 @@ export interface SegmentStore {
    * Whether there is a spare file of `segmentBytes`: the file of a removed segment, kept for reuse
    * so that the next segment need not be allocated.
    */
-  hasSpare: boolean;
+  hasSpareFile: boolean;
   /**
    * The size of the reserve file, if there is one: a short, preallocated file that becomes the next
    * segment on a full disk, so that the node can still start and vote.
@@ -82,7 +82,7 @@ export interface SegmentStore {
    * Where batches are encoded. A new buffer for each batch would cost page faults and garbage
    * collections.
    */
-  readonly staging: Uint8Array;
+  readonly encodeBuffer: Uint8Array;
   lastCrc: number;
   lastBatch: number;
   /** Invariant: syncedBatch <= lastBatch */
@@ -90,8 +90,8 @@ export interface SegmentStore {
   /** Tracks the extra record that tells recovery which batches were synced (`sync-proof.ts`). */
   syncProof: SyncProof;
   /** The next segment, whose file is created in advance so that no write waits for it. */
-  prepared: Segment | undefined;
-  preparing: Promise<void> | undefined;
+  nextSegment: Segment | undefined;
+  pendingPreallocation: Promise<void> | undefined;
   /** A promise chain that serializes the creation, renaming and removal of files. */
   directoryChanges: Promise<void>;
   /** Segments with an open file, the least recently used first. */
@@ -115,26 +115,26 @@ export function newStore(
     isSealed: last?.endOffset === undefined,
     totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
     liveBytes: 0,
-    hasSpare: found.spareBytes === options.segmentBytes,
+    hasSpareFile: found.spareBytes === options.segmentBytes,
     endOffset: last?.endOffset ?? 0,
     reserveBytes: found.reserveBytes,
     filledOffset: 0,
     isExhausted: false,
     batchBytes: 0,
-    staging: new Uint8Array(options.segmentBytes >>> 4),
+    encodeBuffer: new Uint8Array(options.segmentBytes >>> 4),
     lastCrc: last?.lastCrc ?? 0,
     // A new store numbers its batches from a secret random number. So recovery (`leftoversIn` in
     // `scan.ts`) can distinguish real records from entry data that only looks like a record.
     lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
     syncedBatch: last?.lastBatch ?? 0,
     syncProof: { unprovenBatch: last?.lastBatch, isWritten: true },
-    prepared: undefined,
-    preparing: undefined,
+    nextSegment: undefined,
+    pendingPreallocation: undefined,
     directoryChanges: Promise.resolve(),
     openFiles: new Set(),
   };
   if (found.prepared !== undefined && found.prepared.number === nextNumber(store)) {
-    store.prepared = segmentOf(found.prepared.number, found.prepared.byteLength, undefined);
+    store.nextSegment = segmentOf(found.prepared.number, found.prepared.byteLength, undefined);
   }
   for (const partition of found.partitions) {
     store.partitions.set(partition.stored.partitionId, partition);
@@ -164,7 +164,7 @@ export function segmentOf(
   byteLength: number,
   summary: SegmentSummary | undefined,
 ): Segment {
-  const unopened = { readerCount: 0, idle: undefined, file: undefined };
+  const unopened = { readerCount: 0, onIdle: undefined, file: undefined };
   return { number, byteLength, liveBytes: 0, summary, ...unopened };
 }
 
@@ -236,7 +236,7 @@ export async function readFrom(
     return await file.read(range);
   } finally {
     segment.readerCount -= 1;
-    if (segment.readerCount === 0) segment.idle?.();
+    if (segment.readerCount === 0) segment.onIdle?.();
     if (store.openFiles.size > openFilesMax) await closeOldest(store);
   }
 }

@@ -56,12 +56,12 @@ export interface PartitionSummary {
   /**
    * Index and term of a base that discarded the whole log, including its entries in older segments.
    */
-  dropped: CompactionMark | undefined;
+  discardedAt: CompactionMark | undefined;
   compaction: CompactionMark | undefined;
   /** First index from which entries of older segments were replaced; 0 if none were. */
   cutIndex: LogIndex;
   /** Runs that the cleaner has copied here in order to free older segments; ascending. */
-  moved: SummaryRun[];
+  movedRuns: SummaryRun[];
   /** The runs that were newly appended in this segment; ascending. */
   runs: SummaryRun[];
 }
@@ -132,10 +132,10 @@ function emptyPartitionSummary(): PartitionSummary {
   return {
     hardState: undefined,
     base: undefined,
-    dropped: undefined,
+    discardedAt: undefined,
     compaction: undefined,
     cutIndex: 0,
-    moved: [],
+    movedRuns: [],
     runs: [],
   };
 }
@@ -148,10 +148,10 @@ function noteBase(
   const { index, term } = decodeBase(body);
   partition.base = { index, term, offset: bodyOffset, byteLength: body.byteLength };
   if (!dropsLog) return;
-  partition.dropped = { index, term };
+  partition.discardedAt = { index, term };
   partition.compaction = undefined;
   partition.cutIndex = 0;
-  partition.moved = [];
+  partition.movedRuns = [];
   partition.runs = [];
 }
 
@@ -165,9 +165,9 @@ export function noteRun(
   const { firstIndex } = run;
   summary.runCount += 1;
   if (isMoved === true) {
-    const position = firstRunPositionFrom(partition.moved, firstIndex);
-    const isReplacing = partition.moved[position]?.firstIndex === firstIndex;
-    partition.moved.splice(position, isReplacing ? 1 : 0, run);
+    const position = firstRunPositionFrom(partition.movedRuns, firstIndex);
+    const isReplacing = partition.movedRuns[position]?.firstIndex === firstIndex;
+    partition.movedRuns.splice(position, isReplacing ? 1 : 0, run);
     return;
   }
   // As in Raft, new entries replace all entries from their first index on. If no run of this
@@ -178,7 +178,7 @@ export function noteRun(
   }
   if (partition.runs.length === 0) {
     partition.cutIndex = firstIndex;
-    partition.moved.length = firstRunPositionFrom(partition.moved, firstIndex);
+    partition.movedRuns.length = firstRunPositionFrom(partition.movedRuns, firstIndex);
   }
   partition.runs.push(run);
 }
@@ -285,11 +285,11 @@ const hasDropped = 4;
 const hasCompaction = 8;
 
 function writePartition(writer: ByteWriter, partition: PartitionSummary): void {
-  const { hardState, base, dropped, compaction } = partition;
+  const { hardState, base, discardedAt, compaction } = partition;
   writer.varint(
     (hardState === undefined ? 0 : hasHardState) |
       (base === undefined ? 0 : hasBase) |
-      (dropped === undefined ? 0 : hasDropped) |
+      (discardedAt === undefined ? 0 : hasDropped) |
       (compaction === undefined ? 0 : hasCompaction),
   );
   if (hardState !== undefined) {
@@ -300,13 +300,13 @@ function writePartition(writer: ByteWriter, partition: PartitionSummary): void {
   if (base !== undefined) {
     for (const value of [base.index, base.term, base.offset, base.byteLength]) writer.varint(value);
   }
-  for (const mark of [dropped, compaction]) {
+  for (const mark of [discardedAt, compaction]) {
     if (mark === undefined) continue;
     writer.varint(mark.index);
     writer.varint(mark.term);
   }
   writer.varint(partition.cutIndex);
-  writeRuns(writer, partition.moved);
+  writeRuns(writer, partition.movedRuns);
   writeRuns(writer, partition.runs);
 }
 
@@ -315,12 +315,12 @@ function readPartition(reader: ByteReader, recordsEnd: number): PartitionSummary
   const hardState =
     (flags & hasHardState) === 0 ? undefined : decodeHardState(reader.view(reader.varint()));
   const base = (flags & hasBase) === 0 ? undefined : readBase(reader, recordsEnd);
-  const dropped = (flags & hasDropped) === 0 ? undefined : readMark(reader);
+  const discardedAt = (flags & hasDropped) === 0 ? undefined : readMark(reader);
   const compaction = (flags & hasCompaction) === 0 ? undefined : readMark(reader);
   const cutIndex = reader.varint();
-  const moved = readRuns(reader, recordsEnd);
+  const movedRuns = readRuns(reader, recordsEnd);
   const runs = readRuns(reader, recordsEnd);
-  return { hardState, base, dropped, compaction, cutIndex, moved, runs };
+  return { hardState, base, discardedAt, compaction, cutIndex, movedRuns, runs };
 }
 
 function readBase(reader: ByteReader, recordsEnd: number): SummaryBase {

@@ -192,7 +192,7 @@ function newDisk(seed: number): DiskFiles {
     random: seededRandom(seed),
     state: () => 'good',
     syncMsMax: () => 0,
-    unsynced: 'chance',
+    unsyncedPolicy: 'chance',
   });
 }
 
@@ -268,7 +268,7 @@ test('a full disk is DISK_FULL, a failing one WAL_FAILED, and what was begun can
     random: seededRandom(1),
     state: () => state,
     syncMsMax: () => 0,
-    unsynced: 'lost',
+    unsyncedPolicy: 'lost',
   });
   const snapshots = fileSnapshots(disk.attach(systemClock));
   for (const [now, code] of [

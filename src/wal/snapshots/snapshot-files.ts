@@ -58,7 +58,7 @@ type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
  */
 export function fileSnapshots(
   files: Files,
-  checkRoom: (byteLength: number) => void = () => {},
+  checkSpace: (byteLength: number) => void = () => {},
 ): SnapshotStore {
   let claiming: Promise<void> | undefined;
 
@@ -87,7 +87,7 @@ export function fileSnapshots(
           await files.remove(name + draftSuffix);
           throw error;
         }
-        return writerOf({ files, name, file, checkRoom, byteLength: 0, checksum: 0 });
+        return writerOf({ files, name, file, checkSpace, byteLength: 0, checksum: 0 });
       }),
     resume: (name) =>
       withTypedErrors(name, async () => {
@@ -104,7 +104,7 @@ export function fileSnapshots(
         }
         return whole === undefined
           ? undefined
-          : writerOf({ files, name, file, checkRoom, ...whole });
+          : writerOf({ files, name, file, checkSpace, ...whole });
       }),
     open: (name, expected) =>
       withTypedErrors(name, async () => {
@@ -188,12 +188,12 @@ interface SnapshotDraft extends SnapshotFacts {
   readonly files: Files;
   readonly name: string;
   readonly file: StoredFile;
-  readonly checkRoom: (byteLength: number) => void;
+  readonly checkSpace: (byteLength: number) => void;
 }
 
 /** An unfinished file that ends with a complete block. `checksum` covers the bytes so far. */
 function writerOf(draft: SnapshotDraft): SnapshotWriter {
-  const { files, name, file, checkRoom } = draft;
+  const { files, name, file, checkSpace } = draft;
   const block = new Uint8Array(blockBytes);
   let blockNumber = draft.byteLength / blockBytes;
   let filledBytes = 0;
@@ -204,7 +204,7 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
   assert(Number.isInteger(blockNumber), 'a draft is resumed after a complete block');
 
   async function writeBlock(): Promise<void> {
-    checkRoom(blockHeadBytes + filledBytes);
+    checkSpace(blockHeadBytes + filledBytes);
     const content = block.subarray(0, filledBytes);
     await file.write([encodeBlockHead(blockNumber, content), content], blockPosition(blockNumber));
     blockNumber += 1;

@@ -25,10 +25,10 @@ for (const [name, body] of [
     const failures: KommanderError[] = [];
     const connection = openConnection(programOf(body), (error) => failures.push(error));
     const request = { verb: 'read', rowIds: [], bytesMax: 1 } as const;
-    assert.deepEqual(await connection.ask(request), []);
-    const asked = await Promise.allSettled([1, 2, 3].map(() => connection.ask(request)));
+    assert.deepEqual(await connection.request(request), []);
+    const asked = await Promise.allSettled([1, 2, 3].map(() => connection.request(request)));
     for (const each of asked) assert.ok(each.status === 'rejected' && isFailed(each.reason));
-    await assert.rejects(connection.ask(request), isFailed);
+    await assert.rejects(connection.request(request), isFailed);
     assert.equal(failures.length, 1);
     await assert.rejects(connection.close(), isFailed);
   });
@@ -44,7 +44,7 @@ test('a failure that the worker reports between requests fails the store', async
   `;
   const connection = openConnection(programOf(body), (error) => failures.push(error));
   const operations = { numbers: new Float64Array(0), bytes: new Uint8Array(0) };
-  await connection.ask({ verb: 'write', operations, sync: true });
+  await connection.request({ verb: 'write', operations, sync: true });
   await connection.close();
   assert.deepEqual(
     failures.map(({ code, message }) => [code, message]),

@@ -12,7 +12,7 @@ export interface SqliteConnection {
    * @throws the error of the worker
    * @throws WAL_FAILED the worker died, and it is unknown what the worker did with the request
    */
-  ask<Verb extends SqliteRequest['verb']>(
+  request<Verb extends SqliteRequest['verb']>(
     request: SqliteRequest & { readonly verb: Verb },
     transfer?: readonly ArrayBuffer[],
   ): Promise<SqliteResults[Verb]>;
@@ -102,5 +102,5 @@ export function openConnection(
     }
   }
 
-  return { ask, close };
+  return { request: ask, close };
 }

@@ -9,14 +9,14 @@ import type { Thread } from './thread.ts';
 /** @returns a function that undoes the change */
 export function redirectAdapters(thread: Thread, { wal, transport }: NodeOptions): () => void {
   const ofTransport: TwinnedTransport & { stats(): unknown } = {
-    stats: () => thread.ask('stats', 'transport'),
+    stats: () => thread.callSync('stats', 'transport'),
     async prepareCredentials(security) {
       const isOpen = await thread.channel.call('prepareCredentials', security);
-      return isOpen ? () => thread.ask('useCredentials') : undefined;
+      return isOpen ? () => thread.callSync('useCredentials') : undefined;
     },
   };
   const restorations = [
-    redirect(wal, { stats: () => thread.ask('stats', 'wal') }),
+    redirect(wal, { stats: () => thread.callSync('stats', 'wal') }),
     redirect(transport, ofTransport),
   ];
   return () => {

@@ -68,12 +68,12 @@ export interface ProxyParts {
   /** Gives the node's thread what `metering` has counted. */
   readonly sendMeters: () => void;
   /** What must end with the node. Closing it closes the node. */
-  readonly life: Life;
+  readonly lifecycle: Life;
 }
 
 export function nodeProxy(parts: ProxyParts): KommanderNode {
-  const { settings, thread, view, machines, events, life } = parts;
-  const close = (): Promise<void> => life.close();
+  const { settings, thread, view, machines, events, lifecycle } = parts;
+  const close = (): Promise<void> => lifecycle.close();
   const { nodeId } = settings;
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
     ((...given: Parameters<Methods[Name]>) =>
@@ -84,7 +84,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),
-    _life: life,
+    _life: lifecycle,
     _lacksQuorum: (id) => view.lacksQuorum(id),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: proxied('changeMembership'),
@@ -137,10 +137,10 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
         thread.call('backup', [sink, { signal }]),
       ),
     retain: (...given) => logHoldProxy(thread, given),
-    forgetLeader: (id) => void thread.ask('ask', 'forgetLeader', [id]),
-    timestamp: () => thread.ask('ask', 'timestamp', []) as Timestamp,
+    forgetLeader: (id) => void thread.callSync('ask', 'forgetLeader', [id]),
+    timestamp: () => thread.callSync('ask', 'timestamp', []) as Timestamp,
 
-    isLeader: (id) => view.followed(id) === nodeId,
+    isLeader: (id) => view.followedLeader(id) === nodeId,
     leaderOf: (id) => view.leaderOf(id),
     partitionIds: () => partitionIdsOf(view.map()),
     partitionMap() {
@@ -160,7 +160,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       const isFirst = !events.has(name);
       events.on(name, listener);
       // Blocks until the thread listens, because no event after this call may be missed.
-      if (isFirst && thread.endedBy === undefined) thread.ask('listen', name, true);
+      if (isFirst && thread.endedBy === undefined) thread.callSync('listen', name, true);
     },
     off(name, listener) {
       if (!events.has(name)) return;
@@ -197,7 +197,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       ]),
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
-    life,
+    lifecycle,
     parts: new Map(),
     metering: parts.metering,
     awaitEntry: (...given) => thread.call('awaitEntry', given),
@@ -206,7 +206,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       map: () => view.map(),
       machineOf,
       routeAt: (hash) => routeAt(parts, hash),
-      async awaitPlaced(name, options) {
+      async awaitPartitions(name, options) {
         // The options of a feed or a subscription may hold functions, which cannot be sent.
         const { timeoutMs, signal, retry, idempotencyKey } = checkedOptions<WriteOptions>(options);
         const plain = { timeoutMs, signal, retry, idempotencyKey } as WriteOptions;
@@ -329,7 +329,7 @@ async function* streamOf<Item>(
 }
 
 function logHoldProxy(thread: Thread, given: Parameters<KommanderNode['retain']>): LogHold {
-  const id = thread.ask('retain', ...given);
+  const id = thread.callSync('retain', ...given);
   const [partitionId, , owner] = given;
   let [, fromIndex] = given;
   let isEnded = false;
@@ -345,7 +345,7 @@ function logHoldProxy(thread: Thread, given: Parameters<KommanderNode['retain']>
     },
     moveTo(index) {
       if (isEnded) throw badArgument('hold', 'it was released; take a new one');
-      thread.ask('moveHold', id, index);
+      thread.callSync('moveHold', id, index);
       fromIndex = index;
     },
     release,

@@ -40,11 +40,11 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   });
   settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
   // Holds what must end together with the node, such as its HTTP port.
-  const life = new Life(close);
+  const lifecycle = new Life(close);
   channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(channel),
     ping() {},
-    stopped: () => life.fail(),
+    stopped: () => lifecycle.fail(),
     event: (name, event) => events.emit(name, event),
     log: logger,
     openDiscovery: async (self) =>
@@ -79,7 +79,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   });
   void thread.failure.then((error) => {
     observation.close();
-    life.fail();
+    lifecycle.fail();
     logger({ level: 'error', name: 'node-failed', fields: { error } });
     for (const partitionId of partitionIdsOf(view.map()))
       events.emit('replicationError', { partitionId, error });
@@ -103,7 +103,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     telemetry,
     metering,
     sendMeters,
-    life,
+    lifecycle,
   });
 }
 
@@ -119,7 +119,7 @@ async function closeThread(
     await Promise.all([ending, discovery?.close()]);
     return;
   }
-  view.picture = picture.value;
+  view.cachedState = picture.value;
   // A thread whose disk hangs may never end.
   if (closed.status === 'rejected') throw closed.reason;
   await ending;

@@ -123,7 +123,7 @@ export class Thread {
    *
    * @throws NODE_CLOSED, THREAD_FAILED, and what the handler throws
    */
-  ask<Name extends keyof ThreadHandlers>(
+  callSync<Name extends keyof ThreadHandlers>(
     name: Name,
     ...given: Parameters<ThreadHandlers[Name]>
   ): ReturnType<ThreadHandlers[Name]> {

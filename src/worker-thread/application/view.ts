@@ -13,7 +13,7 @@ import type { Thread } from './thread.ts';
 
 export class View {
   /** Taken when the node was opened, and again when it is closed. */
-  picture: Picture;
+  cachedState: Picture;
   /**
    * Set when the node's thread announces a new partition map, which the next `map()` then fetches.
    * That happens only between turns of the event loop, so a call is routed by the same map as a
@@ -26,7 +26,7 @@ export class View {
 
   constructor(thread: Thread, picture: Picture) {
     this.#thread = thread;
-    this.picture = picture;
+    this.cachedState = picture;
     this.#map = picture.map;
   }
 
@@ -36,7 +36,7 @@ export class View {
 
   map(): PartitionMap {
     if (!this.isMapStale) return this.#map;
-    const map = this.#isLive ? this.#thread.ask('map') : this.picture.map;
+    const map = this.#isLive ? this.#thread.callSync('map') : this.cachedState.map;
     if (map.version > this.#map.version) this.#map = map;
     this.isMapStale = false;
     return this.#map;
@@ -53,19 +53,19 @@ export class View {
     // The node's thread may already know the partition. If it does not, this call throws.
     // (`Thread.ask` makes a blocking call, and the handler `'ask'` runs a synchronous method of the
     // node.)
-    this.#thread.ask('ask', 'isLeader', [partitionId]);
+    this.#thread.callSync('ask', 'isLeader', [partitionId]);
   }
 
   /**
    * The leader that this node's replica follows. The answer is up to date even if the application's
    * thread has just been blocked.
    */
-  followed(partitionId: PartitionId): NodeId | undefined {
+  followedLeader(partitionId: PartitionId): NodeId | undefined {
     this.checkKnown(partitionId);
     if (!this.#isLive) return undefined;
     // The node's thread sets this flag in shared memory when a leader may have changed.
     if (Atomics.load(this.#thread.leaderNews, 0) !== 0) {
-      for (const [id, leader] of this.#thread.ask('leaders')) {
+      for (const [id, leader] of this.#thread.callSync('leaders')) {
         if (leader === undefined) this.#leaders.delete(id);
         else this.#leaders.set(id, leader);
       }
@@ -74,9 +74,9 @@ export class View {
   }
 
   leaderOf(partitionId: PartitionId): NodeId | undefined {
-    const leader = this.followed(partitionId);
+    const leader = this.followedLeader(partitionId);
     if (leader !== undefined || !this.#isLive) return leader;
-    return this.#thread.ask('ask', 'leaderOf', [partitionId]) as NodeId | undefined;
+    return this.#thread.callSync('ask', 'leaderOf', [partitionId]) as NodeId | undefined;
   }
 
   /**
@@ -85,7 +85,7 @@ export class View {
    */
   lacksQuorum(partitionId: PartitionId | undefined): boolean {
     try {
-      return this.#thread.ask('lacksQuorum', partitionId);
+      return this.#thread.callSync('lacksQuorum', partitionId);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       return true;
@@ -94,8 +94,8 @@ export class View {
 
   get<Name extends Exclude<keyof Picture, 'map'>>(name: Name, ...given: unknown[]): Picture[Name] {
     return this.#isLive
-      ? (this.#thread.ask('ask', name, given) as Picture[Name])
-      : structuredClone(this.picture[name]);
+      ? (this.#thread.callSync('ask', name, given) as Picture[Name])
+      : structuredClone(this.cachedState[name]);
   }
 
   status(page?: StatusOptions): NodeStatus {

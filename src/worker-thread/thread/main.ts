@@ -84,12 +84,12 @@ async function open(): Promise<Picture> {
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
     },
     // The node that network clients call. It asks the real machine whether it accepts a write.
-    (built) => standIns.screened(nodeOf(built)),
+    (built) => standIns.withAcceptsCheck(nodeOf(built)),
     undefined,
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
-      built.life.attach({ stop: () => channel.tell('stopped') });
+      built.lifecycle.attach({ stop: () => channel.tell('stopped') });
       channel.serve<'applyBug' | 'incident' | 'storeTrouble'>({
         incident: (incident) => noteIncident(built.api, incident),
         applyBug: (bug) => noteBug(built.api, bug),

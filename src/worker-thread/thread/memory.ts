@@ -22,7 +22,7 @@ export class StandInGauge implements MemoryGauge {
     residentBytes: 0,
     residentLimitBytes: 1,
   };
-  #isAsking = false;
+  #isRequestPending = false;
   #restoreNeeds: MemoryNeeds | undefined;
 
   constructor(channel: ChannelToApplication) {
@@ -31,7 +31,7 @@ export class StandInGauge implements MemoryGauge {
 
   read(needs: MemoryNeeds | undefined): MemoryReading {
     if (needs?.phase === 'restoring') this.#restoreNeeds = needs;
-    if (!this.#isAsking) void Promise.allSettled([this.refresh(needs)]);
+    if (!this.#isRequestPending) void Promise.allSettled([this.refresh(needs)]);
     return this.#reading;
   }
 
@@ -54,9 +54,9 @@ export class StandInGauge implements MemoryGauge {
 
   /** Rejects when the channel is closed. */
   async refresh(needs?: MemoryNeeds): Promise<void> {
-    this.#isAsking = true;
+    this.#isRequestPending = true;
     const { reading, uses } = await this.#channel.call('memory', needs).finally(() => {
-      this.#isAsking = false;
+      this.#isRequestPending = false;
     });
     this.#reading = reading ?? this.#reading;
     for (const [id, use] of uses) this.uses.set(id, use);

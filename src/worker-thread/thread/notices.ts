@@ -69,7 +69,7 @@ export class Notices {
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
     this.#channel.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
-    if (!this.#entries.isFull || partition.applying.stage !== 'ready') return;
+    if (!this.#entries.isFull || partition.applyState.stage !== 'ready') return;
     void pauseApplying(layers.replicas, partition, 'awaitingListeners', () =>
       this.#channel.call('ping'),
     );
@@ -83,9 +83,9 @@ export class Notices {
 class Backlog {
   readonly #channel: ChannelToApplication;
   readonly #max: number;
-  #sent = 0;
+  #sentCount = 0;
   #sentAtLastPing = 0;
-  #handled = 0;
+  #handledCount = 0;
   #droppedCount = 0;
 
   constructor(channel: ChannelToApplication, max: number) {
@@ -94,16 +94,16 @@ class Backlog {
   }
 
   get isFull(): boolean {
-    return this.#sent - this.#handled >= this.#max;
+    return this.#sentCount - this.#handledCount >= this.#max;
   }
 
   add(amount: number): void {
-    this.#sent += amount;
-    const sent = this.#sent;
+    this.#sentCount += amount;
+    const sent = this.#sentCount;
     if (sent - this.#sentAtLastPing < this.#max / 4) return;
     this.#sentAtLastPing = sent;
     void this.#channel.call('ping').then(() => {
-      this.#handled = sent;
+      this.#handledCount = sent;
     });
   }
 

@@ -19,7 +19,7 @@ export async function watchApplication(
   layers: Layers,
 ): Promise<void> {
   let silentCount = 0;
-  while (!layers.life.isClosing) {
+  while (!layers.lifecycle.isClosing) {
     if (silentCount++ === 0) {
       layers.replicas.lag.isApplicationSilent = true;
       void channel.call('ping').then(() => {

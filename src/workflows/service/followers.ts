@@ -15,9 +15,9 @@ import { type Entry, isEffectNote, isOutcome, isStop, isUndo, type Run, stepOf }
 export interface Follower {
   readonly name: string;
   /** The undone step; undefined if that belongs to the run's parent. */
-  readonly after: string | undefined;
+  readonly undoneStep: string | undefined;
   /** In words, what a retry would have to keep of it; undefined if it can simply run again. */
-  readonly kept: string | undefined;
+  readonly keptEffect: string | undefined;
 }
 
 /**
@@ -81,26 +81,30 @@ export function followersIn(
     const account = accounts.get(name);
     const { round, after } = account === undefined ? waitThreshold : effectThreshold;
     if (round === Infinity || (account === undefined ? endRound : askedRound) < round) return [];
-    const kept = account === undefined ? signalIn(span) : resultIn(span, account);
-    return account !== undefined && kept !== undefined && mayKeepResults
+    const keptEffect = account === undefined ? signalIn(span) : resultIn(span, account);
+    return account !== undefined && keptEffect !== undefined && mayKeepResults
       ? []
-      : [{ name, after, kept }];
+      : [{ name, undoneStep: after, keptEffect }];
   });
   const [unread] = run.signals ?? [];
   if (unread !== undefined && waitThreshold.round < Infinity)
     followers.push({
       name: '',
-      after: waitThreshold.after,
-      kept: `the unread signal "${unread.name}"`,
+      undoneStep: waitThreshold.after,
+      keptEffect: `the unread signal "${unread.name}"`,
     });
   if (hasLostUnnamed(run.history) && effectThreshold.round < Infinity && !mayKeepResults)
     followers.push({
       name: '',
-      after: effectThreshold.after,
-      kept: 'whatever a lost step may have done',
+      undoneStep: effectThreshold.after,
+      keptEffect: 'whatever a lost step may have done',
     });
   if (followsUndone && run.continuation !== undefined)
-    followers.push({ name: '', after: undefined, kept: 'what it did before continueAsNew' });
+    followers.push({
+      name: '',
+      undoneStep: undefined,
+      keptEffect: 'what it did before continueAsNew',
+    });
   return followers;
 }
 
@@ -158,9 +162,9 @@ function earliest(
  * taken effect, it reuses its idempotency key, so the external system would return the old effect.
  */
 function resultIn({ name, entries }: NameHistory, account: EffectAccount): string | undefined {
-  const { isTaken, isInDoubt, isUndone } = account;
-  if (isTaken && !isUndone) return `the result of "${name}"`;
-  if (isInDoubt && !isUndone) return `whatever "${name}" may have done`;
+  const { hasSucceeded, isIndeterminate, isUndone } = account;
+  if (hasSucceeded && !isUndone) return `the result of "${name}"`;
+  if (isIndeterminate && !isUndone) return `whatever "${name}" may have done`;
   const inChild = entries.findLast(({ kind }) => kind === 'child')?.kept;
   return inChild && `${inChild} in the child "${name}"`;
 }

@@ -33,7 +33,7 @@ interface Trouble {
   /** The flags with which `kommander runs list` finds them. */
   readonly flags: string;
   readonly advice: string;
-  readonly concerns: (counts: RunCounts) => boolean;
+  readonly appliesTo: (counts: RunCounts) => boolean;
 }
 
 /** The option `health` of all versions. */
@@ -54,14 +54,14 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       problem: 'that its code cannot continue',
       flags: '--status stuck',
       advice: 'Each has the reason. They go on when a worker with fitting code starts.',
-      concerns: ({ stuck }) => stuck > 0,
+      appliesTo: ({ stuck }) => stuck > 0,
     },
     {
       cause: 'runs-stranded',
       problem: 'that no worker takes',
       flags: '--status ready',
       advice: 'Start a worker that has this workflow, or raise the concurrency of the workers.',
-      concerns: (counts) => delayOf(counts) >= findingThresholds.readyMs,
+      appliesTo: (counts) => delayOf(counts) >= findingThresholds.readyMs,
     },
     {
       cause: 'runs-stranded',
@@ -69,7 +69,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       flags: '--status running',
       advice:
         'Each names its step. If the step hangs, restart its worker, which has it run again. Give it a `timeout`, also if it is meant to take this long.',
-      concerns: ({ workflow }) => slow.has(workflow),
+      appliesTo: ({ workflow }) => slow.has(workflow),
     },
     {
       cause: 'runs-stranded',
@@ -77,7 +77,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       flags: '--status waiting',
       advice:
         'They go on when the service has switched; `kommander upgrade status` shows what blocks that.',
-      concerns: ({ workflow }) => has(workflow, ({ early }) => early),
+      appliesTo: ({ workflow }) => has(workflow, ({ early }) => early),
     },
     {
       cause: 'runs-stranded',
@@ -85,7 +85,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       flags: '--unsettled',
       advice:
         'Send a lost signal again. Cancel with --force a run whose call or child no longer answers, and settle what remains. Retry a run that is right to wait, which only takes it off this list.',
-      concerns: ({ workflow }) => has(workflow, ({ doubted }) => doubted),
+      appliesTo: ({ workflow }) => has(workflow, ({ doubted }) => doubted),
     },
     {
       cause: 'runs-failed',
@@ -93,7 +93,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       flags: '--unsettled',
       advice:
         '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run.',
-      concerns: ({ workflow }) => has(workflow, ({ unsettled }) => unsettled),
+      appliesTo: ({ workflow }) => has(workflow, ({ unsettled }) => unsettled),
     },
     {
       cause: 'runs-failed',
@@ -101,7 +101,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       flags: '--status failed',
       advice:
         'Correct the cause and retry them, or remove them. A child is retried with its parent.',
-      concerns: ({ failed }) => failed > 0,
+      appliesTo: ({ failed }) => failed > 0,
     },
   ];
   return {
@@ -109,7 +109,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       ...droppedIds(state, timeMs),
       ...troubles.flatMap((trouble) =>
         all
-          .filter(trouble.concerns)
+          .filter(trouble.appliesTo)
           .slice(0, findingsPerKindMax)
           .map((counts) => findingOf(trouble, counts)),
       ),

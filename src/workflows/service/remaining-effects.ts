@@ -26,16 +26,16 @@ export interface EffectAccount {
   target: string | undefined;
   hasUndo: boolean;
   /** The step, call or child has succeeded, so its effect has taken place. */
-  isTaken: boolean;
+  hasSucceeded: boolean;
   /** An attempt may have succeeded unseen. */
-  isInDoubt: boolean;
+  isIndeterminate: boolean;
   /** A call or child has been sent, and has not answered. */
   isOpen: boolean;
   /** The function has continued without its result. */
   isUnused: boolean;
   isUndone: boolean;
   /** What a child has reported of its own remaining effects. */
-  left: Change['left'];
+  childRemainder: Change['left'];
 }
 
 /**
@@ -106,7 +106,7 @@ export function isUnsettled(run: Run): boolean {
   return [...accountsOf(history).values()].some(
     (account) =>
       account.hasUndo &&
-      account.left === undefined &&
+      account.childRemainder === undefined &&
       reasonOf(account, status === 'completed') !== undefined,
   );
 }
@@ -116,13 +116,13 @@ export function reasonOf(
   account: EffectAccount,
   hasReturned: boolean,
 ): RemainingEffect['reason'] | undefined {
-  const { isTaken, isUndone, left } = account;
-  if (isTaken && !isUndone) {
+  const { hasSucceeded, isUndone, childRemainder } = account;
+  if (hasSucceeded && !isUndone) {
     if (hasReturned && !account.isUnused) return undefined;
     return account.hasUndo ? 'not-undone' : 'no-undo';
   }
-  if (!isTaken && (account.isInDoubt || account.isOpen)) return 'unknown';
-  return left === 'nothing' ? undefined : left;
+  if (!hasSucceeded && (account.isIndeterminate || account.isOpen)) return 'unknown';
+  return childRemainder === 'nothing' ? undefined : childRemainder;
 }
 
 /** The run of a child, or the command of a call, from the entry that begins it. */
@@ -136,12 +136,12 @@ function newAccount(): EffectAccount {
   return {
     target: undefined,
     hasUndo: false,
-    isTaken: false,
-    isInDoubt: false,
+    hasSucceeded: false,
+    isIndeterminate: false,
     isOpen: false,
     isUnused: false,
     isUndone: false,
-    left: undefined,
+    childRemainder: undefined,
   };
 }
 
@@ -149,31 +149,31 @@ function recordEntry(account: EffectAccount, entry: Change): void {
   const { kind, state, error } = entry;
   account.hasUndo ||= entry.hasUndo === true;
   account.target ??= targetOf(entry);
-  if (kind === 'lost') account.isInDoubt = true;
+  if (kind === 'lost') account.isIndeterminate = true;
   else if (kind === 'unused') account.isUnused = true;
   else if (kind === 'late') {
-    account.isUnused ||= !account.isTaken;
-    account.isTaken = true;
+    account.isUnused ||= !account.hasSucceeded;
+    account.hasSucceeded = true;
   } else if (state === 'done') {
-    account.isTaken = true;
+    account.hasSucceeded = true;
     account.isUnused = false;
-  } else if (kind === 'step') account.isInDoubt ||= isInDoubt(error);
+  } else if (kind === 'step') account.isIndeterminate ||= isInDoubt(error);
   if (kind === 'call' || kind === 'child') account.isOpen = !isFinal(entry);
   if (kind === 'child' && state === 'failed') recordFailedChild(account, entry);
 }
 
 function recordFailedChild(account: EffectAccount, { left, error }: Change): void {
   if (left !== undefined) {
-    account.left = left;
-    account.isInDoubt = false;
+    account.childRemainder = left;
+    account.isIndeterminate = false;
   } else if (error?.code === 'WORKFLOW_FAILED') {
     // Version 1 of the service did not report a failed child's remaining effects.
-    account.isInDoubt = true;
+    account.isIndeterminate = true;
   }
 }
 
 function recordUndo(account: EffectAccount, { kind, state, left }: Change): void {
   if (kind === 'lost' || state !== 'done') return;
   account.isUndone = true;
-  account.left = left;
+  account.childRemainder = left;
 }

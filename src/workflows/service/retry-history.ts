@@ -64,19 +64,21 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
   // Only from version 3 on does the service check what has followed an undone step.
   if (circumstances.version <= 2) return undefined;
   // A follower has `kept` if it cannot run again, so that the retry would keep its outcome.
-  const kept = followersIn(run, dropped, circumstances).find(({ kept }) => kept !== undefined);
+  const kept = followersIn(run, dropped, circumstances).find(
+    ({ keptEffect }) => keptEffect !== undefined,
+  );
   return kept && refusalFor(kept);
 }
 
-function refusalFor({ kept, after }: Follower): string {
-  const undone = after === undefined ? 'something of its parent' : `"${after}"`;
-  return `it would keep ${kept}, which came after ${undone} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
+function refusalFor({ keptEffect, undoneStep }: Follower): string {
+  const undone = undoneStep === undefined ? 'something of its parent' : `"${undoneStep}"`;
+  return `it would keep ${keptEffect}, which came after ${undone} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
 }
 
 /** Names the first thing that a retry of a run would keep; undefined if it would keep nothing. */
 export function firstKeptOf(run: Run): string | undefined {
   const all = followersIn(run, droppedIn(run.history), { followsUndone: true });
-  return all.find(({ kept }) => kept !== undefined)?.kept;
+  return all.find(({ keptEffect }) => keptEffect !== undefined)?.keptEffect;
 }
 
 /** Removes from the history what is to run again. */
@@ -89,8 +91,8 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     circumstances.version > 2 && !circumstances.isForced
       ? followersIn(run, dropped, circumstances)
       : [];
-  for (const { name, kept } of followers) {
-    assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
+  for (const { name, keptEffect } of followers) {
+    assert(keptEffect === undefined, 'a retry keeps nothing that has followed an undone step');
     dropped.add(name).add(undoPrefix + name);
   }
   // For each step, call or child: whether its side effect took place, and whether it was undone.

@@ -26,7 +26,7 @@ export interface AttemptOwner {
   /** An attempt that was given up has succeeded. */
   onLate(task: Task, value: unknown): void;
   /** The step's code has misused the API, which fails the run. */
-  onMistake(task: Task, error: unknown): void;
+  onMisuse(task: Task, error: unknown): void;
 }
 
 /** One call of a step's function. */
@@ -41,7 +41,7 @@ export class StepAttempt {
    * Most steps never look at their signal, and an AbortController costs more than the rest of an
    * attempt.
    */
-  #aborting: AbortController | undefined;
+  #abortController: AbortController | undefined;
   /** Gives the attempt up. */
   #timer: Timer | undefined;
   #limitMs = Infinity;
@@ -74,7 +74,7 @@ export class StepAttempt {
         return signal();
       },
     };
-    const fail = (error: Error): void => this.#owner.onMistake(task, error);
+    const fail = (error: Error): void => this.#owner.onMisuse(task, error);
     const stepStore = { task: task as Task | undefined, fail };
     must(task.scope, 'a step has the context of its caller')
       .runInAsyncScope(() => presentStep.run(stepStore, async () => await task.work?.(context)))
@@ -88,7 +88,7 @@ export class StepAttempt {
           stepStore.task = undefined;
           // Whatever an aborted step throws, its request may have been on its way. So the reason of
           // the abort is recorded in place of its error.
-          this.#end({ error: this.#aborting?.signal.reason ?? error });
+          this.#end({ error: this.#abortController?.signal.reason ?? error });
         },
       );
   }
@@ -119,7 +119,7 @@ export class StepAttempt {
     const { task } = this;
     const outcome = must(this.outcome, 'only an attempt that has ended has an entry');
     if ('value' in outcome)
-      return successOf(task, outcome.value, (error) => this.#owner.onMistake(task, error));
+      return successOf(task, outcome.value, (error) => this.#owner.onMisuse(task, error));
     const { name, kind } = task;
     const error = problemOf(outcome.error);
     const size = sizeOf(name, 0, error);
@@ -142,10 +142,10 @@ export class StepAttempt {
       const answer: unknown = retryIf === undefined || retryIf(error);
       // An `async` function counts as true, and its error must not end the process.
       if (types.isPromise(answer))
-        answer.catch((thrown: unknown) => this.#owner.onMistake(this.task, thrown));
+        answer.catch((thrown: unknown) => this.#owner.onMisuse(this.task, thrown));
       return Boolean(answer);
     } catch (thrown) {
-      this.#owner.onMistake(this.task, thrown);
+      this.#owner.onMisuse(this.task, thrown);
       return false;
     }
   }
@@ -158,8 +158,8 @@ export class StepAttempt {
   }
 
   #controller(): AbortController {
-    this.#aborting ??= new AbortController();
-    return this.#aborting;
+    this.#abortController ??= new AbortController();
+    return this.#abortController;
   }
 }
 

@@ -28,26 +28,28 @@ export const returnedCountMax = 16;
 
 /** The history entries `unread` for the signals to requeue. Call it after `replay.advance()`. */
 export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
-  const hasFailed = (replay.isOver && !replay.hasReturned) || replay.records.stop !== undefined;
-  if (hasFailed || replay.mismatch() !== undefined) return [];
+  const hasFailed = (replay.isFinished && !replay.hasReturned) || replay.records.stop !== undefined;
+  if (hasFailed || replay.historyMismatch() !== undefined) return [];
   for (;;) {
     // A loan is due once the function has come back for its signal (in `dueRound`), or has ended.
-    const due = replay.waits.loans.due(replay.hasReturned).slice(0, returnedCountMax);
+    const due = replay.signalWaits.signalLoans
+      .dueLoans(replay.hasReturned)
+      .slice(0, returnedCountMax);
     const [first] = due;
     if (first === undefined) return [];
     // Try to requeue the later signals with the first, so that they do not overtake it, and failing
     // that the first alone. A signal on which work has begun can never be requeued.
-    const isFirstOnly = due.length === 1 || due.some(({ answer }) => answer === 'begun');
+    const isFirstOnly = due.length === 1 || due.some(({ reaction }) => reaction === 'begun');
     for (const loans of isFirstOnly ? [[first]] : [due, [first]])
       if (await getsAsFarWithout(replay, loans)) return notesFor(replay, loans);
     // The function has acted on the first signal, which therefore stays with its wait.
-    replay.waits.loans.forget([first]);
+    replay.signalWaits.signalLoans.forget([first]);
   }
 }
 
 /**
  * The entries that requeue these signals. If the function may have acted on one of them after all,
- * there are none, and the run gets stuck instead (`noteUnclear`).
+ * there are none, and the run gets stuck instead.
  */
 function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
   // `nextInput` is set if the function has ended with `flow.continueAsNew`.
@@ -56,18 +58,18 @@ function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
     !loan.isLost &&
     loan.dueRound === undefined &&
     hasBegunStepSince(replay, loan);
-  const unclearLoan = loans.find((loan) => loan.answer === 'begun' || mayHaveBeenRead(loan));
+  const unclearLoan = loans.find((loan) => loan.reaction === 'begun' || mayHaveBeenRead(loan));
   if (unclearLoan === undefined) return loans.toReversed().map(unreadNoteOf);
   const next = unclearLoan.dueRound === undefined ? 'continues as new' : 'waits for it again';
-  replay.waits.noteUnclear(
+  replay.signalWaits.noteStuckReason(
     `the wait "${unclearLoan.name}" has given the signal "${unclearLoan.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Let the function act on the signal first, or pass it on in the input of flow.continueAsNew`,
   );
   return [];
 }
 
 /** `value: true` records that the losing branch asked for a step or wait, and was refused. */
-function unreadNoteOf({ name, answer }: Loan): Change {
-  return { ...noteOf('unread', name), ...(answer === 'declined' && { value: true }) };
+function unreadNoteOf({ name, reaction }: Loan): Change {
+  return { ...noteOf('unread', name), ...(reaction === 'declined' && { value: true }) };
 }
 
 /** A step that began after the signal may have read what a callback set, which no replay shows. */
@@ -79,32 +81,32 @@ function hasBegunStepSince({ effects }: Replay, loan: Loan): boolean {
  * Replays the function without these signals. True if it gets just as far, so has not used them.
  */
 async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise<boolean> {
-  const { signal, isLost, dueRound, answer } = must(loans[0], 'a signal is to return');
+  const { signal, isLost, dueRound, reaction } = must(loans[0], 'a signal is to return');
   // A run that completes has used its signals, except those that came to nothing in a lost race.
-  const hadNoEffect = isLost && answer !== 'begun';
+  const hadNoEffect = isLost && reaction !== 'begun';
   if (replay.result !== undefined && dueRound === undefined && !hadNoEffect) return false;
   const trialReplay = new Replay(replay.workflow, replay.script);
   trialReplay.version = replay.version;
   const names = new Set(loans.map(({ name }) => name));
   for (const entry of replay.records.entries)
-    if (!names.has(entry.name) || entry.state !== 'done') trialReplay.note(entry);
+    if (!names.has(entry.name) || entry.state !== 'done') trialReplay.addEntry(entry);
   await trialReplay.advance();
   // If the losing branch has begun work because of the signal, that work is in the history, so a
   // replay without the signal is expected to mismatch.
-  if (answer !== 'begun' && trialReplay.mismatch() !== undefined) return false;
+  if (reaction !== 'begun' && trialReplay.historyMismatch() !== undefined) return false;
   if (changedInputOf(trialReplay) !== changedInputOf(replay)) return false;
   if (dueRound === undefined) return trialReplay.hasReturned && endsAlike(replay, trialReplay);
   // The function has come back for the signal. The tasks that it had asked for before then (`open`
   // has those without an outcome) may be running, although the history lacks them. So the trial
   // must ask for them too, and must itself wait for the signal, unless the request was declined.
   const earlierTasks = [...replay.open.values()].filter(
-    (requested) => requested.round < dueRound && !(answer === 'begun' && hasLost(requested)),
+    (requested) => requested.round < dueRound && !(reaction === 'begun' && hasLost(requested)),
   );
-  if (trialReplay.isOver || !earlierTasks.every(({ task }) => trialReplay.open.has(task.name)))
+  if (trialReplay.isFinished || !earlierTasks.every(({ task }) => trialReplay.open.has(task.name)))
     return false;
   const awaitsSignal = (requested: RequestedTask): boolean =>
     signalsOf(requested.task).includes(signal) && !hasLost(requested);
-  return answer === 'declined' || [...trialReplay.open.values()].some(awaitsSignal);
+  return reaction === 'declined' || [...trialReplay.open.values()].some(awaitsSignal);
 }
 
 function endsAlike(one: Replay, trialReplay: Replay): boolean {

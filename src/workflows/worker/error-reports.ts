@@ -22,7 +22,7 @@ export interface RunError {
    * Without `onError`, it becomes a warning, because it indicates a bug, or work that is repeated
    * or left undone.
    */
-  readonly isNotable: boolean;
+  readonly isWarning: boolean;
 }
 
 /** The reports of one worker. None of them throws. */
@@ -38,17 +38,17 @@ export class Reporter {
   }
 
   /** The service cannot be reached, or refuses a call. */
-  ofService(error: unknown): void {
+  reportServiceError(error: unknown): void {
     if (isClosed(error)) return;
     if (this.#onError !== undefined) this.#callOnError(error, undefined);
     else if (this.#tryWarning(''))
       process.emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
   }
 
-  ofRun({ error, run, step, isNotable }: RunError): void {
+  reportRunError({ error, run, step, isWarning }: RunError): void {
     const name = nameOf(run);
     if (this.#onError !== undefined) return this.#callOnError(error, { ...name, step });
-    if (!isNotable) return;
+    if (!isWarning) return;
     const frames = framesOf(error);
     if (!this.#tryWarning(`${name.workflow} ${frames[0]}`)) return;
     const where = step === undefined ? '' : `, in the step "${step}"`;

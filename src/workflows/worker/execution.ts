@@ -48,7 +48,7 @@ export class Execution implements Hold {
    * If this process was blocked past the end of the lease, the lease may still be valid. The steps
    * may then continue until this time, while a renewal finds out (`worker.ts`).
    */
-  reprievedUntilMs = 0;
+  graceUntilMs = 0;
   readonly #workflow: Workflow;
   /** The history entries that the function has seen, and that the next write will store. */
   readonly #unsaved: Unsaved;
@@ -66,7 +66,7 @@ export class Execution implements Hold {
     this.host = host;
     this.claim = claim;
     this.replay = new Replay(workflow, claim);
-    this.replay.onNews = () => this.wake();
+    this.replay.onUpdate = () => this.wake();
     this.steps = new Steps(this, this.replay);
     this.#workflow = workflow;
     this.#unsaved = new Unsaved(this, this.replay);
@@ -109,7 +109,7 @@ export class Execution implements Hold {
    *
    * @param isExpected the application has caused the loss, and needs no report
    */
-  lose(reason: string, isExpected = false): void {
+  loseLease(reason: string, isExpected = false): void {
     if (this.#isLeaseLost) return;
     const { run } = this.claim;
     const error = new KommanderError(`the worker has lost the run ${run}: ${reason}`, {
@@ -119,7 +119,7 @@ export class Execution implements Hold {
     this.#isLeaseLost = true;
     const step = this.#stepAtRisk();
     if (step !== undefined && !isExpected)
-      this.host.reporter.ofRun({ error, run, step, isNotable: true });
+      this.host.reporter.reportRunError({ error, run, step, isWarning: true });
     for (const attempt of this.steps.running) attempt.abort(error);
     this.wake();
   }
@@ -130,9 +130,9 @@ export class Execution implements Hold {
    * @returns whether the run waits, so that this execution can continue with a later claim
    * @throws why the service has not answered
    */
-  async drive(claim: ClaimedRun, sentMs: number): Promise<boolean> {
+  async runLoop(claim: ClaimedRun, sentMs: number): Promise<boolean> {
     assert(!this.#isLeaseLost, 'an execution that has lost its run is not used again');
-    assert(this.steps.isAtRest, 'only an execution at rest takes a claim');
+    assert(this.steps.isIdle, 'only an execution at rest takes a claim');
     this.claim = claim;
     this.confirmedMs = sentMs;
     // A lease lists the run's running steps, and a new lease starts with an empty list.
@@ -143,7 +143,7 @@ export class Execution implements Hold {
       if (claim.wasLost) await this.#recordInterruptedSteps();
       return await this.#work();
     } catch (error) {
-      this.lose('the service does not answer');
+      this.loseLease('the service does not answer');
       throw error;
     } finally {
       // Results of steps are accepted without a lease, so the next worker need not repeat them.
@@ -162,19 +162,19 @@ export class Execution implements Hold {
       this.#planner.plan();
       // "Fresh" steps are those that the function has asked for and that have not started yet.
       if (this.#mayBeginSteps()) {
-        this.steps.beginFresh();
+        this.steps.startPending();
         // If the run has failed or was cancelled, these steps get a time limit.
         this.#planner.limitSteps();
       }
       // Await only if there is an outcome. A step may end during any `await`, and its wake-up is
       // lost unless the loop is asleep. After an outcome, a write and another iteration follow,
       // which notice that step. Without one, the loop might go to sleep instead.
-      if (this.steps.hasOutcomes) await this.#giveOutcomes();
+      if (this.steps.hasOutcomes) await this.#deliverOutcomes();
       if (this.#isLeaseLost) break;
-      // Once no step is left to run here, `parting()` gives the status to save, such as `waiting`
-      // or `completed`.
+      // Once no step is left to run here, `releaseStatus()` gives the status to save, such as
+      // `waiting` or `completed`.
       const next =
-        this.#planner.parting() ?? (this.#mustWrite() ? { status: 'running' } : undefined);
+        this.#planner.releaseStatus() ?? (this.#mustWrite() ? { status: 'running' } : undefined);
       if (next === undefined) await this.#untilWoken();
       else if (!(await this.#save(next))) return !this.#isLeaseLost && next.status === 'waiting';
     }
@@ -183,14 +183,14 @@ export class Execution implements Hold {
 
   #mayBeginSteps(): boolean {
     const { link, leaseMs, isStopping } = this.host;
-    if (this.replay.fresh.size === 0 || this.#unsaved.changes.length > 0 || isStopping)
+    if (this.replay.tasksToStart.size === 0 || this.#unsaved.changes.length > 0 || isStopping)
       return false;
     return link.clock.monotonicMs() - this.confirmedMs <= renewalLeaseShare * leaseMs;
   }
 
   /** Passes the outcomes of finished steps to the function, as many as fit into one write. */
-  async #giveOutcomes(): Promise<void> {
-    while (this.#unsaved.hasRoom) {
+  async #deliverOutcomes(): Promise<void> {
+    while (this.#unsaved.hasCapacity) {
       const outcome = this.steps.takeOutcome();
       if (outcome === undefined) return;
       this.#unsaved.record(outcome);
@@ -203,10 +203,10 @@ export class Execution implements Hold {
    * Whether there is something to save or to fetch, or a step that may start only after a write.
    */
   #mustWrite(): boolean {
-    const { fresh, progress } = this.replay;
+    const { tasksToStart, progress } = this.replay;
     // Version 1 of the service cannot store progress (the value of `flow.publish`).
     const hasProgress = progress !== undefined && this.version > 1;
-    const hasFreshSteps = fresh.size > 0 && !this.host.isStopping;
+    const hasFreshSteps = tasksToStart.size > 0 && !this.host.isStopping;
     return this.#unsaved.changes.length > 0 || this.#hasNewInput || hasProgress || hasFreshSteps;
   }
 
@@ -224,8 +224,8 @@ export class Execution implements Hold {
       const entries = await this.#withRetries(() =>
         this.host.link.entriesOf(this.claim, length, tail),
       );
-      if (entries === undefined) return this.lose('it was removed or retried');
-      for (const entry of entries) replay.note(entry);
+      if (entries === undefined) return this.loseLease('it was removed or retried');
+      for (const entry of entries) replay.addEntry(entry);
       // The service has a queued signal or an overdue timer, which only a write can fetch.
       if (tail.hasBacklog) this.#hasNewInput = true;
     }
@@ -234,15 +234,19 @@ export class Execution implements Hold {
 
   /**
    * Resumes the function. A signal may have gone to a wait that the function no longer awaits, as
-   * after `Promise.race`; `loans` tracks such signals. For each one that the function has not used,
-   * a history entry `unread` puts it back into the run's queue. That needs version 3 of the
+   * after `Promise.race`; `signalLoans` tracks such signals. For each one that the function has not
+   * used, a history entry `unread` puts it back into the run's queue. That needs version 3 of the
    * service.
    */
   async #advance(): Promise<void> {
     const { replay } = this;
     replay.version = this.version;
     await replay.advance();
-    while (replay.version > 2 && !replay.waits.loans.isEmpty && this.#unsaved.hasRoom) {
+    while (
+      replay.version > 2 &&
+      !replay.signalWaits.signalLoans.isEmpty &&
+      this.#unsaved.hasCapacity
+    ) {
       const notes = await unreadNotesOf(replay);
       if (notes.length === 0) return;
       for (const note of notes) this.#unsaved.record(note);
@@ -257,9 +261,9 @@ export class Execution implements Hold {
    */
   async #recordInterruptedSteps(): Promise<void> {
     const { replay } = this;
-    if (replay.mismatch() !== undefined) return;
+    if (replay.historyMismatch() !== undefined) return;
     for (const { name, undo } of await lostStepsOf(this.#workflow, this.claim, replay)) {
-      if (this.version === 1) replay.records.lost.add(name);
+      if (this.version === 1) replay.records.interruptedSteps.add(name);
       else this.#unsaved.record(noteOf('lost', name, undo !== undefined));
     }
     // `losses` has the steps that the expired leases listed, which this code may not reach.
@@ -275,7 +279,7 @@ export class Execution implements Hold {
     const { next, saved } = await this.#write(intended);
     if (saved === undefined) {
       const reason = this.#mayHaveEnded ? 'it was cancelled' : 'its lease has ended';
-      this.lose(reason, this.#mayHaveEnded);
+      this.loseLease(reason, this.#mayHaveEnded);
       return false;
     }
     this.#unsaved.clear();
@@ -300,7 +304,7 @@ export class Execution implements Hold {
     } catch (error) {
       if (!isKommanderError(error) || !unwritableCodes.has(error.code)) throw error;
       this.#unsaved.clear();
-      this.lose('its progress cannot be written');
+      this.loseLease('its progress cannot be written');
       const problem = `its progress cannot be written: ${problemOf(error).message}`;
       const next = { status: 'stuck', error: problem, hasLostWork: true } as const;
       const { run, token } = write;
@@ -314,7 +318,7 @@ export class Execution implements Hold {
     // A write that keeps the lease lists the running steps. Any other write releases the run.
     if (next.status !== 'running') this.steps.forgetShown();
     const running = next.status === 'running' ? this.steps.showInWrite() : [];
-    const listening = replay.listening();
+    const listening = replay.receivingWaits();
     const progress = this.version === 1 ? undefined : replay.progress;
     if (progress !== undefined) replay.progress = undefined;
     this.#hasNewInput = false;
@@ -335,16 +339,16 @@ export class Execution implements Hold {
   #announce({ status, result, error }: Next): void {
     const { link, reporter } = this.host;
     const { run, stamp } = this.claim;
-    // `mistake` is a misuse of the `flow` API; `thrown` is an error that the function has thrown.
-    const { mistake, thrown, records } = this.replay;
+    // `thrown` is an error that the function has thrown.
+    const { usageError, thrown, records } = this.replay;
     if (error !== undefined) {
-      const { cause } = mistake ?? thrown ?? {};
-      const isNotable = status === 'stuck' || cause !== undefined;
-      reporter.ofRun({ error: errorAt(error, cause), run, isNotable });
+      const { cause } = usageError ?? thrown ?? {};
+      const isWarning = status === 'stuck' || cause !== undefined;
+      reporter.reportRunError({ error: errorAt(error, cause), run, isWarning });
     }
     if (!isEnd(status)) return;
     const problem = status === 'failed' ? records.stop?.error : undefined;
-    link.tell({ name: 'ended', data: { run, stamp, status, result, error, problem } });
+    link.emit({ name: 'ended', data: { run, stamp, status, result, error, problem } });
   }
 
   /**
@@ -361,7 +365,7 @@ export class Execution implements Hold {
       } catch (error) {
         // A write that may have committed is not repeated, because it would add its changes twice.
         if (!isKommanderError(error) || !error.retryable || error.mayHaveCommitted) throw error;
-        reporter.ofService(error);
+        reporter.reportServiceError(error);
       }
       await link.pause(waitMs);
     }

@@ -5,7 +5,7 @@
 /** One call of `flow.map`. */
 export class FanOut<Item, Result> {
   readonly #items: readonly Item[];
-  readonly #each: (item: Item, index: number) => Result;
+  readonly #callback: (item: Item, index: number) => Result;
   readonly #concurrency: number;
   readonly #results: Awaited<Result>[] = [];
   readonly #ending = Promise.withResolvers<void>();
@@ -19,7 +19,7 @@ export class FanOut<Item, Result> {
     concurrency: number,
   ) {
     this.#items = items;
-    this.#each = each;
+    this.#callback = each;
     this.#concurrency = concurrency;
   }
 
@@ -57,7 +57,7 @@ export class FanOut<Item, Result> {
     do {
       const index = this.#begunCount++;
       try {
-        this.#results[index] = await this.#each(this.#items[index] as Item, index);
+        this.#results[index] = await this.#callback(this.#items[index] as Item, index);
       } catch (error) {
         this.#hasFailed = true;
         return this.#ending.reject(error);

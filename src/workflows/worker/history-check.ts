@@ -35,23 +35,23 @@ export function sequelsOf(replay: Replay): string[] {
 }
 
 /**
- * The first round whose outcome a retry would replace; Infinity if there is none. `mistake` is a
- * misuse of `flow`; `target` is the step or wait that a retry runs again.
+ * The first round whose outcome a retry would replace; Infinity if there is none. `target` is the
+ * step or wait that a retry runs again.
  */
-function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay): number {
-  const { target } = mistake ?? thrown ?? {};
+function firstReplacedRound({ usageError, thrown, effects, outcomeRounds }: Replay): number {
+  const { target } = usageError ?? thrown ?? {};
   if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
-  if (mistake !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
+  if (usageError !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
   // The function has decided to fail, perhaps because of the result of a step with an undo, which a
   // retry will run again. From its version 3 on, the service sees that by itself.
   const undoableEffects = effects.filter(({ task }) => task.undo !== undefined);
   return Math.min(...undoableEffects.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }
 
-function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
-  // `fresh` has the tasks that have not begun, and `lost` the steps with an unknown outcome.
+function mayHaveEffect({ records, tasksToStart }: Replay, task: Task): boolean {
   const entry = records.get(task.name)?.entry;
-  if (entry === undefined) return !fresh.has(task) || records.lost.has(task.name);
+  if (entry === undefined)
+    return !tasksToStart.has(task) || records.interruptedSteps.has(task.name);
   if (entry.state !== 'failed') return true;
   return task.kind === 'child' ? entry.left !== 'nothing' : isInDoubt(entry.error);
 }
@@ -66,7 +66,8 @@ export function unusedEffectsOf(replay: Replay, removed: readonly string[] = [])
   const { records, effects, outcomeRounds } = replay;
   // The effects whose promises have led only into races that they lost.
   const losers = new Set<string>();
-  for (const { task, answer } of effects) if (isUnheard(answer.trace)) losers.add(task.name);
+  for (const { task, pendingResult } of effects)
+    if (isUnheard(pendingResult.trace)) losers.add(task.name);
   const unused: string[] = [];
   for (const entry of records.entries) {
     const { name, state } = entry;
@@ -81,7 +82,8 @@ export function untriedUndosOf({ records }: Replay): string[] {
   // An account sums up what the history says of one effect. `left` is set for a child that has
   // failed, was cancelled or was undone.
   return [...accountsOf(records.entries)].flatMap(([name, account]) => {
-    if (!account.hasUndo || account.left !== undefined || records.has(undoPrefix + name)) return [];
+    if (!account.hasUndo || account.childRemainder !== undefined || records.has(undoPrefix + name))
+      return [];
     const reason = reasonOf(account, false);
     if (reason === undefined) return [];
     return reason === 'unknown'

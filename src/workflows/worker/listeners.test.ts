@@ -24,8 +24,8 @@ class Scene {
   }
 
   ask(task: Task): RequestedTask {
-    const answer = { trace: newTrace('answer') } as PendingResult;
-    const asked = { task, answer, round: this.tracer.round, since: 0 };
+    const pendingResult = { trace: newTrace('answer') } as PendingResult;
+    const asked = { task, pendingResult, round: this.tracer.round, historyLength: 0 };
     const outcome = this.listeners.add(asked);
     if (outcome !== undefined) this.passedOn.push(outcome.value);
     return asked;
@@ -40,7 +40,7 @@ class Scene {
   /** A wait that the function has put into a race, which is over if `isLost`. */
   racing(name: string, isLost: boolean): RequestedTask {
     const asked = this.wait(name);
-    const { trace } = asked.answer;
+    const { trace } = asked.pendingResult;
     trace.lastRound = this.tracer.round;
     const by = isLost ? this.tracer.root : newTrace('contest');
     trace.uses.push({ kind: 'contest', by, isLost: () => isLost });
@@ -50,7 +50,7 @@ class Scene {
   /** A wait that has lost a race, and has a callback. */
   loser(name: string): RequestedTask {
     const asked = this.racing(name, true);
-    asked.answer.trace.uses.push({ kind: 'then', by: newTrace('callback') });
+    asked.pendingResult.trace.uses.push({ kind: 'then', by: newTrace('callback') });
     return asked;
   }
 
@@ -62,7 +62,7 @@ class Scene {
   /** Ends a wait whose value goes only to a race that is over. */
   drop(asked: RequestedTask, value: string, state?: Change['state']): void {
     this.end(asked, value, state);
-    asked.answer.trace.hasValueDropped = true;
+    asked.pendingResult.trace.hasValueDropped = true;
   }
 
   pass(kind: 'step' | 'sleep', count: number): void {
@@ -70,7 +70,7 @@ class Scene {
   }
 
   listening(activity: Activity): Listening {
-    return this.listeners.listening(activity);
+    return this.listeners.receivingWaits(activity);
   }
 }
 
@@ -95,7 +95,7 @@ test('a signal is not given again if the function may have seen it', () => {
     'its wait was used again'(scene) {
       const asked = scene.loser('a1');
       scene.drop(asked, 'x');
-      asked.answer.trace.lastRound = scene.tracer.round;
+      asked.pendingResult.trace.lastRound = scene.tracer.round;
     },
   };
   for (const [name, play] of Object.entries(cases)) {
@@ -165,7 +165,7 @@ test('a wait yields for a number of rounds after its last use, or after the last
 
 test('an awaited wait yields to the work on another signal, unless it was awaited since', () => {
   const scene = new Scene();
-  const { trace } = scene.wait('a').answer;
+  const { trace } = scene.wait('a').pendingResult;
   trace.uses.push({ kind: 'await', by: scene.tracer.root });
   trace.lastRound = scene.tracer.round;
   scene.end(scene.wait('b'));

@@ -76,10 +76,10 @@ export class Listeners {
   /** The newest wait for each signal. */
   readonly #newestListeners = new LazyMap<string, Listener>();
   /** By the name of their signal. */
-  readonly #unheeded = new LazyMap<string, UnheededSignal>();
+  readonly #unseenSignals = new LazyMap<string, UnheededSignal>();
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
-  #lastEndedWait: { readonly round: number; readonly asked: RequestedTask } | undefined;
+  #lastEndedWait: { readonly round: number; readonly requested: RequestedTask } | undefined;
   /**
    * The last round in which a signal wait has ended and the function has then asked for a step or
    * wait.
@@ -97,7 +97,7 @@ export class Listeners {
   }
 
   /** Whether a wait has lost a race, and no later one has begun for its signal. */
-  isLeftBehind(requested: RequestedTask): boolean {
+  hasLostRace(requested: RequestedTask): boolean {
     return (
       hasLost(requested) &&
       this.#waits.get(signalOf(requested))?.get(requested)?.isReplaced === false
@@ -114,7 +114,7 @@ export class Listeners {
   add(requested: RequestedTask): Change | undefined {
     if (this.#lastEndedWait?.round === requested.round) {
       this.#reactionRound = requested.round;
-      this.#unheeded.delete(signalOf(this.#lastEndedWait.asked));
+      this.#unseenSignals.delete(signalOf(this.#lastEndedWait.requested));
     }
     if (requested.task.kind !== 'signal') return undefined;
     for (const signal of signalsOf(requested.task)) {
@@ -126,8 +126,8 @@ export class Listeners {
       this.#waits.set(signal, signalWaits.set(requested, listener));
     }
     const signal = signalOf(requested);
-    const unheeded = this.#unheeded.get(signal);
-    this.#unheeded.delete(signal);
+    const unheeded = this.#unseenSignals.get(signal);
+    this.#unseenSignals.delete(signal);
     return unheeded && isDropped(unheeded) ? unheeded.outcome : undefined;
   }
 
@@ -136,7 +136,7 @@ export class Listeners {
    * wait has got, oldest first.
    */
   dropped(): { readonly name: string; readonly data: unknown }[] {
-    return [...this.#unheeded]
+    return [...this.#unseenSignals]
       .filter(([, unheeded]) => isDropped(unheeded))
       .map(([name, { outcome }]) => ({ name, data: outcome.value }));
   }
@@ -146,15 +146,15 @@ export class Listeners {
     if (requested.task.kind === 'sleep') this.#sleepCount += 1;
     if (requested.task.kind !== 'signal') return;
     const { round } = this.#tracer;
-    const { attention, traces } = standingOf(requested.answer.trace);
+    const { attention, traces } = standingOf(requested.pendingResult.trace);
     for (const signal of signalsOf(requested.task)) this.#waits.get(signal)?.delete(requested);
-    this.#lastEndedWait = { round, asked: requested };
+    this.#lastEndedWait = { round, requested };
     if (attention === 'lost' && outcome.state === 'done')
-      this.#unheeded.set(signalOf(requested), { outcome, round, traces });
+      this.#unseenSignals.set(signalOf(requested), { outcome, round, traces });
   }
 
   /** For each signal, the wait that is to get it. */
-  listening(activity: Activity): Listening {
+  receivingWaits(activity: Activity): Listening {
     const waits = new Set<string>();
     const yielding = new Set<string>();
     for (const signalWaits of this.#waits.values()) {
@@ -171,17 +171,18 @@ export class Listeners {
   }
 
   #stanceOf(requested: RequestedTask, listener: Listener, activity: Activity): Stance {
-    const { task, answer } = requested;
+    const { task, pendingResult } = requested;
     // `attention` says how strongly the wait's promise is awaited: `unused`, `lost` (a race),
     // `detached` (by a branch that nothing awaits yet) or `awaited` (by the function).
-    const { attention, traces } = standingOf(answer.trace);
+    const { attention, traces } = standingOf(pendingResult.trace);
     if (attention === 'lost') return this.#stanceOfLoser(requested, listener, activity);
     listener.sleepCount = this.#sleepCount;
     // Only a `waitForAny` has `signals`.
     if (task.wait?.signals !== undefined) return 'listens';
     // Nothing uses this wait yet, so older signals go first. A wait with a timeout is exempt,
     // because it might otherwise time out although its signal has come.
-    if (answer.trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
+    if (pendingResult.trace.lastRound === undefined && task.wait?.afterMs === undefined)
+      return 'yields';
     const { busyRound } = activity;
     const usedRound = lastUseOf(traces);
     const heldRounds = this.#tracer.round - Math.max(usedRound, this.#lastEndedWait?.round ?? 0);
@@ -205,7 +206,7 @@ export class Listeners {
   ): Stance {
     const { isReplaced, isFirst, sleepCount } = listener;
     // A later wait gets the signal, or no code would run if this one got it.
-    if (isReplaced || !hasCodeBehind(requested.answer.trace)) return 'deaf';
+    if (isReplaced || !hasCodeBehind(requested.pendingResult.trace)) return 'deaf';
     // The function may be waiting for just that flag: nothing else is open, or it polls in a loop.
     if (isIdle || this.#sleepCount - sleepCount >= holdBackLimits.sleepsMax) return 'listens';
     const { name } = requested.task;
@@ -222,8 +223,8 @@ function isDropped({ traces, round }: UnheededSignal): boolean {
 }
 
 /** Whether the function has left an open step or wait behind, and has not come back to it. */
-export function hasLost({ answer }: RequestedTask): boolean {
-  return isLost(answer.trace);
+export function hasLost({ pendingResult }: RequestedTask): boolean {
+  return isLost(pendingResult.trace);
 }
 
 /** As `hasLost`, for any promise of the function. */

@@ -35,7 +35,7 @@ export interface Loan {
    * `declined`: that request is refused, and the signal is requeued at once. `begun`: the request
    * stands, so the signal can never be requeued.
    */
-  answer?: 'declined' | 'begun';
+  reaction?: 'declined' | 'begun';
 }
 
 /** The loans of one function. */
@@ -55,12 +55,12 @@ export class Loans {
   }
 
   /** Call it in the round in which a wait gets a signal, before the function does. */
-  noteSignal({ task: { name }, answer }: RequestedTask, signal: string): void {
-    if (this.#tracer.isSurelyAwaited(answer.trace)) return;
+  noteSignal({ task: { name }, pendingResult }: RequestedTask, signal: string): void {
+    if (this.#tracer.isSurelyAwaited(pendingResult.trace)) return;
     // Under version 2 of the service, the worker itself passes a signal on to a later wait. The
     // service has never seen that wait open, and so cannot requeue its signal.
     if (this.#records.get(name)?.first.state !== 'waiting') return;
-    const { attention, traces } = standingOf(answer.trace);
+    const { attention, traces } = standingOf(pendingResult.trace);
     const { round } = this.#tracer;
     this.#all.push({ name, signal, round, traces, isLost: attention === 'lost' });
   }
@@ -78,10 +78,11 @@ export class Loans {
       // loop, so its request is declined. A wait that is named after its signal is the only one for
       // it, so its request stands.
       const isOneOfSeveral = newest.name !== newest.signal;
-      const mayDecline = isNewTask && isOneOfSeveral && !this.#records.declined.has(newest.name);
+      const mayDecline =
+        isNewTask && isOneOfSeveral && !this.#records.declinedWaits.has(newest.name);
       if (!newest.isLost || !isFromLosingBranch) this.#all.pop();
-      else if (mayDecline) Object.assign(newest, { answer: 'declined', dueRound: round });
-      else newest.answer = 'begun';
+      else if (mayDecline) Object.assign(newest, { reaction: 'declined', dueRound: round });
+      else newest.reaction = 'begun';
     }
     if (isFromLosingBranch) return;
     // A new wait for a lent signal makes the loan due. If the history already has that wait, this
@@ -97,7 +98,7 @@ export class Loans {
    *
    * @param hasEnded the function has returned, or continues as new
    */
-  due(hasEnded: boolean): Loan[] {
+  dueLoans(hasEnded: boolean): Loan[] {
     const { round } = this.#tracer;
     // The function has since awaited these waits after all, which normally ends their loans.
     const awaited = this.#all.filter((loan) => lastUseOf(loan.traces) > loan.round);

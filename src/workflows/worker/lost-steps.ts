@@ -27,13 +27,12 @@ export async function lostStepsOf(
   script: Script,
   replay: Replay,
 ): Promise<Task[]> {
-  // `fresh` has the tasks that are due to begin next.
-  const tasks = [...replay.fresh];
+  const tasks = [...replay.tasksToStart];
   const replayWithGuards = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
     const trialReplay = new Replay(workflow, script, assumed);
-    for (const entry of replay.records.entries) trialReplay.note(entry);
+    for (const entry of replay.records.entries) trialReplay.addEntry(entry);
     await trialReplay.advance();
-    if (trialReplay.mismatch() === undefined) tasks.push(...trialReplay.fresh);
+    if (trialReplay.historyMismatch() === undefined) tasks.push(...trialReplay.tasksToStart);
     return trialReplay;
   };
   // The previous worker may have run a step that now looks passed: try each such guard with false.
@@ -72,7 +71,7 @@ export function otherLostStepsOf(
   // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
   // has ended.
   const lacksOutcome = (name: string): boolean =>
-    (records.get(name)?.entry.state ?? 'due') === 'due' && !records.lost.has(name);
+    (records.get(name)?.entry.state ?? 'due') === 'due' && !records.interruptedSteps.has(name);
   const listed = steps.filter((name) => !isUndo(name) && lacksOutcome(name));
   const localCodeMark = codeMarkOf(workflow);
   return codeMarks.every((mark) => mark === localCodeMark) ? listed : [...listed, undefined];

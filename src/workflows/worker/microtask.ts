@@ -44,7 +44,7 @@ export class Microtask {
   }
 
   /** The function that is running. First pops the one that has turned out to have returned. */
-  running(): Trace {
+  runningFunction(): Trace {
     if (this.#mayHaveReturned) this.#callStack.pop();
     this.#mayHaveReturned = false;
     return this.#callStack.at(-1)?.trace ?? this.base;
@@ -54,7 +54,7 @@ export class Microtask {
    * The result promise of the combinator (such as `Promise.race`) that is subscribing to its
    * inputs.
    */
-  contest(): Trace | undefined {
+  combinatorResult(): Trace | undefined {
     return this.#otherPromises.findLast(({ isSettled }) => !isSettled);
   }
 
@@ -63,7 +63,7 @@ export class Microtask {
    * that function's, without inspecting the real call stack.
    */
   enter<Result>(call: () => Result): Result {
-    this.running();
+    this.runningFunction();
     const depth = this.#callStack.length;
     this.#expectsFunction = true;
     try {
@@ -81,11 +81,11 @@ export class Microtask {
    * @param maker tells what created the promise; lazy, because it inspects the call stack
    * @returns its trace
    */
-  noteMade(maker: () => Caller): Trace {
+  notePromise(maker: () => Caller): Trace {
     const caller: Caller = this.#expectsFunction ? { kind: 'function' } : maker();
     this.#expectsFunction = false;
     const { kind } = caller;
-    const trace = newTrace(kind === 'function' ? 'function' : 'other', this.running());
+    const trace = newTrace(kind === 'function' ? 'function' : 'other', this.runningFunction());
     if (kind === 'function') this.#callStack.push({ trace, caller });
     else {
       this.#otherPromises.push(trace);
@@ -96,7 +96,7 @@ export class Microtask {
 
   /** The running function awaits, and so returns to its caller. @returns that function */
   noteAwait(): Trace {
-    const trace = this.running();
+    const trace = this.runningFunction();
     this.#callStack.pop();
     this.host = undefined;
     return trace;
@@ -109,7 +109,7 @@ export class Microtask {
    */
   noteThenRead(reader: () => Caller): void {
     this.hasReadThen = true;
-    const call = this.running() === this.base ? undefined : this.#callStack.at(-1);
+    const call = this.runningFunction() === this.base ? undefined : this.#callStack.at(-1);
     this.#mayHaveReturned =
       call?.caller.site !== undefined && isSameFunction(reader(), call.caller);
   }
@@ -122,7 +122,7 @@ export class Microtask {
 
   /** A promise has settled. */
   noteSettled(trace: Trace): void {
-    if (this.running() === trace) this.#callStack.pop();
+    if (this.runningFunction() === trace) this.#callStack.pop();
     // This microtask's callback was registered inside the executor of a `new Promise`, and has now
     // settled that promise: a hand-written race.
     if (this.base.host === trace) trace.kind = 'contest';

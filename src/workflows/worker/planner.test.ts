@@ -58,7 +58,7 @@ test('a step is attempted five times under one key, and its pauses double', asyn
     ['7b55f55d1277ce3a509e5c14274f8858'],
     'runs outlast releases, so the key never changes',
   );
-  assert.equal(run.planner.parting()?.error, 'at "s": no');
+  assert.equal(run.planner.releaseStatus()?.error, 'at "s": no');
 });
 
 test('a step is not attempted again if its rule says so or throws, or the run is full', async (t) => {
@@ -67,7 +67,7 @@ test('a step is not attempted again if its rule says so or throws, or the run is
   assert.equal(await oneStep(fail, { retryIf: () => false }).work(), ending);
   const mistaken = oneStep(fail, { retryIf: () => JSON.parse('') as boolean });
   assert.equal(await mistaken.work(), ending);
-  assert.match(mistaken.planner.parting()?.error ?? '', /JSON/);
+  assert.match(mistaken.planner.releaseStatus()?.error ?? '', /JSON/);
   lowerLimits(t, limits, { runSizeMax: retrying('s').size + due('s').size });
   assert.equal(await oneStep(fail).work(retrying('s'), due('s')), ending);
 });
@@ -82,7 +82,7 @@ test('a step that has timed out may have taken effect, and hands in a late resul
   assert.equal(await run.work(), 'held:');
   await run.clock.run(1);
   assert.deepEqual([await run.work(), signals[0]?.aborted], ['failed: s failed, failure s', true]);
-  assert.match(run.planner.parting()?.error ?? '', /500 ms; "s" may have taken effect/);
+  assert.match(run.planner.releaseStatus()?.error ?? '', /500 ms; "s" may have taken effect/);
   answer.resolve(7);
   await run.clock.settle();
   const handedIn = run.handedIn.map(({ change }) => [change.value, change.hasUndo]);
@@ -92,7 +92,7 @@ test('a step that has timed out may have taken effect, and hands in a late resul
 test('a late result takes the place of the next attempt', async () => {
   const run = oneStep(fail);
   assert.equal(await run.work(retrying('s'), late('s', 7), due('s')), 'completed: s done');
-  assert.equal(run.planner.parting()?.result, 7);
+  assert.equal(run.planner.releaseStatus()?.result, 7);
 });
 
 test('a worker that has lost the run hands in its results, but no failure and no wait', async () => {
@@ -105,7 +105,7 @@ test('a worker that has lost the run hands in its results, but no failure and no
     ]),
   );
   await run.hear();
-  run.steps.beginFresh();
+  run.steps.startPending();
   await run.clock.settle();
   Object.assign(run.hold, { isLost: true });
   run.steps.handInResults([done('unsaved'), failed('f'), call('c', { state: 'done' })]);
@@ -132,14 +132,14 @@ test('what has succeeded is undone in reverse, one at a time, and with its resul
   const history = [done('y', { value: 'why' }), done('plain'), done('x', { value: 'ex' })];
   assert.equal(await run.work(...history), 'failed: z failed, failure z, undo:x done, undo:y done');
   assert.deepEqual(undone, ['ex', 'why']);
-  assert.equal(run.planner.parting()?.error, 'at "z": no');
+  assert.equal(run.planner.releaseStatus()?.error, 'at "z": no');
 });
 
 test('an undo is retried before the next one begins, and its last failure is told', async () => {
   const run = saga((result) => result === 'y' && fail(), 2);
   assert.match(await run.work(), /^waiting: .*failure z, undo:y waiting$/);
   assert.equal(await run.work(due('undo:y')), 'failed: undo:y failed, undo:x done');
-  assert.equal(run.planner.parting()?.error, 'at "z": no; the undo of "y" has failed: no');
+  assert.equal(run.planner.releaseStatus()?.error, 'at "z": no; the undo of "y" has failed: no');
 });
 
 test('another worker goes on with the undos, and repeats none', async () => {
@@ -147,7 +147,7 @@ test('another worker goes on with the undos, and repeats none', async () => {
   assert.equal(await saga().work(...history), 'cancelled: undo:x done');
   const run = saga();
   assert.equal(await run.work(...history, failed('undo:x')), 'failed:');
-  assert.match(run.planner.parting()?.error ?? '', /^it was cancelled; the undo of "x"/);
+  assert.match(run.planner.releaseStatus()?.error ?? '', /^it was cancelled; the undo of "x"/);
 });
 
 test('a late result is undone too, after the undo that has begun', async () => {
@@ -221,7 +221,7 @@ test('a failure names a step whose undo the code no longer has', async () => {
   const run = oneStep(() => {});
   await run.work(done('s', undoable), failure());
   assert.equal(
-    run.planner.parting()?.error,
+    run.planner.releaseStatus()?.error,
     'no; "s" is not undone, because the code no longer has its undo',
   );
 });
@@ -301,23 +301,23 @@ test('what does not fit into one write follows in the next', async (t) => {
 test('code that does not fit the history begins nothing, and undoes nothing', async () => {
   const run = saga();
   assert.equal(await run.work(done('x'), done('of other code'), cancel), 'stuck:');
-  assert.match(run.planner.parting()?.error ?? '', /has "of other code" in its history/);
+  assert.match(run.planner.releaseStatus()?.error ?? '', /has "of other code" in its history/);
 });
 
 test('a run continues as new only with a service that can, unless it has stopped', async () => {
   const body = (flow: Flow) => flow.continueAsNew(7);
   const run = new PlannedRun(body);
   assert.equal(await run.work(), 'ready:');
-  assert.deepEqual(run.planner.parting()?.next, { input: 7, unread: [] });
+  assert.deepEqual(run.planner.releaseStatus()?.next, { input: 7, unread: [] });
   const first = new PlannedRun(body, { isFirstVersion: true });
   assert.deepEqual([await first.work(), await first.work(cancel)], ['stuck:', 'cancelled:']);
 });
 
 test('a worker that is closing gives a run back instead of beginning its step', async () => {
   const run = await oneStep(hang).hear();
-  assert.equal(run.planner.parting(), undefined);
+  assert.equal(run.planner.releaseStatus(), undefined);
   Object.assign(run.hold.host, { isStopping: true });
-  assert.deepEqual(run.planner.parting(), { status: 'ready' });
+  assert.deepEqual(run.planner.releaseStatus(), { status: 'ready' });
 });
 
 test('the history says which effects have an undo, unless they have surely failed', async () => {
@@ -344,7 +344,7 @@ test('a failure does not blame the code for what was undone, or what a child has
   );
   const answer = child('c', { state: 'failed', left: 'unknown' });
   await run.work(child('c', undoable), answer, failed('s', undoable), failure());
-  assert.equal(run.planner.parting()?.error, 'no');
+  assert.equal(run.planner.releaseStatus()?.error, 'no');
 });
 
 test('an attempt that was given up ends once, whatever it throws later', async () => {
@@ -372,7 +372,7 @@ test('undos wait neither for a sleep nor for a signal', async () => {
     await Promise.all([flow.sleep('z', 1), flow.waitFor('x')]);
   });
   assert.equal(await run.work(), 'waiting: s done, z waiting, x waiting');
-  assert.deepEqual(run.replay.listening(), { waits: ['x'] });
+  assert.deepEqual(run.replay.receivingWaits(), { waits: ['x'] });
   assert.equal(await run.work(cancel), 'cancelled: undo:s done');
 });
 
@@ -394,7 +394,10 @@ test('a guarded step that was reached is skipped only if older code has gone pas
   const run = new PlannedRun((flow) => Promise.all([guarded(flow, 'a'), guarded(flow, 'b')]));
   const paid = { name: 'pay b', kind: 'step', state: 'done', size: 1 } as const;
   await run.hear(noteOf('reached', 'screen a'), noteOf('reached', 'screen b'), paid);
-  assert.deepEqual([[...run.replay.open.keys()], run.replay.mismatch()], [['screen a'], undefined]);
+  assert.deepEqual(
+    [[...run.replay.open.keys()], run.replay.historyMismatch()],
+    [['screen a'], undefined],
+  );
 });
 
 test('guarded steps that older code has gone past together are all skipped', async () => {
@@ -404,5 +407,8 @@ test('guarded steps that older code has gone past together are all skipped', asy
     await flow.step('mail', hang);
   });
   await run.hear(noteOf('reached', 'a'), noteOf('reached', 'b'), done('pay'));
-  assert.deepEqual([[...run.replay.open.keys()], run.replay.mismatch()], [['mail'], undefined]);
+  assert.deepEqual(
+    [[...run.replay.open.keys()], run.replay.historyMismatch()],
+    [['mail'], undefined],
+  );
 });

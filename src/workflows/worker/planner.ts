@@ -58,17 +58,19 @@ export class Planner {
   constructor(parts: ExecutionParts) {
     const { replay, unsaved, steps } = parts;
     this.#parts = parts;
-    this.undos = new Undos(replay, unsaved, steps.unstored);
+    this.undos = new Undos(replay, unsaved, steps.unstoredResults);
   }
 
-  /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */
+  /**
+   * Records a failure and new waits, and leaves in `tasksToStart` only the steps that may begin.
+   */
   plan(): void {
     const { replay } = this.#parts;
-    if (this.#stuckReason() !== undefined) return replay.fresh.clear();
+    if (this.#stuckReason() !== undefined) return replay.tasksToStart.clear();
     if (replay.unnotedGuards.length > 0) this.#recordGuards();
     if (replay.records.stop === undefined) this.#recordFailure();
     if (replay.records.stop !== undefined) this.#planUndo();
-    else if (replay.isOver) this.#planReturn();
+    else if (replay.isFinished) this.#planReturn();
     this.#recordWaits();
   }
 
@@ -80,12 +82,12 @@ export class Planner {
   }
 
   /** The status with which the worker releases the run; undefined while it has work to do. */
-  parting(): Next | undefined {
+  releaseStatus(): Next | undefined {
     const { hold, replay, steps } = this.#parts;
-    if (!steps.isAtRest) return undefined;
+    if (!steps.isIdle) return undefined;
     const error = this.#stuckReason();
     if (error !== undefined) return { status: 'stuck', error };
-    if (replay.fresh.size > 0) return hold.host.isStopping ? { status: 'ready' } : undefined;
+    if (replay.tasksToStart.size > 0) return hold.host.isStopping ? { status: 'ready' } : undefined;
     const isStopping = replay.records.stop !== undefined;
     return (isStopping ? this.#endAfterUndos() : this.#endByReturn()) ?? { status: 'waiting' };
   }
@@ -94,7 +96,7 @@ export class Planner {
   #stuckReason(): string | undefined {
     const { hold, replay } = this.#parts;
     const { newFeature, records } = replay;
-    const mismatch = replay.mismatch() ?? replay.waits.unclear();
+    const mismatch = replay.historyMismatch() ?? replay.signalWaits.stuckReason();
     if (mismatch !== undefined || newFeature === undefined) return mismatch;
     if (hold.version >= newFeature.version || records.stop !== undefined) return undefined;
     return `${newFeature.title} needs version ${newFeature.version} of the service "workflows", which comes when all nodes run this release, and none has holdGeneration. A new worker or a retry then lets the run go on`;
@@ -110,14 +112,13 @@ export class Planner {
   #recordGuards(): void {
     const { hold, replay, unsaved } = this.#parts;
     if (hold.version <= 2) return;
-    while (replay.unnotedGuards.length > 0 && unsaved.hasRoom)
+    while (replay.unnotedGuards.length > 0 && unsaved.hasCapacity)
       unsaved.record(noteOf('reached', replay.unnotedGuards.pop()));
   }
 
   #recordFailure(): void {
     const { replay, unsaved } = this.#parts;
-    // `mistake` is a misuse of the `flow` API.
-    const failure = replay.mistake ?? replay.thrown;
+    const failure = replay.usageError ?? replay.thrown;
     if (failure === undefined) return;
     const { error, target } = failure;
     // The function may have reacted to the error, say with a refund in a `catch`. A retry would
@@ -130,13 +131,13 @@ export class Planner {
 
   #recordWaits(): void {
     const { replay, unsaved, steps } = this.#parts;
-    for (const task of replay.fresh) {
+    for (const task of replay.tasksToStart) {
       const { name, kind, wait, undo } = task;
       // Under version 2 of the service, a signal that went to the loser of a race is passed on to
       // the next wait for it, which then ends at once.
-      const inherited = replay.inherited.get(task);
+      const inherited = replay.inheritedSignals.get(task);
       if (inherited !== undefined) steps.endAtOnce(task, inherited);
-      else if (wait !== undefined && unsaved.hasRoom)
+      else if (wait !== undefined && unsaved.hasCapacity)
         unsaved.record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
     }
   }
@@ -144,35 +145,36 @@ export class Planner {
   /** The function has returned, so whatever still runs has lost a race. */
   #planReturn(): void {
     const { hold, workflow, replay, unsaved, steps } = this.#parts;
-    replay.fresh.clear();
+    replay.tasksToStart.clear();
     for (const attempt of steps.running) {
-      if (!unsaved.hasRoom) return;
+      if (!unsaved.hasCapacity) return;
       // The note keeps a retry from mistaking the abort for a failure of the step itself. Version 1
       // of the service has no notes.
       if (hold.version > 1) unsaved.record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
     }
-    if (!steps.isAtRest || hold.version === 1) return;
+    if (!steps.isIdle || hold.version === 1) return;
     this.#unnotedEffects ??= unusedEffectsOf(replay, workflow.removed);
-    while (this.#unnotedEffects.length > 0 && unsaved.hasRoom)
+    while (this.#unnotedEffects.length > 0 && unsaved.hasCapacity)
       unsaved.record(noteOf('unused', this.#unnotedEffects.pop()));
   }
 
   #planUndo(): void {
     const { hold, replay, steps } = this.#parts;
-    const { fresh, records } = replay;
-    // A step whose outcome is unknown (`lost`) must run again, because its undo needs its result,
+    const { tasksToStart, records } = replay;
+    // A step whose outcome is unknown must run again, because its undo needs its result,
     // unless that result has arrived late.
     const mustRun = ({ name, work, undo }: Task): boolean =>
-      isUndo(name) || (!!work && !!undo && records.lost.has(name) && !records.late.has(name));
-    for (const task of fresh) if (!mustRun(task)) fresh.delete(task);
+      isUndo(name) ||
+      (!!work && !!undo && records.interruptedSteps.has(name) && !records.lateResults.has(name));
+    for (const task of tasksToStart) if (!mustRun(task)) tasksToStart.delete(task);
     this.limitSteps();
-    if (!steps.isAtRest) return;
-    if (fresh.size > 0) return;
+    if (!steps.isIdle) return;
+    if (tasksToStart.size > 0) return;
     // Only its answer tells whether a call or child must be undone. Under version 1 of the service
     // the run does not wait for children, because that version stops no child before its parent has
     // ended.
-    for (const { kind } of records.unanswered.values())
+    for (const { kind } of records.unansweredCalls.values())
       if (kind === 'call' || hold.version > 1) return;
     this.undos.advance();
   }
@@ -194,7 +196,10 @@ export class Planner {
     // The notes that did not fit need a further write.
     if (this.#unnotedEffects?.length) return { status: 'running' };
     if (nextInput !== undefined)
-      return { status: 'ready', next: { input: nextInput.value, unread: replay.waits.dropped() } };
+      return {
+        status: 'ready',
+        next: { input: nextInput.value, unread: replay.signalWaits.droppedSignals() },
+      };
     return result && { status: 'completed', result: result.value };
   }
 

@@ -39,7 +39,7 @@ export class PromiseHooks {
   }
 
   /** @returns whether this runtime has the hooks. Call `release` in either case. */
-  hold(): boolean {
+  acquire(): boolean {
     this.#holderCount += 1;
     try {
       this.#stop ??= v8.promiseHooks.createHook(this.#events) as () => void;

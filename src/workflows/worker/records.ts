@@ -26,21 +26,21 @@ export class Records {
   /** The failure or cancellation. The function gets nothing that follows it. */
   stop: Change | undefined;
   /** The steps whose last attempt has left no outcome. */
-  readonly lost = new LazySet<string>();
+  readonly interruptedSteps = new LazySet<string>();
   /**
    * The results that came too late, as the entries that they would have had if they had come in
    * time.
    */
-  readonly late = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
+  readonly lateResults = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
-  readonly unanswered = new LazyMap<string, Change>();
+  readonly unansweredCalls = new LazyMap<string, Change>();
   /** The names for which `flow.hasPassed` has answered false, as a note `reached` records. */
-  readonly reached = new LazySet<string>();
+  readonly reachedNames = new LazySet<string>();
   /**
    * The waits that had lost a race, and whose signal was requeued because their code would have
    * begun a step or wait. The value is the history position at which the signal had arrived.
    */
-  readonly declined = new LazyMap<string, number>();
+  readonly declinedWaits = new LazyMap<string, number>();
   /** The position of the latest outcome. */
   lastOutcomeAt = -1;
   hasSignalWaits = false;
@@ -57,7 +57,7 @@ export class Records {
   /** The entry by which a step, call or child has succeeded, in time or not. */
   successOf(name: string): Pick<NameRecord, 'entry' | 'position'> | undefined {
     const recorded = this.#byName.get(name);
-    return recorded?.entry.state === 'done' ? recorded : this.late.get(name);
+    return recorded?.entry.state === 'done' ? recorded : this.lateResults.get(name);
   }
 
   /** Takes the next entry. */
@@ -72,20 +72,20 @@ export class Records {
   #addNote(note: HistoryEntry, position: number): void {
     const { kind, target: name, value, hasUndo, size } = note;
     if (name === undefined) return;
-    if (kind === 'lost') this.lost.add(name);
-    if (kind === 'reached') this.reached.add(name);
+    if (kind === 'lost') this.interruptedSteps.add(name);
+    if (kind === 'reached') this.reachedNames.add(name);
     if (kind === 'unread') this.#reopen(name, note, position);
     if (kind !== 'late') return;
     const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
-    this.late.set(name, { entry, position });
+    this.lateResults.set(name, { entry, position });
   }
 
   /** Puts the note in place of the wait's outcome, as the service does (`reopenSignalWait`). */
   #reopen(name: string, note: HistoryEntry, notePosition: number): void {
     const recorded = this.#byName.get(name);
     const hasOutcome = recorded?.entry.state === 'done';
-    if (note.value === true && !this.declined.has(name))
-      this.declined.set(name, hasOutcome ? recorded.position : notePosition);
+    if (note.value === true && !this.declinedWaits.has(name))
+      this.declinedWaits.set(name, hasOutcome ? recorded.position : notePosition);
     if (!hasOutcome) return;
     const { first, entry, position } = recorded;
     this.entries[position] = note;
@@ -101,10 +101,10 @@ export class Records {
     if (isFinal(entry)) this.lastOutcomeAt = position;
     if (kind === 'signal') this.hasSignalWaits = true;
     else if (kind === 'step') {
-      if (state !== 'due') this.lost.delete(name);
+      if (state !== 'due') this.interruptedSteps.delete(name);
     } else if ((kind === 'call' || kind === 'child') && !isUndo(name)) {
-      if (isFinal(entry)) this.unanswered.delete(name);
-      else this.unanswered.set(name, entry);
+      if (isFinal(entry)) this.unansweredCalls.delete(name);
+      else this.unansweredCalls.set(name, entry);
     }
   }
 }

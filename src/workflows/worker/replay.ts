@@ -80,12 +80,12 @@ export class Replay {
   /** What has been asked for, and has had no outcome. */
   readonly open = new Map<string, RequestedTask>();
   /** The open tasks that have to begin, or to be tried again. Whoever begins one deletes it. */
-  readonly fresh = new Set<Task>();
+  readonly tasksToStart = new Set<Task>();
   /**
-   * The fresh waits that get a signal which an earlier wait took after it had lost a race, each
+   * The new waits that get a signal which an earlier wait took after it had lost a race, each
    * with its outcome.
    */
-  readonly inherited = new LazyMap<Task, Change>();
+  readonly inheritedSignals = new LazyMap<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
   readonly effects: RequestedTask[] = [];
   /** The round in which the function has got the outcome of each name. */
@@ -95,7 +95,7 @@ export class Replay {
   nextInput: StoredValue | undefined;
   thrown: Failure | undefined;
   /** A wrong use of `flow`. The function is not told, so it cannot catch it. */
-  mistake: Failure | undefined;
+  usageError: Failure | undefined;
   /** The latest value of `flow.publish`, until the execution saves it. */
   progress: StoredValue | undefined;
   /** Something that the function has done, and the version of the service that it needs. */
@@ -105,14 +105,14 @@ export class Replay {
   /** The guards that have answered false and have no note `reached` yet. The planner writes it. */
   readonly unnotedGuards: string[] = [];
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
-  onNews: (() => void) | undefined;
+  onUpdate: (() => void) | undefined;
 
   readonly #assumedGuards: ReadonlyMap<string, boolean> | undefined;
   /** `outdated`: the function has got an outcome that has since left the history. */
   #stage: 'new' | 'begun' | 'outdated' = 'new';
   /** Observes the function's promises, to tell which are awaited and which have lost a race. */
   #tracer = this.#newTracer();
-  #waits = new SignalWaits(this, this.#tracer);
+  #signalWaits = new SignalWaits(this, this.#tracer);
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
@@ -140,23 +140,23 @@ export class Replay {
   }
 
   /** What the function does with signals. */
-  get waits(): SignalWaits {
-    return this.#waits;
+  get signalWaits(): SignalWaits {
+    return this.#signalWaits;
   }
 
   /** Whether the function has ended, in whatever way. */
-  get isOver(): boolean {
-    return (this.result ?? this.nextInput ?? this.thrown ?? this.mistake) !== undefined;
+  get isFinished(): boolean {
+    return (this.result ?? this.nextInput ?? this.thrown ?? this.usageError) !== undefined;
   }
 
   /** Whether the function has returned, or continues as new, and nothing has stopped the run. */
   get hasReturned(): boolean {
     const hasOutcome = (this.result ?? this.nextInput) !== undefined;
-    return hasOutcome && (this.mistake ?? this.records.stop) === undefined;
+    return hasOutcome && (this.usageError ?? this.records.stop) === undefined;
   }
 
   /** Takes the next entry of the history. */
-  note(entry: HistoryEntry): void {
+  addEntry(entry: HistoryEntry): void {
     const { kind, target = '' } = entry;
     // `unread` takes a signal back from its wait. If the function has got it, it must start over.
     if (kind === 'unread') this.#undelivered.delete(target);
@@ -167,7 +167,7 @@ export class Replay {
 
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
-    await this.#giveOutcomes();
+    await this.#deliverOutcomes();
     if (this.#unaskedNames.size > 0 && this.#skippedGuards.size === 0)
       await this.#skipPassedGuards();
   }
@@ -192,10 +192,10 @@ export class Replay {
   #replayWith(guard: string, isSkipped: boolean): Promise<void> {
     this.#skippedGuards.set(guard, isSkipped);
     this.#stage = 'outdated';
-    return this.#giveOutcomes();
+    return this.#deliverOutcomes();
   }
 
-  async #giveOutcomes(): Promise<void> {
+  async #deliverOutcomes(): Promise<void> {
     // Start the function, or start it over. Then deliver outcomes until none fits an open task.
     const runningNames = this.#stage === 'outdated' ? this.#resetFunction() : undefined;
     const tracer = this.#tracer;
@@ -203,7 +203,7 @@ export class Replay {
       this.#stage = 'begun';
       await tracer.runRound(() => tracer.start(() => this.#run()));
     }
-    while (!this.isOver) {
+    while (!this.isFinished) {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
@@ -215,14 +215,15 @@ export class Replay {
       else await this.#deliver(entry);
     }
     if (runningNames !== undefined)
-      for (const task of this.fresh) if (runningNames.has(task.name)) this.fresh.delete(task);
+      for (const task of this.tasksToStart)
+        if (runningNames.has(task.name)) this.tasksToStart.delete(task);
     this.#checkHandled();
-    if (this.open.size === 0 && !this.isOver)
+    if (this.open.size === 0 && !this.isFinished)
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
   }
 
   /** Why this code cannot continue with the history. Call it after `advance`. */
-  mismatch(): string | undefined {
+  historyMismatch(): string | undefined {
     if (this.#unaskedNames.size === 0 && this.#kindMismatch === undefined) return undefined;
     const [missing] = this.#unaskedNames;
     const problem =
@@ -232,26 +233,33 @@ export class Replay {
   }
 
   /** The waits that may take a signal now; undefined if the run has never waited for one. */
-  listening(): Listening | undefined {
+  receivingWaits(): Listening | undefined {
     const { hasSignalWaits, stop } = this.records;
     if (!hasSignalWaits) return undefined;
-    return this.isOver || stop !== undefined ? { waits: [] } : this.#waits.listening();
+    return this.isFinished || stop !== undefined
+      ? { waits: [] }
+      : this.#signalWaits.receivingWaits();
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
   fail(problem: unknown, target?: string): void {
     const cause = typeof problem === 'string' ? invalid(problem) : problem;
-    this.mistake ??= { error: problemOf(cause), target, cause };
-    this.onNews?.();
+    this.usageError ??= { error: problemOf(cause), target, cause };
+    this.onUpdate?.();
   }
 
   /** Opens a task. The execution does so for undos. */
   add(task: Task): RequestedTask {
     const { round } = this.#tracer;
-    const asked = { task, answer: this.#tracer.answer(), round, since: this.#seenLength };
+    const asked = {
+      task,
+      pendingResult: this.#tracer.newPendingResult(),
+      round,
+      historyLength: this.#seenLength,
+    };
     const { first, entry } = this.records.get(task.name) ?? {};
     this.open.set(task.name, asked);
-    if (entry === undefined || entry.state === 'due') this.fresh.add(task);
+    if (entry === undefined || entry.state === 'due') this.tasksToStart.add(task);
     else if (entry.kind !== task.kind)
       this.#kindMismatch = `"${task.name}" is a ${entry.kind} in the history, but a ${task.kind} in the code`;
     else if ((first?.signals === undefined) !== (task.wait?.signals === undefined))
@@ -264,8 +272,8 @@ export class Replay {
     const { name, state } = entry;
     if (isStop(entry) || isNote(entry)) return;
     const task = this.open.get(name)?.task;
-    if (task !== undefined && state === 'due') this.fresh.add(task);
-    else if (task !== undefined) this.fresh.delete(task);
+    if (task !== undefined && state === 'due') this.tasksToStart.add(task);
+    else if (task !== undefined) this.tasksToStart.delete(task);
     if (isUndo(name)) return;
     const isOptional =
       entry.isOptional || name === concurrencyWaitName || this.workflow.removed?.includes(name);
@@ -279,9 +287,9 @@ export class Replay {
    * @returns the names of the steps that are running, and so must not begin again
    */
   #resetFunction(): Set<string> {
-    const { open, fresh, records } = this;
+    const { open, tasksToStart, records } = this;
     const isRunning = (task: Task): boolean =>
-      !fresh.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
+      !tasksToStart.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
     const begun = [...open.values()].filter(({ task }) => isRunning(task));
     const byName = [
       this.#names,
@@ -290,14 +298,15 @@ export class Replay {
       this.outcomeRounds,
       this.guards,
     ];
-    for (const each of [open, fresh, this.inherited, this.#errors, ...byName]) each.clear();
+    for (const each of [open, tasksToStart, this.inheritedSignals, this.#errors, ...byName])
+      each.clear();
     for (const each of [this.effects, this.unnotedGuards, this.#fanOuts, this.#unawaited])
       each.length = 0;
     this.result = this.nextInput = this.thrown = this.newFeature = undefined;
     this.#lastFailed = this.#kindMismatch = undefined;
     this.#seenLength = 0;
     this.#tracer = this.#newTracer();
-    this.#waits = new SignalWaits(this, this.#tracer);
+    this.#signalWaits = new SignalWaits(this, this.#tracer);
     const stopAt = records.entries.findIndex(isStop);
     for (const [at, entry] of records.entries.entries())
       this.#expect(entry, stopAt !== -1 && at > stopAt);
@@ -310,7 +319,7 @@ export class Replay {
 
   /** Fails the run if a branch of its function has thrown, and nothing awaits that branch. */
   #checkHandled(): void {
-    const unhandled = this.#tracer.unhandled();
+    const unhandled = this.#tracer.unhandledRejection();
     if (unhandled === undefined || this.thrown !== undefined) return;
     const { error } = unhandled;
     const name = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
@@ -326,7 +335,7 @@ export class Replay {
   }
 
   #describeCodeAction(): string {
-    const failure = this.mistake ?? this.thrown;
+    const failure = this.usageError ?? this.thrown;
     if (failure !== undefined) return `fails (${failure.error.message})`;
     const asked = [...this.open.keys()].find((name) => !this.records.has(name));
     return asked === undefined ? 'does without' : `asks for "${asked}"`;
@@ -336,7 +345,7 @@ export class Replay {
     const { workflow, script } = this;
     const flow = flowOf({
       script,
-      ask: (name, make) => this.#runFlowMethod(name, () => this.#ask(name, make)),
+      requestTask: (name, make) => this.#runFlowMethod(name, () => this.#requestTask(name, make)),
       map: (make) =>
         this.#runFlowMethod('flow.map', () => {
           const fanOut = make();
@@ -352,7 +361,7 @@ export class Replay {
       const { value: input } = storableCopy('the input', script.input);
       if (workflow.concurrency !== undefined && !flow.hasPassed(concurrencyWaitName))
         await this.#runFlowMethod(concurrencyWaitName, () =>
-          this.#ask(concurrencyWaitName, () => concurrencyWaitOf(workflow, input)),
+          this.#requestTask(concurrencyWaitName, () => concurrencyWaitOf(workflow, input)),
         );
       const call = (): unknown => workflow.body(flow, input as never);
       const result = await (types.isAsyncFunction(workflow.body)
@@ -384,13 +393,13 @@ export class Replay {
       this.fail(error, outer?.name);
       // Within a step the promise is rejected, so that the step ends. Elsewhere it stays pending,
       // because nobody might catch the error.
-      const answer = this.#tracer.answer();
+      const answer = this.#tracer.newPendingResult();
       if (outer !== undefined) answer.fail(error);
       return answer.promise as Promise<never>;
     }
   }
 
-  #ask(name: string, make: () => Task): Promise<unknown> {
+  #requestTask(name: string, make: () => Task): Promise<unknown> {
     this.#checkTaskLimits(name);
     const task = make();
     if (!this.records.has(name)) this.#checkNew(task);
@@ -398,16 +407,16 @@ export class Replay {
     this.#unaskedNames.delete(name);
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
-    const inherited = this.#waits.noteAsked(asked);
-    if (inherited !== undefined) this.inherited.set(task, inherited);
-    return asked.answer.promise;
+    const inherited = this.#signalWaits.noteAsked(asked);
+    if (inherited !== undefined) this.inheritedSignals.set(task, inherited);
+    return asked.pendingResult.promise;
   }
 
   #hasPassed(name: string): boolean {
     const { records } = this;
     if (records.has(name)) return false;
     // A note `reached` records that this guard has answered false before.
-    const isReached = records.reached.has(name);
+    const isReached = records.reachedNames.has(name);
     // The history has entries that the function has not asked for yet, so the run got further than
     // this point without the guarded step.
     const looksPassed = this.#unaskedNames.size > 0;
@@ -454,7 +463,7 @@ export class Replay {
       this.#requireServiceVersion(2, `the undo of the child "${name}"`);
     if (kind !== 'signal') return;
     if (wait?.signals !== undefined) this.#requireServiceVersion(3, 'flow.waitForAny');
-    if (this.#waits.checkNew(task))
+    if (this.#signalWaits.checkNew(task))
       this.#requireServiceVersion(2, `the wait "${name}", which follows one that has lost a race,`);
   }
 
@@ -467,13 +476,13 @@ export class Replay {
     this.#checkAwaited();
     this.nextInput ??= nextInput;
     this.#requireServiceVersion(2, 'flow.continueAsNew');
-    return this.#tracer.answer().promise;
+    return this.#tracer.newPendingResult().promise;
   }
 
   #publish(value: unknown): void {
     try {
       this.progress = storableCopy('the published value', value);
-      this.onNews?.();
+      this.onUpdate?.();
     } catch (error) {
       this.fail(error);
     }
@@ -484,7 +493,8 @@ export class Replay {
    * awaited; an effect that the last round has begun does not.
    */
   #checkAwaited(): void {
-    const isUnused = ({ answer }: RequestedTask): boolean => answer.trace.lastRound === undefined;
+    const isUnused = ({ pendingResult }: RequestedTask): boolean =>
+      pendingResult.trace.lastRound === undefined;
     const isForgotten = (asked: RequestedTask): boolean =>
       (isUnused(asked) || (asked.round === this.#tracer.round && hasEffect(asked.task))) &&
       !hasLost(asked);
@@ -523,7 +533,7 @@ export class Replay {
   #deliver(outcome: Change, error?: Error): Promise<void> {
     const { name } = outcome;
     const asked = must(this.open.get(name), 'only what is open gets an outcome');
-    const { answer } = asked;
+    const { pendingResult } = asked;
     const { position } = must(this.records.get(name), 'an outcome is in the history');
     this.#seenLength = Math.max(this.#seenLength, position + 1);
     this.open.delete(name);
@@ -531,12 +541,12 @@ export class Replay {
     // If the function throws because a wait has timed out, a retry is to wait again.
     const hasTimedOut = asked.task.wait?.signals !== undefined && outcome.target === undefined;
     this.#lastFailed = error !== undefined || hasTimedOut ? name : undefined;
-    if (answer.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);
+    if (pendingResult.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);
     return this.#tracer.runRound(() => {
-      const value = this.#waits.noteOutcome(asked, outcome);
+      const value = this.#signalWaits.noteOutcome(asked, outcome);
       this.outcomeRounds.set(name, this.#tracer.round);
-      if (error === undefined) answer.fulfil(value);
-      else answer.fail(error);
+      if (error === undefined) pendingResult.fulfil(value);
+      else pendingResult.fail(error);
     });
   }
 

@@ -27,7 +27,7 @@ export interface Replayed {
 
 /** The signal waits of one call of a function. */
 export class SignalWaits {
-  readonly loans: Loans;
+  readonly signalLoans: Loans;
   readonly #replay: Replayed;
   readonly #tracer: Tracer;
   readonly #listeners: Listeners;
@@ -37,25 +37,25 @@ export class SignalWaits {
     this.#replay = replay;
     this.#tracer = tracer;
     this.#listeners = new Listeners(tracer);
-    this.loans = new Loans(tracer, replay.records);
+    this.signalLoans = new Loans(tracer, replay.records);
   }
 
   /** Why the run must be stuck. Call it when the function has had its history. */
-  unclear(): string | undefined {
-    const { stop, declined } = this.#replay.records;
+  stuckReason(): string | undefined {
+    const { stop, declinedWaits } = this.#replay.records;
     if (stop !== undefined) return undefined;
-    return this.#stuckReason ?? (declined.size > 0 ? this.#ignoredSignalProblem() : undefined);
+    return this.#stuckReason ?? (declinedWaits.size > 0 ? this.#ignoredSignalProblem() : undefined);
   }
 
-  /** Sets `unclear`, unless there is an earlier reason. */
-  noteUnclear(reason: string): void {
+  /** Sets `stuckReason`, unless there is an earlier reason. */
+  noteStuckReason(reason: string): void {
     this.#stuckReason ??= reason;
   }
 
   /** The waits that may take a signal now. */
-  listening(): Listening {
+  receivingWaits(): Listening {
     const { records, version } = this.#replay;
-    if (this.unclear() !== undefined) return { waits: [] };
+    if (this.stuckReason() !== undefined) return { waits: [] };
     const open = [...this.#replay.open.values()];
     const isBusy = (requested: RequestedTask): boolean =>
       (requested.task.kind === 'step' || requested.task.kind === 'call') && !hasLost(requested);
@@ -66,10 +66,10 @@ export class SignalWaits {
         ? [[name, inCode] as const]
         : [];
     });
-    const listening = this.#listeners.listening({
+    const listening = this.#listeners.receivingWaits({
       busyRound: open.findLast(isBusy)?.round,
       isIdle: open.findLast((requested) => !hasLost(requested)) === undefined,
-      mayBorrow: (name) => version > 2 && !records.declined.has(name),
+      mayBorrow: (name) => version > 2 && !records.declinedWaits.has(name),
     });
     return changed.length === 0 ? listening : { ...listening, changed };
   }
@@ -78,7 +78,7 @@ export class SignalWaits {
    * The signals that went to waits which had lost, and that the function has never seen. Empty from
    * version 3 of the service on, which requeues such signals.
    */
-  dropped(): ReturnType<Listeners['dropped']> {
+  droppedSignals(): ReturnType<Listeners['dropped']> {
     return this.#replay.version > 2 ? [] : this.#listeners.dropped();
   }
 
@@ -96,8 +96,8 @@ export class SignalWaits {
     const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${stillAwaited.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
     // Two awaited waits for one signal are a mistake, which fails the run. But the earlier wait may
     // have lost a race that the tracer could not see. If so, the run only gets stuck.
-    if (this.#tracer.isSurelyAwaited(stillAwaited.answer.trace)) throw invalid(problem);
-    this.noteUnclear(problem);
+    if (this.#tracer.isSurelyAwaited(stillAwaited.pendingResult.trace)) throw invalid(problem);
+    this.noteStuckReason(problem);
     return true;
   }
 
@@ -110,7 +110,7 @@ export class SignalWaits {
   noteAsked(requested: RequestedTask): Change | undefined {
     const { name, kind } = requested.task;
     const unheeded = this.#listeners.add(requested);
-    if (!this.loans.isEmpty) this.loans.noteAsked(requested);
+    if (!this.signalLoans.isEmpty) this.signalLoans.noteAsked(requested);
     if (unheeded === undefined || this.#replay.version > 2 || this.#replay.records.has(name))
       return undefined;
     const { value, size } = storableCopy('the data of the signal', unheeded.value);
@@ -128,7 +128,7 @@ export class SignalWaits {
     const { value: data } = storableCopy('the result', outcome.value);
     const isOfAny = requested.task.wait?.signals !== undefined;
     const signal = isOfAny ? outcome.target : signalsOf(requested.task)[0];
-    if (signal !== undefined) this.loans.noteSignal(requested, signal);
+    if (signal !== undefined) this.signalLoans.noteSignal(requested, signal);
     if (!isOfAny) return data;
     return signal === undefined ? undefined : { signal, data };
   }
@@ -140,10 +140,10 @@ export class SignalWaits {
    */
   #ignoredSignalProblem(): string | undefined {
     const { records, open, effects } = this.#replay;
-    for (const [name, position] of records.declined) {
+    for (const [name, position] of records.declinedWaits) {
       const wait = open.get(name);
-      if (wait === undefined || !this.#listeners.isLeftBehind(wait)) continue;
-      const next = effects.findLast((it) => it.since > position && !hasLost(it))?.task.name;
+      if (wait === undefined || !this.#listeners.hasLostRace(wait)) continue;
+      const next = effects.findLast((it) => it.historyLength > position && !hasLost(it))?.task.name;
       if (next === undefined || records.has(next)) continue;
       return `the signal "${signalsOf(wait.task).join()}" has come for the wait "${name}", which has lost a race but would act on it, and the function goes on to "${next}" without it. Await that wait again, or wait with flow.waitForAny in place of the race`;
     }

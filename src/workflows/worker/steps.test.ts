@@ -21,22 +21,22 @@ test('the steps that run or are about to are shown with their ages, up to a boun
   assert.deepEqual(steps.showInWrite(), shownAt(0));
   await run.work();
   clock.stall(700);
-  assert.deepEqual(steps.show(), shownAt(700));
+  assert.deepEqual(steps.reportRunning(), shownAt(700));
   lowerLimits(t, limits, { shownStepsMax: 1 });
   const fresh = await new PlannedRun(parallel).hear();
-  assert.deepEqual([steps.show().length, fresh.steps.show().length], [1, 1]);
+  assert.deepEqual([steps.reportRunning().length, fresh.steps.reportRunning().length], [1, 1]);
 });
 
 test('a step that has run for long is unshown until the present lease has listed it', async () => {
   const run = new PlannedRun(parallel);
   const { steps, clock } = run;
-  assert.equal(steps.hasUnshown(0), false);
+  assert.equal(steps.hasUnreported(0), false);
   clock.stall(100);
   await run.work();
   clock.stall(700);
-  assert.equal(steps.hasUnshown(700), false);
+  assert.equal(steps.hasUnreported(700), false);
   steps.forgetShown();
-  assert.deepEqual([steps.hasUnshown(701), steps.hasUnshown(700)], [false, true]);
+  assert.deepEqual([steps.hasUnreported(701), steps.hasUnreported(700)], [false, true]);
 });
 
 test('a guarded step begins only after a write under this lease has listed it', async () => {
@@ -44,11 +44,11 @@ test('a guarded step begins only after a write under this lease has listed it', 
   const { steps } = await new PlannedRun(body).hear();
   const beginsAfter = (tell: () => unknown): boolean => {
     tell();
-    steps.beginFresh();
+    steps.startPending();
     return steps.running.size > 0;
   };
   const underOldLease = () => [steps.showInWrite(), steps.forgetShown()];
-  const tellings = [() => steps.show(), underOldLease, () => steps.showInWrite()];
+  const tellings = [() => steps.reportRunning(), underOldLease, () => steps.showInWrite()];
   assert.deepEqual(tellings.map(beginsAfter), [false, false, true]);
 });
 
@@ -63,7 +63,7 @@ test('a step is at risk from its beginning until the function has its outcome', 
   assert.equal(steps.stepAtRisk(), 's');
   answer.resolve();
   await clock.settle();
-  assert.deepEqual([steps.hasOutcomes, steps.isAtRest], [true, false]);
+  assert.deepEqual([steps.hasOutcomes, steps.isIdle], [true, false]);
   await run.work();
-  assert.deepEqual([steps.stepAtRisk(), steps.unstored.size], ['t', 0]);
+  assert.deepEqual([steps.stepAtRisk(), steps.unstoredResults.size], ['t', 0]);
 });

@@ -2,7 +2,7 @@
 // outcomes for the workflow's function. Which steps may begin is decided in `planner.ts`.
 //
 // The history records only the end of an attempt. So that the service knows what is under way, each
-// write and each renewal of the lease lists ("shows") the running steps. A fresh step is one that
+// write and each renewal of the lease lists ("shows") the running steps. A pending step is one that
 // is yet to begin, and `hold` is the worker's lease on the run.
 
 import { assert } from '../../base/assert.ts';
@@ -19,7 +19,7 @@ import { presentStep, type Task } from './tasks.ts';
 /** The attempts of one execution. */
 export class Steps {
   /** The results that could not be stored. Only the worker that has run the step has them. */
-  readonly unstored = new LazyMap<string, unknown>();
+  readonly unstoredResults = new LazyMap<string, unknown>();
   readonly #hold: Hold;
   readonly #replay: Replay;
   readonly #owner: AttemptOwner;
@@ -30,7 +30,7 @@ export class Steps {
    */
   readonly #outcomeQueue: (StepAttempt | Change)[] = [];
   /** The steps that the service was last told of. */
-  #reported: readonly Running[] = [];
+  #reportedSteps: readonly Running[] = [];
   /** The steps under `flow.hasPassed` that were about to begin at the last write. */
   #reportedGuarded: readonly Task[] = [];
 
@@ -41,7 +41,7 @@ export class Steps {
       clock: hold.host.link.clock,
       onEnd: (attempt) => this.#onEnd(attempt),
       onLate: (task, value) => this.#onLate(task, value),
-      onMistake: (task, error) => replay.fail(error, task.name),
+      onMisuse: (task, error) => replay.fail(error, task.name),
     };
   }
 
@@ -51,7 +51,7 @@ export class Steps {
   }
 
   /** Whether no attempt runs, and the function has had every outcome. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.#running.size + this.#outcomeQueue.length === 0;
   }
 
@@ -60,15 +60,15 @@ export class Steps {
     return this.#outcomeQueue.length > 0;
   }
 
-  /** Begins all fresh steps. All that the function has seen must be durable. */
-  beginFresh(): void {
-    const { fresh, records } = this.#replay;
+  /** Begins all pending steps. All that the function has seen must be durable. */
+  startPending(): void {
+    const { tasksToStart, records } = this.#replay;
     // A step under `flow.hasPassed` must first be listed by a write (see `#freshGuarded`).
-    if (this.#freshGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
-    for (const task of fresh) {
+    if (this.#pendingGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
+    for (const task of tasksToStart) {
       assert(task.work !== undefined, 'every wait is recorded before a step begins');
       // An earlier attempt may have succeeded after it was given up. Use its result.
-      const late = records.late.get(task.name);
+      const late = records.lateResults.get(task.name);
       if (late === undefined) this.#begin(task);
       else this.endAtOnce(task, late.entry);
     }
@@ -76,7 +76,7 @@ export class Steps {
 
   /** Queues an outcome that is known already, so that the task need not begin. */
   endAtOnce(task: Task, outcome: Change): void {
-    assert(this.#replay.fresh.delete(task), 'a task begins once');
+    assert(this.#replay.tasksToStart.delete(task), 'a task begins once');
     this.#outcomeQueue.push(outcome);
   }
 
@@ -93,39 +93,40 @@ export class Steps {
   }
 
   /** Whether a step has run for this long, and the service has not been told of it. */
-  hasUnshown(ageMs: number): boolean {
+  hasUnreported(ageMs: number): boolean {
     const [oldest] = this.#running;
     if (oldest === undefined || this.#owner.clock.monotonicMs() - oldest.beganMs < ageMs)
       return false;
-    return !this.#reported.some(([name]) => name === oldest.task.name);
+    return !this.#reportedSteps.some(([name]) => name === oldest.task.name);
   }
 
   /** The oldest steps that run, and those that are about to, for a renewal or a write. */
-  show(): readonly Running[] {
+  reportRunning(): readonly Running[] {
     const nowMs = this.#running.size === 0 ? 0 : this.#owner.clock.monotonicMs();
     const shown: Running[] = [];
     const show = ({ name, options }: Task, ageMs: number): void =>
       void shown.push([name, Math.floor(ageMs), options?.timeout !== undefined]);
     for (const { task, beganMs } of this.#running)
       if (shown.length < limits.shownStepsMax) show(task, nowMs - beganMs);
-    for (const task of this.#replay.fresh)
+    for (const task of this.#replay.tasksToStart)
       if (shown.length < limits.shownStepsMax && task.work !== undefined) show(task, 0);
-    this.#reported = shown;
+    this.#reportedSteps = shown;
     return shown;
   }
 
   /**
-   * As `show`, but also lets the listed steps under `flow.hasPassed` begin (see `#freshGuarded`). A
-   * renewal cannot do that, because steps begin without waiting for its answer.
+   * As `reportRunning`, but also lets the listed steps under `flow.hasPassed` begin (see
+   * `#pendingGuarded`). A renewal cannot do that, because steps begin without waiting for its
+   * answer.
    */
   showInWrite(): readonly Running[] {
-    this.#reportedGuarded = this.#freshGuarded();
-    return this.show();
+    this.#reportedGuarded = this.#pendingGuarded();
+    return this.reportRunning();
   }
 
   /** Forgets which steps were reported, because a new lease lists none. */
   forgetShown(): void {
-    this.#reported = [];
+    this.#reportedSteps = [];
     this.#reportedGuarded = [];
   }
 
@@ -143,21 +144,21 @@ export class Steps {
   }
 
   /**
-   * The fresh steps under `flow.hasPassed`, which a deployment has added. A worker that takes a run
+   * The pending steps under `flow.hasPassed`, which a deployment has added. A worker that takes a run
    * over derives from its own code which steps may have begun, and older code lacks these. So a
    * write must list them in the lease before they begin.
    */
-  #freshGuarded(): Task[] {
-    const { fresh, guards } = this.#replay;
+  #pendingGuarded(): Task[] {
+    const { tasksToStart, guards } = this.#replay;
     if (guards.size === 0 || this.#hold.version === 1) return [];
-    return [...fresh].filter(({ name }) => guards.has(name));
+    return [...tasksToStart].filter(({ name }) => guards.has(name));
   }
 
   #begin(task: Task): void {
-    const { fresh, records } = this.#replay;
+    const { tasksToStart, records } = this.#replay;
     const number = (records.get(task.name)?.failureCount ?? 0) + 1;
     const attempt = new StepAttempt(this.#owner, task, number);
-    fresh.delete(task);
+    tasksToStart.delete(task);
     this.#running.add(attempt);
     attempt.begin(this.#hold.claim);
   }
@@ -170,18 +171,18 @@ export class Steps {
   }
 
   #changeOf(attempt: StepAttempt): Change {
-    const { records, isOver, hasReturned } = this.#replay;
+    const { records, isFinished, hasReturned } = this.#replay;
     const { host, claim } = this.#hold;
     const { task, outcome } = attempt;
     const isOfUndo = isUndo(task.name);
-    const mayRetry = isOfUndo || (records.stop === undefined && !isOver);
+    const mayRetry = isOfUndo || (records.stop === undefined && !isFinished);
     const hasRoom = records.size < (isOfUndo ? 2 : 1) * limits.runSizeMax;
     const change = attempt.change(mayRetry && hasRoom);
     if (outcome !== undefined && 'value' in outcome) {
-      if (lacksResult(change)) this.unstored.set(task.name, outcome.value);
+      if (lacksResult(change)) this.unstoredResults.set(task.name, outcome.value);
     } else if (change.error !== undefined && !hasReturned) {
       const report = { error: outcome?.error, run: claim.run, step: task.name };
-      host.reporter.ofRun({ ...report, isNotable: isBug(change.error) });
+      host.reporter.reportRunError({ ...report, isWarning: isBug(change.error) });
     }
     return change;
   }
@@ -193,7 +194,7 @@ export class Steps {
     const error = new Error(
       `the step "${task.name}" has succeeded after it was given up; inspect shows whether its effect remains`,
     );
-    host.reporter.ofRun({ error, run: claim.run, step: task.name, isNotable: true });
+    host.reporter.reportRunError({ error, run: claim.run, step: task.name, isWarning: true });
   }
 
   #submitLateResult(change: Change): void {
@@ -201,6 +202,6 @@ export class Steps {
     // The caller may be within a step, where commands are refused.
     presentStep
       .run(undefined, () => submitLateResult(host.link, claim, change))
-      .catch((error: unknown) => host.reporter.ofService(error));
+      .catch((error: unknown) => host.reporter.reportServiceError(error));
   }
 }

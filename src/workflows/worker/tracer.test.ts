@@ -9,7 +9,7 @@ test('a function counts as settled when it has returned, and not after each awai
   const answers: PendingResult[] = [];
   const body = async (): Promise<void> => {
     for (let count = 0; count < 2; count++) {
-      const answer = tracer.answer();
+      const answer = tracer.newPendingResult();
       answers.push(answer);
       await answer.promise;
     }

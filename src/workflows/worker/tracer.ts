@@ -77,7 +77,7 @@ export class Tracer {
   /** The runtime lacks the hooks, so a race of `async` functions goes unseen. */
   #lacksHooks = false;
   /** The promises that have been rejected while nothing used them, oldest first. */
-  readonly #rejected: { readonly trace: Trace; readonly error: unknown }[] = [];
+  readonly #unhandledRejections: { readonly trace: Trace; readonly error: unknown }[] = [];
   /** The promises that the function has made in this round, without those of steps and waits. */
   #createdInRound: { readonly promise: Promise<unknown>; readonly trace: Trace }[] = [];
   readonly #onRejected: (() => void) | undefined;
@@ -89,7 +89,7 @@ export class Tracer {
 
   /** The function whose code is running, if that is known. */
   get caller(): Trace | undefined {
-    return microtaskOf(this)?.running();
+    return microtaskOf(this)?.runningFunction();
   }
 
   /** Calls `begin`, and lets the function run until it waits again. */
@@ -98,10 +98,12 @@ export class Tracer {
     await microtasksDrained();
     this.round += 1;
     this.isInRound = true;
-    this.#lacksHooks = !hooks.hold();
+    this.#lacksHooks = !hooks.acquire();
     // Without the hooks, most promises are not traced, so the runtime must report their rejections.
     const release = this.#lacksHooks
-      ? catchUnhandled(this, (error) => this.#rejected.push({ trace: newTrace('other'), error }))
+      ? catchUnhandled(this, (error) =>
+          this.#unhandledRejections.push({ trace: newTrace('other'), error }),
+        )
       : undefined;
     try {
       if (!this.#lacksHooks) hookState.work = { tracer: this, microtask: new Microtask(this.root) };
@@ -123,8 +125,8 @@ export class Tracer {
   }
 
   /** The oldest error with which a promise was rejected that nothing has used since. */
-  unhandled(): { readonly error: unknown } | undefined {
-    return this.#rejected.find(({ trace }) => isUnused(trace));
+  unhandledRejection(): { readonly error: unknown } | undefined {
+    return this.#unhandledRejections.find(({ trace }) => isUnused(trace));
   }
 
   /**
@@ -143,7 +145,7 @@ export class Tracer {
   }
 
   /** Makes the promise of a step or wait. */
-  answer(): PendingResult {
+  newPendingResult(): PendingResult {
     const { promise, resolve, reject } = untraced(() => Promise.withResolvers<unknown>());
     const trace = this.follow(promise, newTrace('answer', this.caller));
     const fail = (error: unknown): void => {
@@ -174,7 +176,7 @@ export class Tracer {
     this.#createdInRound = [];
     for (const { promise, trace } of unused)
       void plainThen(promise, undefined, (error) => {
-        this.#rejected.push({ trace, error });
+        this.#unhandledRejections.push({ trace, error });
         if (!this.isInRound) this.#onRejected?.();
       });
     return unused.length > 0;
@@ -245,7 +247,7 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
 
 /**
  * Notes that a promise takes part in a contest, such as `Promise.race`. The combinator has just
- * created its result promise, which `microtask.contest()` finds.
+ * created its result promise, which `microtask.combinatorResult()` finds.
  */
 function enterContest(
   promise: Promise<unknown>,
@@ -255,7 +257,7 @@ function enterContest(
   const microtask = microtaskOf(tracer);
   // Undo the `await` that `onConstructorRead` assumed: the reader was a combinator.
   if (microtask === undefined) trace.uses.pop();
-  const by = microtask?.contest() ?? tracer.root;
+  const by = microtask?.combinatorResult() ?? tracer.root;
   tracer.called ??= new WeakSet();
   const { called } = tracer;
   const isDecided = (): boolean => by.isSettled || callbacks.some((it) => called.has(it));
@@ -282,7 +284,7 @@ function onInit(promise: Marked, parent: Marked | undefined): void {
   if (work === undefined || isQuiet) return;
   const { tracer, microtask } = work;
   hookState.read = undefined;
-  if (parent === undefined) return void tracer.follow(promise, microtask.noteMade(callerOfInit));
+  if (parent === undefined) return void tracer.follow(promise, microtask.notePromise(callerOfInit));
   const awaited = parent[markKey];
   // Skip the wrapper that `await` creates for a plain value. Its parent is the awaiting function's
   // own promise, not one whose `constructor` was just read.

@@ -18,7 +18,7 @@ import type { Unsaved } from './unsaved.ts';
 export class Undos {
   readonly #replay: Replay;
   readonly #unsaved: Pick<Unsaved, 'record'>;
-  readonly #unstored: Pick<Map<string, unknown>, 'has' | 'get'>;
+  readonly #unstoredResults: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
   /**
@@ -34,12 +34,12 @@ export class Undos {
   ) {
     this.#replay = replay;
     this.#unsaved = unsaved;
-    this.#unstored = unstored;
+    this.#unstoredResults = unstored;
   }
 
   /** Whether every undo has succeeded, or has failed permanently. */
   get isFinished(): boolean {
-    return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.late.size;
+    return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.lateResults.size;
   }
 
   /**
@@ -49,7 +49,9 @@ export class Undos {
   stepAtRisk(): string | undefined {
     const { records, effects } = this.#replay;
     const isAtRisk = ({ name, undo }: Task): boolean =>
-      undo !== undefined && this.#unstored.has(name) && !records.successOf(undoPrefix + name);
+      undo !== undefined &&
+      this.#unstoredResults.has(name) &&
+      !records.successOf(undoPrefix + name);
     return effects.find(({ task }) => isAtRisk(task))?.task.name;
   }
 
@@ -66,7 +68,7 @@ export class Undos {
   /** Opens the next undo, unless one is open. Nothing else of the run may be under way. */
   advance(): void {
     const { records, open } = this.#replay;
-    if (this.#pending === undefined || this.#lateCount !== records.late.size)
+    if (this.#pending === undefined || this.#lateCount !== records.lateResults.size)
       this.#pending = this.#list();
     for (let task = this.#pending.at(-1); task !== undefined; task = this.#pending.at(-1)) {
       const name = undoPrefix + task.name;
@@ -81,7 +83,7 @@ export class Undos {
   /** The effects that have succeeded and have an undo, in the order of their success. */
   #list(): Task[] {
     const { records, effects } = this.#replay;
-    this.#lateCount = records.late.size;
+    this.#lateCount = records.lateResults.size;
     const positionOf = ({ name }: Task): number => {
       const entry = records.get(undoPrefix + name)?.entry;
       // An undo that has begun is finished before the undo of a late result begins.
@@ -98,13 +100,13 @@ export class Undos {
   #tryOpening({ name: taskName, kind, undo }: Task): boolean {
     const { records } = this.#replay;
     const { entry } = must(records.successOf(taskName), 'only what has succeeded is undone');
-    const localResult = this.#unstored.has(taskName)
-      ? { value: this.#unstored.get(taskName) }
+    const localResult = this.#unstoredResults.has(taskName)
+      ? { value: this.#unstoredResults.get(taskName) }
       : undefined;
     try {
       const result = lacksResult(entry) ? localResult : storableCopy('the result', entry.value);
-      const sent = records.get(taskName)?.first ?? entry;
-      this.#replay.add(must(undo, 'it was listed for its undo')({ sent, result }));
+      const sentEntry = records.get(taskName)?.first ?? entry;
+      this.#replay.add(must(undo, 'it was listed for its undo')({ sentEntry, result }));
       return true;
     } catch (thrown) {
       const [name, error] = [undoPrefix + taskName, problemOf(thrown)];

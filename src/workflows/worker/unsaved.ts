@@ -25,14 +25,14 @@ export class Unsaved {
   }
 
   /** Whether the next write is still below its size limit, so another change may be added. */
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#size < limits.batchSize;
   }
 
   /** Adds a change to the history that the function sees, and to the next write. */
   record(original: Change): void {
     const change = this.#asStored(original);
-    this.#replay.note(change);
+    this.#replay.addEntry(change);
     this.#changes.push(change);
     this.#size += change.size;
   }
@@ -56,7 +56,7 @@ export class Unsaved {
     // of the history that the function had seen when it called the step. It is left out if no
     // outcome has been recorded since then. `open` has the calls that have no outcome yet.
     const { open, records } = this.#replay;
-    const { since = Infinity } = open.get(name) ?? {};
+    const { historyLength: since = Infinity } = open.get(name) ?? {};
     return since <= records.lastOutcomeAt ? { ...change, since } : change;
   }
 }

@@ -40,7 +40,7 @@ test('the objects of a backup keep their names and bytes, and are bound to their
     clock: virtualClock(),
     timeoutMs: 1,
     signal: new AbortController().signal,
-    mayRepeat: () => false,
+    mayRetry: () => false,
   };
   for (const [record, isOwn] of [
     [sampleRecord, true],

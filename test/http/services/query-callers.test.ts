@@ -175,7 +175,7 @@ test("a stream whose credentials come to name another caller gets no more of the
   const served = { node: a, namedMachines: { boards } };
   const service = serveServices(served as never, undefined as never).services.get('boards');
   const askAsBob = async (name: string): Promise<void> => {
-    const call = { name, given: undefined };
+    const call = { name, rawInput: undefined };
     const admitted = await authorizeCall(service as never, { ...fullCaller, id: 'ada' }, call);
     await checkAuthorized({ ...admitted, caller: { ...fullCaller, id: 'bob' } });
   };

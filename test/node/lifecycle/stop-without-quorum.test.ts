@@ -34,7 +34,7 @@ async function attachPort(node: KommanderNode, requestMs: number, onAnswered: ()
     start: { nodeId: node.nodeId, waitReason: undefined, isRefused: false },
     options: { clock } as NodeOptions,
     open: async () => node,
-    givenFor: () => ({}),
+    dependenciesFor: () => ({}),
   });
 }
 

@@ -134,8 +134,8 @@ test('few marks tell the size of a long log', async () => {
   // Only every second thousand entries has bytes.
   for (let index = 1; index <= 4_000; index++) {
     weighApplied(replicas, partition, { index, bytes: (index - 1) % 2_000 < 1_000 ? bytes : 1 });
-    partition.applying.lastApplied = index;
+    partition.applyState.lastApplied = index;
   }
-  assert.equal(partition.retention.marks.length, markLimits.countMax);
+  assert.equal(partition.retention.byteMarks.length, markLimits.countMax);
   assert.ok(Math.abs(bytesAt(partition, 1_500) / bytes - 1_000) < 70);
 });

@@ -24,7 +24,7 @@ async function running(nodes = 3, settings = {}): Promise<NodeCluster> {
 
 /** Starts a node whose wall clock is ahead by so much. */
 async function beginWith(cluster: NodeCluster, nodeId: string, wallOffsetMs: number, more = {}) {
-  const clock = processClock({ time: cluster.time, touched: () => {}, wallOffsetMs, rate: 1 });
+  const clock = processClock({ time: cluster.time, onActivity: () => {}, wallOffsetMs, rate: 1 });
   const opening = cluster.begin(nodeId, { clock, ...more });
   const seat = cluster.seat(nodeId);
   const unused = seat.clock;

@@ -263,7 +263,7 @@ test('a watch gets no event after its prefix is taken from its token, and loses 
 
 test('tokens that only read different prefixes share no ids', () => {
   const [first, second] = ['a/', 'b/'].map((prefix) =>
-    limitedCaller({ read: [prefix], write: [] }, (text) => assert.fail(text)).scoped(
+    limitedCaller({ read: [prefix], write: [] }, (text) => assert.fail(text)).scopedId(
       'id',
       `${prefix}k`,
     ),

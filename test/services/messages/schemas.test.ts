@@ -166,17 +166,17 @@ test('a message that its schema has rejected is retried with one that converts i
 test('a replica keeps the origins of all unsent messages, and few others', () => {
   const [origins, journal] = [new Origins(), new JournalList()];
   const version = versionsOf(bankWith(shared).definition as never).newest;
-  const origin = { version, command: 'pay', timestamp: 7, given: '1' };
+  const origin = { version, command: 'pay', timestamp: 7, encodedInput: '1' };
   const message = { command: 'take', key: '', from: '', input: '1', timestamp: 7, firstVersion: 1 };
   journal.append({ position: 1, key: '', timeMs: 0, kind: 'message', name: '', data: '' });
   for (let position = 1; position <= 3 * originLimits.sweptCountMin; position++)
-    origins.note(journal, { ...message, position }, origin);
+    origins.record(journal, { ...message, position }, origin);
   assert.ok(origins.size <= originLimits.sweptCountMin + 1);
-  assert.equal(origins.of({ ...message, position: 1 })?.command, 'pay');
-  assert.equal(origins.of({ ...message, position: 1, timestamp: 8 }), undefined);
-  const given = 'x'.repeat(originLimits.surplusMax + 2);
-  origins.note(journal, { ...message, position: 0 }, { ...origin, given });
-  assert.equal(origins.of({ ...message, position: 0 }), undefined);
+  assert.equal(origins.originOf({ ...message, position: 1 })?.command, 'pay');
+  assert.equal(origins.originOf({ ...message, position: 1, timestamp: 8 }), undefined);
+  const encodedInput = 'x'.repeat(originLimits.surplusMax + 2);
+  origins.record(journal, { ...message, position: 0 }, { ...origin, encodedInput });
+  assert.equal(origins.originOf({ ...message, position: 0 }), undefined);
 });
 
 const isLink = async (text: string): Promise<boolean> => new URL(text).host !== '';

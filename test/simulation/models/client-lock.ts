@@ -99,7 +99,7 @@ export const model: Model = {
           const serve = (at: NodeContext) => awaitChange(at, { call, unlike }, limits);
           return exchange(serve, { signal }, heldMs + attemptMs);
         },
-        mayPass: ({ retryable }) => retryable,
+        isTransient: ({ retryable }) => retryable,
         warn: () => {},
       });
       return sharedRecipes(newContext(link, closed));

@@ -152,8 +152,10 @@ function isRunning({ node }: ModelProcess): boolean {
 function isSound(database: Opened | undefined): database is Opened {
   if (database === undefined) return false;
   const { connection, log, transaction } = database;
-  if (connection.failure !== undefined || log.hold !== undefined) return false;
-  return transaction.stall === undefined && connection.raw.isTransaction === transaction.isOpen;
+  if (connection.failure !== undefined || log.writePause !== undefined) return false;
+  return (
+    transaction.diskFullWait === undefined && connection.raw.isTransaction === transaction.isOpen
+  );
 }
 
 /**
@@ -164,7 +166,7 @@ function undoInRead(database: Opened, file: DatabaseFile): boolean {
   database.connection.raw.exec('ROLLBACK');
   limitPages(database, 1);
   file.noteFailure(database.connection);
-  return database.transaction.stall !== undefined;
+  return database.transaction.diskFullWait !== undefined;
 }
 
 /** Overwrites a page of the file, and makes the connection forget its copies of that page. */

@@ -75,7 +75,7 @@ class WatchedMachine extends KeyValueMachine {
   constructor(seen: Seen) {
     super({
       answer: (request) => request,
-      note: (_version, change) => {
+      recordChange: (_version, change) => {
         if (change?.isExpiry) noteExpiry(seen, noteIn(must(this.get(change.key), 'it exists')));
       },
     });

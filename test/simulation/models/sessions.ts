@@ -222,11 +222,14 @@ function checkEffect({ run, uses, startCount }: Book, write: Write, partitionId:
   const use = uses.get(write);
   if (use === undefined) return;
   run.check(use.isOutlived !== true, outlivedRule, () => textOf(write), partitionId);
-  const { hasClockFaults, profile, nodeIds, isFleet } = run.settings;
+  const { hasClockFaults, profile, nodeIds, hasMembershipChanges } = run.settings;
   // While the hybrid clocks agree, the start of a call decides. A restart moves a node's hybrid
   // clock ahead.
   const mayDisagree =
-    hasClockFaults || 'wallJump' in profile.weights || isFleet || startCount > nodeIds.length;
+    hasClockFaults ||
+    'wallJump' in profile.weights ||
+    hasMembershipChanges ||
+    startCount > nodeIds.length;
   for (const other of use.session.uses) {
     const earlier = other.write.effects.at(other === use ? -2 : -1);
     if (earlier === undefined || other.sequence < use.sequence || other.write.key !== write.key)

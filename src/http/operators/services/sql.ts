@@ -189,7 +189,7 @@ export async function withStatement(
     },
   };
   try {
-    await access.keys.whenPlaced({ signal });
+    await access.keys.whenPartitionsExist({ signal });
     for (let attempt = 1; ; attempt++) {
       const all = access.keys.ranges();
       const ranges = rangesAmong(all, request.partition);
@@ -243,7 +243,7 @@ async function partitionsOf(
     };
     if (version !== 0 && version !== commonVersion)
       throw partitionBusyError(partitionId, 'its partitions are in different versions');
-    partitions.push({ partitionId, ask: version === 0 ? undefined : ask });
+    partitions.push({ partitionId, runSql: version === 0 ? undefined : ask });
   }
   const version = commonVersion === 0 ? versions.newest : findVersion(versions, commonVersion);
   if (version !== undefined) return { version, partitions };

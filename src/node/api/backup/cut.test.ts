@@ -71,7 +71,7 @@ async function attempt(scene: Scene, isContinuous = true) {
     clock.stall(10);
     return positionsIn(map, leads(pausesMs.push(pauseMs) - 1));
   };
-  const answers = new Map<string, object>([
+  const topicHandlers = new Map<string, object>([
     [positionsTopic.name, { answer: positions }],
     [silenceTopic.name, { answer: () => silencesIn(steps(silenceCount++)) }],
   ]);
@@ -80,9 +80,9 @@ async function attempt(scene: Scene, isContinuous = true) {
   const shared = { settings, node: { state: 'running' }, cluster: { map, genesis: {} } };
   const api = {
     ...shared,
-    peers: { ...shared, answers, table: new Map(), sleepers: new Set() },
+    peers: { ...shared, topicHandlers, table: new Map(), wakeCallbacks: new Set() },
     control: { ...shared, mapWork: { beforeHandover: new Map(before) } },
-    time: { hybrid: { now: () => 77 } },
+    time: { hybridClock: { now: () => 77 } },
   };
   const work = { api, isContinuous } as unknown as BackupWork;
   const cut = await takeCut(work, scene.known).catch((error: unknown) => {

@@ -38,8 +38,8 @@ export function checkDestinationIfDue(
   continuous: Continuous,
   reportedSequence?: number,
 ): void {
-  const { watch, remembered } = continuous;
-  const [mark] = remembered.summary.marks;
+  const { watch, localState } = continuous;
+  const [mark] = localState.summary.marks;
   const expected = reportedSequence ?? mark;
   if (expected === undefined || nowMs(api) < watch.dueMs) return;
   watch.dueMs = Infinity;
@@ -54,11 +54,12 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
   const objects: Objects = {
     ...settings,
     clock,
-    signal: watch.ended.signal,
-    mayRepeat: () => false,
+    signal: watch.closeController.signal,
+    mayRetry: () => false,
   };
   try {
-    if (typeof expected !== 'number') await backupModule.checkMark(objects, expected, watch.seen);
+    if (typeof expected !== 'number')
+      await backupModule.checkMark(objects, expected, watch.seenMark);
     const mark =
       typeof expected === 'number'
         ? await adoptLegacyRecord(api, continuous, objects, expected)
@@ -66,14 +67,14 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
     noteDestinationVerified(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
-    if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
+    if ((watch.agreedMs ?? -Infinity) > startMs || watch.closeController.signal.aborted) return;
     const isRefused = backupModule.needsOperator(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
     // A store that is unavailable, or denies access, is assumed to keep its records, so the last
     // successful check still counts.
     if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) watch.agreedMs = undefined;
-    watch.seen = undefined;
+    watch.seenMark = undefined;
     watch.failure = messageText(messageOf(error));
     watch.isRefused = isRefused;
     watch.dueMs = nowMs(api) + (isRefused ? pausesMs.refused : pausesMs.failed);
@@ -97,7 +98,7 @@ async function adoptLegacyRecord(
   const mark = await backupModule.fetchMark(objects, { clusterId, sequence });
   // In a later term there is another shipper, whose marks count.
   if (raft.currentTerm !== term) return mark;
-  const marks = backupModule.withMark(continuous.remembered.summary.marks, mark);
+  const marks = backupModule.withMark(continuous.localState.summary.marks, mark);
   noteSummary(api, continuous, { marks, needs: undefined }, term);
   return mark;
 }
@@ -108,7 +109,7 @@ export function noteDestinationVerified(
   mark: Mark | undefined,
   timeMs: number,
 ): void {
-  watch.seen = mark;
+  watch.seenMark = mark;
   watch.agreedMs = Math.max(watch.agreedMs ?? -Infinity, timeMs);
   watch.failure = undefined;
   watch.isRefused = false;

@@ -89,7 +89,7 @@ export async function catchUpLocally(
   checkOpen(api);
   const partition = partitionOf(api.replicas, partitionId);
   // A sleeping partition is read locally, because a linearizable read could wake it.
-  const isAsleep = work.isForCut === true && partition.quiet.sleep !== undefined;
+  const isAsleep = work.isForCut === true && partition.quiescence.sleep !== undefined;
   const consistency = isAsleep ? 'local' : 'linearizable';
   const read = { ...backupCallLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(api.replicas, partition, read, rangeVersion);
@@ -110,7 +110,7 @@ export async function holdLocalCopy(work: BackupWork, wanted: WantedCopy): Promi
   const partition = partitionOf(work.api.replicas, wanted.partitionId);
   if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
   if (wanted.holdsLog !== true) return holdState(work, partition, wanted);
-  const hold = holdLogAfter(work.api, partition, partition.applying.lastApplied);
+  const hold = holdLogAfter(work.api, partition, partition.applyState.lastApplied);
   try {
     const copy = await holdState(work, partition, wanted);
     const free = (): void => {
@@ -138,11 +138,11 @@ export function holdLogAfter(
 }
 
 function checkCanCopy(api: Api, partition: Partition, { rangeVersion, index }: WantedCopy): void {
-  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  if (partition.stopError !== undefined) throw withoutEffect(partition.stopError);
   checkOpen(api);
   if (isDamaged(partition)) throw damageOf(partition);
   // After a restart, the replica may have applied less than it has told a peer.
-  if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
+  if (!isAtVersion(partition, rangeVersion) || partition.applyState.lastApplied < index)
     throw partitionMoved(partition.id);
 }
 
@@ -172,7 +172,7 @@ async function holdState(
   }
   return {
     facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
-    pieces: (start) => statePieces(api, partition, snapshot, start),
+    chunks: (start) => statePieces(api, partition, snapshot, start),
     free,
   };
 }
@@ -183,9 +183,9 @@ async function holdState(
  * log must still have all entries after it.
  */
 function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
-  const { applying, ranging, versioning, raft } = partition;
-  if (holdsLog === true) return applying.lastApplied;
-  const changedIndex = Math.max(ranging.sinceIndex, versioning?.switchIndex ?? 0);
+  const { applyState, keyRange, versionState, raft } = partition;
+  if (holdsLog === true) return applyState.lastApplied;
+  const changedIndex = Math.max(keyRange.sinceIndex, versionState?.switchIndex ?? 0);
   return Math.max(index, changedIndex, raft.log.compactedIndex);
 }
 
@@ -198,14 +198,14 @@ export async function localServiceVersion(
   { partitionId, index }: CopyPosition,
 ): Promise<number> {
   const partition = partitionOf(api.replicas, partitionId);
-  // The machine itself is asked, because `versioning` lags behind a machine in another thread. Such
-  // a machine rejects the call if it is not a service.
+  // The machine itself is asked, because `versionState` lags behind a machine in another thread.
+  // Such a machine rejects the call if it is not a service.
   const agenda = await Promise.resolve(partition.machine?.agenda?.()).catch((error: unknown) => {
-    if (partition.versioning !== undefined) throw error;
+    if (partition.versionState !== undefined) throw error;
   });
   if (agenda === undefined) return 0;
-  const { versioning, raft } = partition;
-  if (index < Math.max(versioning?.switchIndex ?? 0, raft.log.compactedIndex))
+  const { versionState, raft } = partition;
+  if (index < Math.max(versionState?.switchIndex ?? 0, raft.log.compactedIndex))
     throw partitionMoved(partitionId);
   return agenda.version;
 }
@@ -237,18 +237,18 @@ async function holdEntries(
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
   const { api } = work;
-  const { id: partitionId, raft, applying } = partition;
+  const { id: partitionId, raft, applyState } = partition;
   // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
   // machine.
-  while (applying.lastApplied < raft.log.compactedIndex) await catchUpLocally(work, wanted);
+  while (applyState.lastApplied < raft.log.compactedIndex) await catchUpLocally(work, wanted);
   checkCanCopy(api, partition, wanted);
-  const { lastApplied: index } = applying;
+  const { lastApplied: index } = applyState;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
   const hold = holdLogAfter(api, partition, baseIndex);
   return {
-    facts: { kind: 'log', index, term, timestamp: api.time.hybrid.now(), baseIndex, baseTerm },
-    async *pieces(start) {
+    facts: { kind: 'log', index, term, timestamp: api.time.hybridClock.now(), baseIndex, baseTerm },
+    async *chunks(start) {
       for (let end = start; baseIndex + end < index; ) {
         if (!api.replicas.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
           throw notCopiedError(partitionId, 'its log was removed or replaced meanwhile');

@@ -27,14 +27,14 @@ const samplesMax = 64;
 /** Holds the whole log of every partition that has no hold yet. */
 export function retainAllLogs(api: Api, continuous: Continuous): void {
   for (const partition of api.replicas.partitions.values()) {
-    const { id, raft, ranging } = partition;
-    if (id === 0 || continuous.holds.has(partition) || ranging.applied.isEmptied) continue;
+    const { id, raft, keyRange } = partition;
+    if (id === 0 || continuous.logHolds.has(partition) || keyRange.applied.isEmptied) continue;
     // Before the first tick, every replica counts as a member: the entry that adds it to the
     // members may not have been applied yet.
     const isMember = hasReplica(partition) || api.node.tickCount === 0;
     if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) continue;
-    const hold = { held: undefined, index: 0, marks: [sampleOf(partition)] };
-    continuous.holds.set(partition, hold);
+    const hold = { logHold: undefined, index: 0, marks: [sampleOf(partition)] };
+    continuous.logHolds.set(partition, hold);
     moveHold(api, partition, hold, raft.log.compactedIndex);
   }
 }
@@ -44,13 +44,13 @@ export function retainAllLogs(api: Api, continuous: Continuous): void {
  * too many bytes are still held, gives up the largest logs first.
  */
 export function reviewLogRetention(api: Api, continuous: Continuous): void {
-  const { holds, logs, settings } = continuous;
+  const { logHolds, logs, settings } = continuous;
   const shippedIndexes = new Map(
     logs?.needless.map(({ partitionId, index }) => [partitionId, index]),
   );
   const heldSizes: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
   retainAllLogs(api, continuous);
-  for (const [partition, hold] of holds) {
+  for (const [partition, hold] of logHolds) {
     const { id } = partition;
     // `logs` is the shipper's last report. For each partition in the backup's partition map, it has
     // the index up to which the backup no longer needs the log.
@@ -59,8 +59,8 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
     // that change. The backup's map then lacks the partition, although its id has been given out.
     const isGoneFromBackup = index === undefined && id < (logs?.nextPartitionId ?? 0);
     if (isRetired(api.cluster.map, id) ? isGoneFromBackup : !hasReplica(partition)) {
-      hold.held?.release();
-      holds.delete(partition);
+      hold.logHold?.release();
+      logHolds.delete(partition);
       continue;
     }
     moveHold(api, partition, hold, index ?? 0);
@@ -72,7 +72,7 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
   for (const { partition, hold, bytes } of heldSizes.sort((a, b) => b.bytes - a.bytes)) {
     if (continuous.heldBytes <= bytesMax) break;
     continuous.heldBytes -= bytes;
-    moveHold(api, partition, hold, partition.applying.lastApplied);
+    moveHold(api, partition, hold, partition.applyState.lastApplied);
   }
   api.observe({ level: 'warn', name: 'backup-log-released', fields: { bytesMax } });
 }
@@ -80,21 +80,21 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
 /** Holds the entries after `index`. A hold never goes back. */
 function moveHold(api: Api, partition: Partition, hold: BackupHold, index: LogIndex): void {
   const afterIndex = Math.max(index, hold.index, partition.raft.log.compactedIndex);
-  const former = hold.held;
+  const former = hold.logHold;
   if (former !== undefined && afterIndex === hold.index) return;
   hold.index = afterIndex;
   try {
-    hold.held = holdLogAfter(api, partition, afterIndex, continuousBackupOwner);
+    hold.logHold = holdLogAfter(api, partition, afterIndex, continuousBackupOwner);
   } catch (error) {
     // The application has used up the partition's limit of holds. The next review tries again.
     if (!isKommanderError(error, 'TOO_MANY_HOLDS')) throw error;
-    hold.held = undefined;
+    hold.logHold = undefined;
   }
   former?.release();
 }
 
-function sampleOf({ applying, retention }: Partition): BackupHold['marks'][number] {
-  return { index: applying.lastApplied, bytes: retention.appliedBytes };
+function sampleOf({ applyState, retention }: Partition): BackupHold['marks'][number] {
+  return { index: applyState.lastApplied, bytes: retention.appliedBytes };
 }
 
 /** Notes the present size of the log, and estimates the size of its held entries. */

@@ -16,7 +16,7 @@ const startMs = Date.UTC(2026, 0, 1);
 
 function newNode() {
   const empty = { summary: noSummary, cuts: [], maps: [] };
-  const continuous = { remembered: empty, written: empty } as unknown as Continuous;
+  const continuous = { localState: empty, persistedState: empty } as unknown as Continuous;
   const writer = { meta: new Map(), lazyMeta: new Map(), fullSinceMs: undefined };
   const api = { replicas: { writer } } as unknown as Api;
   let second = 0;
@@ -32,8 +32,8 @@ function newNode() {
     },
     store: ({ stamp }: KeptCut, term = 1) =>
       noteSummary(api, continuous, { storedStamp: stamp }, term),
-    stamps: () => continuous.remembered.cuts.map(({ stamp }) => `${stamp.term}.${stamp.count}`),
-    seconds: () => continuous.remembered.cuts.map(secondOf),
+    stamps: () => continuous.localState.cuts.map(({ stamp }) => `${stamp.term}.${stamp.count}`),
+    seconds: () => continuous.localState.cuts.map(secondOf),
     onDisk: () => decodeRemembered(writer.lazyMeta),
   };
 }
@@ -49,7 +49,7 @@ test('stamps rise across cuts, summaries and terms, and stored cuts are forgotte
   node.store(first, 2);
   node.take(2, { term: 2 });
   assert.deepEqual(node.stamps(), ['3.2', '3.4', '3.5']);
-  assert.deepEqual(node.onDisk(), node.continuous.remembered);
+  assert.deepEqual(node.onDisk(), node.continuous.localState);
 });
 
 test('two copies merge to the later summary, and the unstored cuts of both, each once', () => {
@@ -57,17 +57,17 @@ test('two copies merge to the later summary, and the unstored cuts of both, each
   const first = one.take(1);
   one.take(1);
   const hear = (to: typeof one, from: typeof one): void =>
-    mergeMemory(to.api, to.continuous, from.continuous.remembered);
+    mergeMemory(to.api, to.continuous, from.continuous.localState);
   hear(other, one);
   other.store(first, 2);
   other.take(1, { term: 2 });
   one.take(2);
-  const { summary } = other.continuous.remembered;
+  const { summary } = other.continuous.localState;
   hear(other, one);
   hear(one, other);
   for (const { stamps, continuous } of [one, other])
     assert.deepEqual(
-      [stamps(), continuous.remembered.summary],
+      [stamps(), continuous.localState.summary],
       [['1.2', '1.3', '1.4', '2.4'], summary],
     );
   other.store(other.take(1, { term: 2 }), 2);
@@ -77,7 +77,7 @@ test('two copies merge to the later summary, and the unstored cuts of both, each
 
 test('each map is kept once while a cut has it, and the last one for the next cut', () => {
   const node = newNode();
-  const versions = (): number[] => node.continuous.remembered.maps.map(({ version }) => version);
+  const versions = (): number[] => node.continuous.localState.maps.map(({ version }) => version);
   const [first, second] = [node.take(1, { version: 1 }), node.take(1, { version: 1 })];
   node.take(1, { version: 2 });
   const last = node.take(1, { version: 3 });
@@ -129,7 +129,7 @@ test('while many cuts wait, storing one rewrites no page of them', () => {
     node.store(stored);
     return [...node.writer.lazyMeta.keys()] as string[];
   };
-  const { cuts } = node.continuous.written;
-  assert.deepEqual([keysAfter(first), node.continuous.written.cuts], [['backup'], cuts]);
+  const { cuts } = node.continuous.persistedState;
+  assert.deepEqual([keysAfter(first), node.continuous.persistedState.cuts], [['backup'], cuts]);
   assert.ok(keysAfter(second).includes('backup-cuts-0'), 'the rest fits into one page');
 });

@@ -5,9 +5,12 @@
 // - the cuts that are not uploaded yet.
 //
 // `remembered` is the copy in RAM, and `written` the one on disk. Only the shipper adds to the
-// memory, and it gives each change a rising stamp (its term and a counter). So two nodes' copies
-// are merged by keeping the later summary and the cuts of both. The memory is not kept in a Raft
-// log: a write there would wake a partition, and earlier releases could not read the entry.
+// memory, and it gives each change a rising stamp (its term and
+// a counter). So two nodes' copies
+// are merged by keeping the later summary and the cuts of both. The memory
+// is not kept in a Raft
+// log: a write there would wake a partition, and earlier releases could not
+// read the entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
@@ -41,11 +44,11 @@ function nextStamp({ summary, cuts }: Remembered, term: Term): Stamp {
 
 /** Remembers a cut that this node has just taken. */
 export function rememberCut(api: Api, continuous: Continuous, cut: Cut, term: Term): KeptCut {
-  const { remembered } = continuous;
+  const { localState } = continuous;
   const { indexes, timestamp } = cut;
-  const map = remembered.maps.find(({ version }) => version === cut.map.version) ?? cut.map;
-  const kept = { map, indexes, timestamp, stamp: nextStamp(remembered, term) };
-  remember(api, continuous, { summary: remembered.summary, cuts: [...remembered.cuts, kept] });
+  const map = localState.maps.find(({ version }) => version === cut.map.version) ?? cut.map;
+  const kept = { map, indexes, timestamp, stamp: nextStamp(localState, term) };
+  remember(api, continuous, { summary: localState.summary, cuts: [...localState.cuts, kept] });
   return kept;
 }
 
@@ -56,9 +59,9 @@ export function noteSummary(
   changes: Partial<Summary>,
   term: Term,
 ): void {
-  const { remembered } = continuous;
-  const summary = { ...remembered.summary, ...changes, stamp: nextStamp(remembered, term) };
-  remember(api, continuous, { summary, cuts: remembered.cuts });
+  const { localState } = continuous;
+  const summary = { ...localState.summary, ...changes, stamp: nextStamp(localState, term) };
+  remember(api, continuous, { summary, cuts: localState.cuts });
 }
 
 /** Adds what a peer remembers. */
@@ -67,7 +70,7 @@ export function mergeMemory(
   continuous: Continuous,
   peerMemory: { readonly summary: StampedSummary; readonly cuts: readonly KeptCut[] },
 ): void {
-  const local = continuous.remembered;
+  const local = continuous.localState;
   const isLater = compareStamps(peerMemory.summary.stamp, local.summary.stamp) > 0;
   if (!isLater && peerMemory.cuts.length === 0) return;
   // The sort is stable, so of two equal cuts this node's stays.
@@ -78,17 +81,20 @@ export function mergeMemory(
 }
 
 function remember(api: Api, continuous: Continuous, next: Omit<Remembered, 'maps'>): void {
-  const { remembered, written } = continuous;
+  const { localState, persistedState } = continuous;
   const { summary } = next;
-  assert(compareStamps(summary.stamp, remembered.summary.stamp) >= 0, 'a summary never goes back');
+  assert(compareStamps(summary.stamp, localState.summary.stamp) >= 0, 'a summary never goes back');
   const cuts = thinToLimits(unstoredCuts(next));
-  continuous.remembered = withMaps({ summary, cuts }, remembered);
+  continuous.localState = withMaps({ summary, cuts }, localState);
   // On a full disk, only the summary is written: the cuts would use up the log's reserved disk
   // space.
-  continuous.written = isDiskFull(api.replicas)
-    ? { ...written, summary }
-    : withMaps({ summary, cuts: cutsToWrite(written, continuous.remembered) }, written);
-  for (const [key, value] of changedMeta(written, continuous.written))
+  continuous.persistedState = isDiskFull(api.replicas)
+    ? { ...persistedState, summary }
+    : withMaps(
+        { summary, cuts: cutsToWrite(persistedState, continuous.localState) },
+        persistedState,
+      );
+  for (const [key, value] of changedMeta(persistedState, continuous.persistedState))
     storeMetaLazily(api.replicas, key, value);
 }
 

@@ -97,7 +97,7 @@ const replicaIds = list(whole, 2 * memberCountMax);
 /** The peer RPC that reports a node's positions. Its request is `pauseMs`, as in `findLeads`. */
 export const positionsTopic: Topic<number, readonly ReplicaPosition[], Api> = {
   name: 'backup-positions',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: whole,
   response: list(
@@ -126,7 +126,7 @@ export const positionsTopic: Topic<number, readonly ReplicaPosition[], Api> = {
     const positions: ReplicaPosition[] = [];
     for (const partition of replicas.partitions.values()) {
       const { id: replicaId, currentTerm: term, leader } = partition.raft;
-      if (leader === undefined || partition.stopped !== undefined) continue;
+      if (leader === undefined || partition.stopError !== undefined) continue;
       const lead = leaderPositionOf(api, partition);
       positions.push({ partitionId: partition.id, replicaId, term, lead });
     }
@@ -145,11 +145,11 @@ function leaderPositionOf(api: Api, partition: Partition): LeaderPosition | unde
 }
 
 function committedVersion({ cluster, replicas }: Api, partition: Partition): number | undefined {
-  const { id, raft, applying, ranging } = partition;
+  const { id, raft, applyState, keyRange } = partition;
   if (id === 0)
-    return applying.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
+    return applyState.lastApplied < raft.log.commitIndex ? undefined : cluster.map.version;
   // A leader is "fenced" while its range is not certain, for example because its log may hold a
   // split or merge that it has not applied yet.
-  const { version } = ranging.applied;
+  const { version } = keyRange.applied;
   return isAtVersion(partition, version) && !isFenced(replicas, partition) ? version : undefined;
 }

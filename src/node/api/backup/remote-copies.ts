@@ -74,7 +74,7 @@ export async function holdRemoteCopy(
   const { api } = work;
   const name = { partitionId: wanted.partitionId, holdId: takeRequestId(api.node) };
   const free = keepRenewing(api, peer, name);
-  async function* pieces(first: number): AsyncGenerator<CopyPiece> {
+  async function* chunks(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {
       const piece = await callWithRetries(work, peer, {
         topic: pieceTopic,
@@ -91,7 +91,7 @@ export async function holdRemoteCopy(
     const facts = await poll(api.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
       callWithRetries(work, peer, { topic, request: { ...wanted, ...name } }),
     );
-    return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, free };
+    return { facts: must(facts, 'a poll without a deadline ends with a result'), chunks, free };
   } catch (error) {
     free();
     throw error;
@@ -225,7 +225,7 @@ const pieceTopic: Topic<HoldName & { readonly start: number }, CopyPiece | undef
   async answer(api, request, from) {
     const { outcome } = renewedHold(api, from, request);
     if (outcome?.status !== 'fulfilled') throw notHeldError(api, request);
-    for await (const piece of outcome.value.pieces(request.start)) return piece;
+    for await (const piece of outcome.value.chunks(request.start)) return piece;
     return undefined;
   },
 };
@@ -262,11 +262,11 @@ async function beginHold(api: Api, peer: NodeId, request: HoldName & WantedCopy)
   endHold(api, peer, request);
   const hold: PeerHold = {
     holdId,
-    ended: new AbortController(),
+    endController: new AbortController(),
     expiry: undefined,
     outcome: undefined,
   };
-  const { signal } = hold.ended;
+  const { signal } = hold.endController;
   api.backups.peerHolds.set(`${partitionId} ${peer}`, hold);
   [hold.outcome] = await Promise.allSettled([holdLocalCopy({ api, signal }, request)]);
   if (signal.aborted && hold.outcome.status === 'fulfilled') hold.outcome.value.free();
@@ -288,7 +288,7 @@ function endHold({ backups: { peerHolds } }: Api, peer: NodeId, name: HoldName):
   if (hold === undefined || hold.holdId > name.holdId) return;
   peerHolds.delete(key);
   hold.expiry?.cancel();
-  hold.ended.abort();
+  hold.endController.abort();
   if (hold.outcome?.status === 'fulfilled') hold.outcome.value.free();
 }
 

@@ -15,7 +15,7 @@ export async function serviceVersions(
   signal: AbortSignal,
 ): Promise<Map<PartitionId, ServiceVersion>> {
   const servicePartitions = [...replicas.partitions.values()].filter(
-    ({ id, versioning }) => versioning !== undefined && map.entries.has(id),
+    ({ id, versionState }) => versionState !== undefined && map.entries.has(id),
   );
   const remoteIds = new Set(
     servicePartitions.filter((each) => !hasReplica(each)).map(({ id }) => id),
@@ -24,10 +24,11 @@ export async function serviceVersions(
     remoteIds.size > 0 ? await surveyVersions(replicas, [...remoteIds], { signal }) : undefined;
   const versions = new Map<PartitionId, ServiceVersion>();
   for (const partition of servicePartitions) {
-    const { id, versioning } = partition;
+    const { id, versionState } = partition;
     const { version = 0 } =
-      (memberVersions && remoteIds.has(id) ? planSwitch(memberVersions, id) : versioning?.facts) ??
-      {};
+      (memberVersions && remoteIds.has(id)
+        ? planSwitch(memberVersions, id)
+        : versionState?.facts) ?? {};
     const machine = machineField(map, id).machine ?? machineNameOf(replicas, partition);
     if (version > 0) versions.set(id, { machine, version });
   }
@@ -39,10 +40,10 @@ export async function serviceVersions(
  * counts as needed, so that no code is deleted.
  */
 export function withBackupNeeds({ backups }: Api, versions: MachineVersions): MachineVersions {
-  if (backups.continuous === undefined) return versions;
+  if (backups.continuousBackup === undefined) return versions;
   // `needs` has, for each service, the oldest version needed to restore the newest cut
   // (`ofNewestCut`), and to restore any cut (`ofAnyCut`).
-  const { marks, needs } = backups.continuous.remembered.summary;
+  const { marks, needs } = backups.continuousBackup.localState.summary;
   const { machine, nodes, neededVersion } = versions;
   const { ofNewestCut = 0, ofAnyCut = 0 } = needs?.find((each) => each.machine === machine) ?? {};
   // Without `marks` (fingerprints of the backup's records) there is no recovery point yet, and the

@@ -42,7 +42,7 @@ function leaderAnswer(replicas: readonly ReplicaReport[], best: ReplicaReport): 
 }
 
 function writesAnswer(
-  { own, reports }: Facts,
+  { ownReport, reports }: Facts,
   replicas: readonly ReplicaReport[],
   best: ReplicaReport,
 ): string {
@@ -50,7 +50,7 @@ function writesAnswer(
   if (leader === undefined) return 'they wait for a leader';
   const { partitionId, lastIndex, commitIndex, commitDelayMs } = best;
   const waits = leader === best.nodeId ? [] : ['not known without a report of the leader'];
-  const change = own.rangeChanges.find(({ sourceId }) => sourceId === partitionId);
+  const change = ownReport.rangeChanges.find(({ sourceId }) => sourceId === partitionId);
   if (change?.phase === 'applying')
     waits.push(
       `those of keys that move to partition ${change.targetId} may wait for the ${change.kind}`,

@@ -7,7 +7,7 @@ import type { BackupFacts } from '../state/backup.ts';
 import type { Facts } from './facts.ts';
 
 /** At most one finding. */
-export function backupFindings({ backup, own }: Facts): Finding[] {
+export function backupFindings({ backup, ownReport }: Facts): Finding[] {
   if (backup === undefined) return [];
   const { to, ageMs, newestCutMs, failure, isRefused, heldBytes } = backup;
   // The threshold allows for the default interval of one second; a longer interval adds to it.
@@ -23,7 +23,7 @@ export function backupFindings({ backup, own }: Facts): Finding[] {
         newestCutMs === undefined
           ? 'no recovery point is known that can be restored'
           : `its newest recovery point is of ${timeText(newestCutMs)}`,
-        `node ${own.nodeId} holds ${sizeText(heldBytes)} of its log for it`,
+        `node ${ownReport.nodeId} holds ${sizeText(heldBytes)} of its log for it`,
       ],
       nextStep:
         'Remove the cause; the backup then continues by itself. `kommander backup list` shows the times that can be restored.',

@@ -59,7 +59,7 @@ export const certificatesTopic: Topic<void, CertificateReport, Api> = {
 
 export const chainTopic: Topic<void, string | undefined, Api> = {
   name: 'diagnosis.chain',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   request: nothing,
   response: optional(text),
   isReadOnly: true,

@@ -1,13 +1,13 @@
 // The diagnosis rules for wall clocks: one that differs from the others, and one that has jumped.
-// `own` is the report of the node that was asked, and `aheadMs` is relative to its clock.
+// `ownReport` is the report of the node that was asked, and `aheadMs` is relative to its clock.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few, listed, timeText } from '../../../base/wording.ts';
 import type { Finding, NodeReport } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 
-export function clockFindings({ own, reports }: Facts): Finding[] {
-  const differences = differenceFindings(own);
+export function clockFindings({ ownReport, reports }: Facts): Finding[] {
+  const differences = differenceFindings(ownReport);
   const isStillOff = ({ nodeId }: NodeReport): boolean =>
     differences.some((finding) => finding.nodeId === nodeId);
   return [...differences, ...reports.filter((report) => !isStillOff(report)).flatMap(jumpFinding)];

@@ -3,7 +3,7 @@
 //
 // Each peer that a node has no contact with gives a `Complaint`, whose cause is read from the error
 // of the last attempt to connect. The rules then decide who is at fault:
-// - the asked node (the one that runs the diagnosis, `facts.own`), if it fails with all its peers
+// - the asked node (the one that runs the diagnosis, `facts.ownReport`), if it fails with all its peers
 //   in the same way;
 // - the network between two nodes, if a peer does not answer one node but another reaches it;
 // - otherwise the peer.
@@ -49,25 +49,30 @@ interface Complaint {
   readonly reason: string;
   readonly silentMs: number;
   /** The silence is longer than it takes to connect to a node that has just started. */
-  readonly isLasting: boolean;
+  readonly isPersistent: boolean;
 }
 
 export function contactFindings(facts: Facts): Finding[] {
-  const members = new Set([facts.own.nodeId, ...facts.own.connections.map(({ peer }) => peer)]);
+  const members = new Set([
+    facts.ownReport.nodeId,
+    ...facts.ownReport.connections.map(({ peer }) => peer),
+  ]);
   // A node with an expired certificate says so in its own report, which explains the failures in
   // both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
   // A `blocked` node reports that its event loop has stalled, and a `busy` one runs a migration.
   // Either explains its silence.
   const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
-  const busy = [...(facts.busy ?? [])].filter(([peer]) => !hasContactWith(facts.own, peer));
+  const busy = [...(facts.migratingPeers ?? [])].filter(
+    ([peer]) => !hasContactWith(facts.ownReport, peer),
+  );
   const complaints = facts.reports
     .flatMap(complaintsOf)
     .filter(({ peer }) => !busy.some(([nodeId]) => nodeId === peer))
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
-  const askedNodeAtFault = askedNodeAtFaultFinding(facts.own, complaints);
+  const askedNodeAtFault = askedNodeAtFaultFinding(facts.ownReport, complaints);
   if (askedNodeAtFault !== undefined) return [askedNodeAtFault];
   const findings = busy.map(busyFinding);
   const brokenLinks: Complaint[] = [];
@@ -77,9 +82,9 @@ export function contactFindings(facts: Facts): Finding[] {
     );
     const isNoAnswer = cause === 'node-down' || cause === 'node-unreachable';
     if (isNoAnswer && isReachedByAnyNode(facts, peer))
-      brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
+      brokenLinks.push(...peerComplaints.filter(({ isPersistent }) => isPersistent));
     else if (!isNoAnswer && isMutual(cause))
-      findings.push(refusalFinding(facts.own, { peer, cause }, peerComplaints));
+      findings.push(refusalFinding(facts.ownReport, { peer, cause }, peerComplaints));
     else findings.push(peerFinding(peer, cause, peerComplaints));
   }
   return brokenLinks.length === 0 ? findings : [...findings, brokenLinkFinding(brokenLinks)];
@@ -89,8 +94,8 @@ export function contactFindings(facts: Facts): Finding[] {
  * Finds leaders whose heartbeats arrive but whose entries do not. The leader is blamed, not its
  * followers, because they have answered it and their disks are fast.
  */
-export function unreachedFindings({ unreached = new Map() }: Facts): Finding[] {
-  return [...unreached].flatMap(([nodeId, failure]): Finding | [] => {
+export function unreachedFindings({ unreachedPeers = new Map() }: Facts): Finding[] {
+  return [...unreachedPeers].flatMap(([nodeId, failure]): Finding | [] => {
     if (failure === undefined) return [];
     const peers = listed(failure.peers);
     return {
@@ -126,11 +131,11 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
   return connections.flatMap((connection) => {
     const { peer, silentMs } = connection;
     const cause = causeOf(connection);
-    const isLasting = silentMs >= thresholds.silentElections * electionMs;
+    const isPersistent = silentMs >= thresholds.silentElections * electionMs;
     // These two causes may pass by themselves. Any other is a definite answer, and counts at once.
     const mayBeTransient = cause === 'node-unreachable' || cause === 'connection-dropped';
-    if (mayBeTransient ? !isLasting : silentMs === 0) return [];
-    return { from, peer, cause, isLasting, silentMs, reason: reasonOf(connection, cause) };
+    if (mayBeTransient ? !isPersistent : silentMs === 0) return [];
+    return { from, peer, cause, isPersistent, silentMs, reason: reasonOf(connection, cause) };
   });
 }
 

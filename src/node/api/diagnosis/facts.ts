@@ -71,11 +71,11 @@ export interface CertificateReport {
 
 export interface Facts {
   /** The report of the node that was asked. */
-  readonly own: NodeReport;
-  /** All reports, beginning with `own`. */
+  readonly ownReport: NodeReport;
+  /** All reports, beginning with `ownReport`. */
   readonly reports: readonly NodeReport[];
   /** The members that should have reported and have not. Empty if no peer was to be asked. */
-  readonly absences: ReadonlyMap<NodeId, Absence>;
+  readonly missingReports: ReadonlyMap<NodeId, Absence>;
   /**
    * The partitions that were asked about, each with the reports of its replicas. Followers that are
    * healthy may be missing.
@@ -83,7 +83,7 @@ export interface Facts {
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
   /** The nodes whose entries have recently failed to reach peers that answered them. */
-  readonly unreached?: ReadonlyMap<NodeId, Unreached | undefined>;
+  readonly unreachedPeers?: ReadonlyMap<NodeId, Unreached | undefined>;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
@@ -93,7 +93,7 @@ export interface Facts {
    * The peers that have announced that a migration blocks their event loop, each with a text that
    * says so.
    */
-  readonly busy?: ReadonlyMap<NodeId, string>;
+  readonly migratingPeers?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
   readonly incidents?: readonly IncidentReport[];
@@ -140,6 +140,6 @@ export function votersOf({ voters, votersOutgoing }: ReplicaReport): NodeId[] {
 }
 
 /** Whether a delay is too long to be explained by an election or a burst of load. */
-export function isLasting({ own }: Facts, delayMs: number): boolean {
-  return delayMs >= thresholds.delayElections * own.electionMs;
+export function isLasting({ ownReport }: Facts, delayMs: number): boolean {
+  return delayMs >= thresholds.delayElections * ownReport.electionMs;
 }

@@ -18,16 +18,18 @@ export function machineFacts({
   const unplaced = machinesAwaitingPartitions(control).filter(
     (name) => spaceOfName(settings, map, name) === undefined,
   );
-  return { machines: { map, unplaced, obstacle: control.partitionWork.naming.obstacle?.message } };
+  return {
+    machines: { map, unplaced, obstacle: control.partitionWork.machineCreation.lastError?.message },
+  };
 }
 
-export function unplacedFindings({ own, machines }: Facts): Finding[] {
+export function unplacedFindings({ ownReport, machines }: Facts): Finding[] {
   if (machines?.obstacle === undefined || machines.unplaced.length === 0) return [];
   return [
     {
       cause: 'machine-not-placed',
       severity: 'critical',
-      summary: `calls to ${listed(machines.unplaced)} wait on node ${own.nodeId}, because no partitions exist for them yet`,
+      summary: `calls to ${listed(machines.unplaced)} wait on node ${ownReport.nodeId}, because no partitions exist for them yet`,
       evidence: [messageText(machines.obstacle)],
       nextStep: 'Finish the deployment, so that all nodes run, and have the same option machines.',
     },

@@ -63,7 +63,7 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
       const facts = await collect();
       const versions = versionsById(facts);
       // A node that its peers refuse has only the partition map with which the cluster was formed.
-      const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
+      const partitions = facts.ownReport.state === 'refused' ? [] : [...facts.partitions];
       // A finding shows a limited number of partition ids, but every row must point to its
       // findings. So the rows are made from the full lists.
       const findings = uncappedFindingsOf(facts);
@@ -92,7 +92,7 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
 export function ownReport(api: Api): ReturnType<DiagnosisMethods['report']> {
   void readPeerClocks(api.peers);
   const facts = ownFacts(api);
-  return { ...facts.own, findings: findingsOf(facts) };
+  return { ...facts.ownReport, findings: findingsOf(facts) };
 }
 
 function requestedPartitionId(api: Api, options: ExplainOptions): PartitionId | undefined {
@@ -112,8 +112,8 @@ function requestedPartitionId(api: Api, options: ExplainOptions): PartitionId | 
   return partitionOfHash(map.ranges, space * hashEnd + hash);
 }
 
-function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {
-  if (own.state !== 'running') return {};
+function leadersOf({ ownReport, partitions }: Facts): Pick<Explanation, 'leaders'> {
+  if (ownReport.state !== 'running') return {};
   const knownCount = [...partitions.values()].filter(leaderAmong).length;
   return { leaders: { knownCount, partitionCount: partitions.size } };
 }
@@ -125,19 +125,21 @@ function findingIndexesById(findings: readonly Finding[]): Map<PartitionId, numb
   return indexes;
 }
 
-function nodeRows(api: Api, { own, reports, absences }: Facts): NodeOverview[] {
+function nodeRows(api: Api, { ownReport, reports, missingReports }: Facts): NodeOverview[] {
   return api.cluster.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
-    const connection = own.connections.find(({ peer }) => peer === nodeId);
+    const connection = ownReport.connections.find(({ peer }) => peer === nodeId);
     const report = reports.find((each) => each.nodeId === nodeId);
     return {
       nodeId,
       endpoint:
-        nodeId === own.nodeId ? api.control.gossip.endpoint : (connection?.endpoint ?? endpoint),
+        nodeId === ownReport.nodeId
+          ? api.control.gossip.endpoint
+          : (connection?.endpoint ?? endpoint),
       // The map has the zones only where the balancer runs.
       zone: report?.zone ?? api.cluster.map.sites.find((site) => site.nodeId === nodeId)?.zone,
       phase,
       report,
-      absence: report === undefined ? (absences.get(nodeId) ?? 'not-connected') : undefined,
+      absence: report === undefined ? (missingReports.get(nodeId) ?? 'not-connected') : undefined,
       silentMs: connection?.silentMs ?? 0,
     };
   });

@@ -16,7 +16,7 @@ const syncSamplesMin = 3;
 export function nodeReport(api: Api): NodeReport {
   const { settings, history } = api;
   const { writer } = api.replicas;
-  const { blocked } = history;
+  const { lastLoopBlock } = history;
   const replicas = [...api.replicas.partitions.values()].filter(
     (each) => hasReplica(each) && (each.id === 0 || api.cluster.map.entries.has(each.id)),
   );
@@ -38,11 +38,11 @@ export function nodeReport(api: Api): NodeReport {
       busyMs: busyMs(api),
     },
     blocked:
-      blocked !== undefined && msSince(api, blocked.atMs) < thresholds.recentMs
+      lastLoopBlock !== undefined && msSince(api, lastLoopBlock.atMs) < thresholds.recentMs
         ? {
-            forMs: Math.round(blocked.forMs),
-            agoMs: msSince(api, blocked.atMs),
-            isByDisk: blocked.isByDisk,
+            forMs: Math.round(lastLoopBlock.forMs),
+            agoMs: msSince(api, lastLoopBlock.atMs),
+            isByDisk: lastLoopBlock.isByDisk,
           }
         : undefined,
     certificate: api.peers.transport.certificate?.(),
@@ -61,7 +61,7 @@ function msSince(api: Api, atMs: number): number {
 
 /** The median duration of the recent syncs; undefined if there were too few. */
 function recentSyncMs(api: Api): number | undefined {
-  const times = api.history.syncs
+  const times = api.history.syncTimes
     .filter(({ atMs }) => msSince(api, atMs) < thresholds.recentMs)
     .map(({ meanMs }) => Math.round(meanMs * 1_000) / 1_000)
     .sort((a, b) => a - b);
@@ -74,7 +74,7 @@ function recentSyncMs(api: Api): number | undefined {
  */
 function busyMs(api: Api): number {
   const { busySinceMs = Number.POSITIVE_INFINITY } = api.replicas.writer;
-  const sinceMs = Math.max(busySinceMs, api.history.blocked?.atMs ?? busySinceMs);
+  const sinceMs = Math.max(busySinceMs, api.history.lastLoopBlock?.atMs ?? busySinceMs);
   return Math.max(0, msSince(api, sinceMs) - msSince(api, api.node.timerDueMs));
 }
 
@@ -102,7 +102,7 @@ function rangeChangeReports(api: Api): RangeChangeReport[] {
     const observedPhase = api.history.changes.get(version);
     const isSamePhase = observedPhase?.phase === phase;
     const phaseMs = isSamePhase ? msSince(api, observedPhase.sinceMs) : 0;
-    const problem = isSamePhase ? api.control.partitionWork.driven.get(version) : undefined;
+    const problem = isSamePhase ? api.control.partitionWork.runningChanges.get(version) : undefined;
     return { kind, sourceId, targetId, phase, phaseMs, problem };
   });
 }

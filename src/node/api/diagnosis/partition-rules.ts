@@ -110,10 +110,12 @@ function hasFault(
  * Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why.
  */
 function isIsolated(context: FactsAndFaults, nodeId: NodeId): boolean {
-  const { own } = context;
-  if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;
+  const { ownReport } = context;
+  if (!ownReport.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0))
+    return false;
   return (
-    hasFault(context, nodeId, causesOfIsolation) || hasFault(context, own.nodeId, causesOfIsolation)
+    hasFault(context, nodeId, causesOfIsolation) ||
+    hasFault(context, ownReport.nodeId, causesOfIsolation)
   );
 }
 
@@ -173,11 +175,13 @@ const quorumLost = {
   nextStep: `Bring the missing voters back with their data directories; then nothing is lost. ${lastResort}`,
 } as const;
 
-function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId' | 'evidence'> {
+function quorumUnreachable({
+  ownReport,
+}: FactsAndFaults): Omit<Symptom, 'partitionId' | 'evidence'> {
   return {
     cause: 'quorum-unreachable',
     severity: 'critical',
-    summary: `node ${own.nodeId} reaches neither a leader nor a majority of`,
+    summary: `node ${ownReport.nodeId} reaches neither a leader nor a majority of`,
     nextStep: `Restore the contact. The missing voters may have a leader among themselves: ask one with \`kommander explain --url URL\`. ${lastResort}`,
   };
 }
@@ -186,10 +190,10 @@ function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId'
  * If no node has reported a partition, all its replicas must be on the nodes that did not answer.
  */
 function unreportedSymptoms(context: FactsAndFaults, partitionId: PartitionId): Symptom[] {
-  const absent = [...context.absences.keys()];
+  const absent = [...context.missingReports.keys()];
   const isUnavailable = (id: NodeId): boolean =>
     hasFault(context, id, causesOfLoss) || isIsolated(context, id);
-  const isNew = context.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
+  const isNew = context.ownReport.rangeChanges.some(({ targetId }) => targetId === partitionId);
   if (absent.length === 0 || !absent.every(isUnavailable) || isNew) return [];
   const evidence = (): string =>
     `no node that answers has a replica; missing: ${withFaults(context, absent)}`;

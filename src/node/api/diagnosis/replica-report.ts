@@ -18,7 +18,7 @@ import type { Awaited } from '../state/diagnosis.ts';
 const longCheckpoints = 4;
 
 export function replicaReport(api: Api, partition: Partition): ReplicaReport {
-  const { raft, applying, stopped } = partition;
+  const { raft, applyState, stopError } = partition;
   const { commitIndex, lastIndex } = raft.log;
   const leader = leaderNode(api.replicas, partition);
   const isLeader = isLeading(api.replicas, partition);
@@ -33,15 +33,15 @@ export function replicaReport(api: Api, partition: Partition): ReplicaReport {
     learners: namesOf(api, raft.confState.learners),
     lastIndex,
     commitIndex,
-    lastApplied: applying.lastApplied,
-    isAsleep: partition.quiet.sleep !== undefined,
+    lastApplied: applyState.lastApplied,
+    isAsleep: partition.quiescence.sleep !== undefined,
     queuedProposals: partition.proposals.entries,
     leaderlessMs: leader === undefined ? delayMs(api, partition, 'leader') : 0,
     commitDelayMs: isLeader && commitIndex < lastIndex ? delayMs(api, partition, 'commit') : 0,
-    applyDelayMs: applying.lastApplied < commitIndex ? delayMs(api, partition, 'apply') : 0,
+    applyDelayMs: applyState.lastApplied < commitIndex ? delayMs(api, partition, 'apply') : 0,
     behind: isLeader ? replicasBehind(api, partition) : [],
     log: logReport(api, partition),
-    stopped: stopped && errorReport(stopped),
+    stopped: stopError && errorReport(stopError),
   };
 }
 
@@ -74,7 +74,7 @@ function namesOf(api: Api, replicas: readonly ReplicaId[]): NodeId[] {
  */
 function delayMs(api: Api, partition: Partition, awaited: Awaited): number {
   const delay = api.history.delays.get(partition.id)?.get(awaited);
-  return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
+  return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.previousWaitMs);
 }
 
 /**
@@ -143,7 +143,7 @@ function isLogLong({ settings }: Api, partition: Partition): boolean {
 }
 
 /** The mean size of the entries that were applied last. The size of older entries is not known. */
-function meanEntryBytes({ retention, applying }: Partition): number {
-  const { index = 0, bytes = 0 } = retention.marks[0] ?? {};
-  return (retention.appliedBytes - bytes) / Math.max(1, applying.lastApplied - index);
+function meanEntryBytes({ retention, applyState }: Partition): number {
+  const { index = 0, bytes = 0 } = retention.byteMarks[0] ?? {};
+  return (retention.appliedBytes - bytes) / Math.max(1, applyState.lastApplied - index);
 }

@@ -38,8 +38,8 @@ export function withPartitionIdsCapped(finding: Finding): Finding {
 
 /** The findings with all their partitions. */
 export function uncappedFindingsOf(facts: Facts): Finding[] {
-  const { own, reports } = facts;
-  const failure = failureFinding(own);
+  const { ownReport, reports } = facts;
+  const failure = failureFinding(ownReport);
   // A node that is refused or has failed hears nothing of the cluster, so everything else that it
   // knows is out of date.
   if (failure !== undefined) return [failure];
@@ -51,11 +51,11 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...certificateFindings(facts),
     ...clockFindings(facts),
   ]);
-  if (own.state !== 'running') return roots;
+  if (ownReport.state !== 'running') return roots;
   // A peer's missing report needs no finding of its own if there is one about the contact with that
   // peer, or with this node.
   const isExplained = (peer: NodeId): boolean =>
-    contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);
+    contacts.some(({ nodeId }) => nodeId === peer || nodeId === ownReport.nodeId);
   return ordered([
     ...roots,
     ...[
@@ -70,10 +70,10 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...versionFindings(facts),
     ...hostFindings(facts),
     ...backupFindings(facts),
-    ...own.removals.map(({ nodeId, agoMs }) =>
-      removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),
+    ...ownReport.removals.map(({ nodeId, agoMs }) =>
+      removalFinding(nodeId, `${ownReport.nodeId} learned of it ${durationText(agoMs)} ago`),
     ),
-    ...[...facts.absences].flatMap(([peer, absence]) =>
+    ...[...facts.missingReports].flatMap(([peer, absence]) =>
       isExplained(peer) ? [] : absenceFinding(peer, absence),
     ),
   ]);
@@ -82,7 +82,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
 /** Leaves out what concerns other partitions, or nodes that have no part in this one. */
 export function findingsAbout(facts: Facts, partitionId: PartitionId): Finding[] {
   const best = bestReplica(facts.partitions.get(partitionId) ?? []);
-  const nodeIds = best && [facts.own.nodeId, ...votersOf(best), ...best.learners];
+  const nodeIds = best && [facts.ownReport.nodeId, ...votersOf(best), ...best.learners];
   return findingsOf(facts).filter(
     ({ nodeId, partitionIds }) =>
       partitionIds?.includes(partitionId) ??

@@ -12,7 +12,7 @@ import { consumersIn, consumerTroubleOf, delayMsOf, latestReports } from './serv
 const worstFirst = ['overtaken', 'blocking', 'stuck'] as const;
 
 export function serviceRows({
-  own: { wallMs },
+  ownReport: { wallMs },
   versions = [],
   services = [],
 }: Facts): ServiceOverview[] {

@@ -51,7 +51,7 @@ export function latestReports(reports: readonly ServiceReport[]): ServiceReport[
   return [...new Map(sorted.map((report) => [report.partitionId, report])).values()];
 }
 
-export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Finding[] {
+export function serviceFindings({ ownReport: { wallMs }, services = [] }: Facts): Finding[] {
   const sorted = services.toSorted((one, other) => one.index - other.index);
   return [
     ...consumersIn(latestReports(sorted)).flatMap((consumer) => [

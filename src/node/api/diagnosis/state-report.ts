@@ -42,7 +42,7 @@ export function stateReport(api: Api, sizesMax: number = reportedPartitionsMax):
     message === undefined ? [] : { partitionId, message },
   );
   return {
-    memory: replicas.memory.status,
+    memory: replicas.memoryWatch.status,
     largestStates: stateSizes(replicas).slice(0, sizesMax),
     differences: withinLimit(troubled.flatMap(([, { difference }]) => difference ?? [])),
     digestFailures: withinLimit(failures),

@@ -170,10 +170,10 @@ export function replicaReports(
   for (const partitionId of partitionIds) {
     const partition = api.replicas.partitions.get(partitionId);
     // A replica that never ran has not applied the entry that made it a member.
-    if (partition === undefined || !(hasReplica(partition) || partition.stopped)) continue;
+    if (partition === undefined || !(hasReplica(partition) || partition.stopError)) continue;
     // A node that has only the option `machines` does not run the partitions of the option
     // `stateMachine`.
-    if (partition.stopped?.code === 'UNKNOWN_PARTITION') continue;
+    if (partition.stopError?.code === 'UNKNOWN_PARTITION') continue;
     const leader = leaderNode(api.replicas, partition);
     const isCovered = leader !== undefined && leaders.includes(leader);
     if (!isCovered || isRemarkable(api, partition)) reports.push(replicaReport(api, partition));

@@ -46,43 +46,47 @@ export const healingLimits = {
 
 /** Called at every tick. */
 export function tickHealing(api: Api): void {
-  const { replicas, healings, rebuilding } = api;
+  const { replicas, autoRebuilds, rebuildingIds } = api;
   if (api.node.state !== 'running') return;
   for (const partition of [...replicasWithStoreTrouble(api), ...replicasInDoubt(api)]) {
     // A replica that cannot apply entries hands over its leadership. If its store is unusable and
     // there is no other voter, it stops.
     attendUnusable(replicas, partition);
-    if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
+    if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopError !== undefined)
       continue;
-    const previousHealing = healings.get(partition.id);
+    const previousHealing = autoRebuilds.get(partition.id);
     const isRecent =
       previousHealing !== undefined && nowMs(api) - previousHealing.seenMs < healingLimits.forgetMs;
-    const healing = isRecent
+    const rebuildState = isRecent
       ? previousHealing
       : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };
-    healing.seenMs = nowMs(api);
-    healings.set(partition.id, healing);
-    if (rebuilding.has(partition.id) || rebuilding.size >= healingLimits.underWayMax) continue;
-    if (healing.count >= healingLimits.attemptsMax || nowMs(api) < healing.dueMs) continue;
-    if (!isDamaged(partition) && healing.replacedCount >= healingLimits.replacedMax) continue;
+    rebuildState.seenMs = nowMs(api);
+    autoRebuilds.set(partition.id, rebuildState);
+    if (rebuildingIds.has(partition.id) || rebuildingIds.size >= healingLimits.underWayMax)
+      continue;
+    if (rebuildState.count >= healingLimits.attemptsMax || nowMs(api) < rebuildState.dueMs)
+      continue;
+    if (!isDamaged(partition) && rebuildState.replacedCount >= healingLimits.replacedMax) continue;
     const sources = sourcesOf(api, partition);
     // Each attempt tries the next source.
-    const from = sources[healing.count % sources.length];
-    if (from !== undefined) void heal(api, partition, { from, healing });
+    const from = sources[rebuildState.count % sources.length];
+    if (from !== undefined) void heal(api, partition, { from, rebuildState });
   }
 }
 
 /** The running replicas whose stores have a trouble. */
 export function replicasWithStoreTrouble({ replicas }: Api): Partition[] {
-  return [...replicas.stores.troubled].filter(
+  return [...replicas.stores.troubledPartitions].filter(
     (each) =>
-      replicas.partitions.get(each.id) === each && hasReplica(each) && each.stopped === undefined,
+      replicas.partitions.get(each.id) === each && hasReplica(each) && each.stopError === undefined,
   );
 }
 
 /** The running replicas that are in doubt. */
 export function replicasInDoubt({ replicas }: Api): Partition[] {
-  return [...replicas.outcomes.doubted].filter((each) => isInDoubt(each) && !each.stopped);
+  return [...replicas.outcomes.suspectedPartitions].filter(
+    (each) => isInDoubt(each) && !each.stopError,
+  );
 }
 
 /**
@@ -106,10 +110,10 @@ function sourcesOf(api: Api, partition: Partition): NodeId[] {
 async function heal(
   api: Api,
   partition: Partition,
-  { from, healing }: { readonly from: NodeId; readonly healing: Healing },
+  { from, rebuildState }: { readonly from: NodeId; readonly rebuildState: Healing },
 ): Promise<void> {
   const partitionId = partition.id;
-  const attempt = healing.count + 1;
+  const attempt = rebuildState.count + 1;
   // A state that is too large for one attempt gets more time in the next.
   const timeoutMs = attempt * rebuildMsMax;
   try {
@@ -118,19 +122,19 @@ async function heal(
       ? undefined
       : () => saveDivergedState(api, partition, from);
     await rebuildFrom(api, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
-    healing.failure = undefined;
+    rebuildState.failure = undefined;
     if (prepare !== undefined) {
-      healing.replacedCount += 1;
+      rebuildState.replacedCount += 1;
       void compareRebuilt(api, partition);
     }
   } catch (error) {
-    healing.failure = `from ${from}: ${messageOf(error)}`;
+    rebuildState.failure = `from ${from}: ${messageOf(error)}`;
     const level = isKommanderError(error) && attempt < healingLimits.attemptsMax ? 'warn' : 'error';
     const fields = { partitionId, from, attempt, error };
     if (api.node.state === 'running') api.observe({ level, name: 'rebuild-failed', fields });
   }
-  healing.count = attempt;
-  healing.dueMs = nowMs(api) + doubled(api.settings.electionMs, attempt - 1);
+  rebuildState.count = attempt;
+  rebuildState.dueMs = nowMs(api) + doubled(api.settings.electionMs, attempt - 1);
 }
 
 /**

@@ -28,9 +28,9 @@ export class Alarms {
   readonly #timeoutMs: number;
   readonly #closing = new AbortController();
   /** A number for each range of hashes: 1 if it must be read, otherwise 0. */
-  readonly #due: Spans;
+  readonly #dueRanges: Spans;
   /** The partitions whose next entry is being waited for. */
-  readonly #watched = new Set<PartitionId>();
+  readonly #watchedPartitions = new Set<PartitionId>();
   readonly #timers = new Map<PartitionId, Timer>();
   #failure: { readonly error: unknown } | undefined;
   #wake: (() => void) | undefined;
@@ -39,7 +39,7 @@ export class Alarms {
 
   /** @param isDue whether all hashes must be read at the start */
   constructor(journals: Journals, timeoutMs: number, isDue = true) {
-    this.#due = uniformSpans(Number(isDue));
+    this.#dueRanges = uniformSpans(Number(isDue));
     this.#journals = journals;
     this.#timeoutMs = timeoutMs;
     setMaxListeners(0, this.#closing.signal);
@@ -54,7 +54,7 @@ export class Alarms {
     for (;;) {
       if (signal?.aborted) throw aborted(signal, false);
       if (this.#failure !== undefined) throw this.#failure.error;
-      const due = spansWithin(this.#due).filter(({ value }) => value > 0);
+      const due = spansWithin(this.#dueRanges).filter(({ value }) => value > 0);
       // After the last range that is due, the search begins again at the first.
       const later = due.find(({ endHash }) => endHash > this.#nextHash);
       const hash = later
@@ -62,7 +62,7 @@ export class Alarms {
         : (due[0]?.fromHash ?? Infinity);
       const range = this.#journals.access.keys.ranges().find(({ endHash }) => hash < endHash);
       if (range !== undefined) {
-        update(this.#due, range, () => 0);
+        update(this.#dueRanges, range, () => 0);
         this.#nextHash = range.endHash;
         return range;
       }
@@ -72,8 +72,8 @@ export class Alarms {
     }
   }
 
-  ring(range: SpanRange): void {
-    advance(this.#due, range, 1);
+  markDue(range: SpanRange): void {
+    advance(this.#dueRanges, range, 1);
     this.#wake?.();
   }
 
@@ -83,13 +83,13 @@ export class Alarms {
     this.#timers.get(range.partitionId)?.cancel();
     this.#timers.set(
       range.partitionId,
-      clock.setTimer(delayMs, () => this.ring(range)),
+      clock.setTimer(delayMs, () => this.markDue(range)),
     );
   }
 
   /** Rings when the partition has an entry after `index`. A split or merge is an entry too. */
   ringAfter(range: MachineRange, index: LogIndex): void {
-    if (!this.#watched.has(range.partitionId)) void this.#watch(range, index + 1);
+    if (!this.#watchedPartitions.has(range.partitionId)) void this.#watch(range, index + 1);
   }
 
   close(): void {
@@ -102,7 +102,7 @@ export class Alarms {
     const { partitionId } = range;
     const journals = this.#journals;
     const limits = { signal: this.#closing.signal, timeoutMs: this.#timeoutMs };
-    this.#watched.add(partitionId);
+    this.#watchedPartitions.add(partitionId);
     try {
       await journals.access.owner.awaitEntry(partitionId, index, limits);
     } catch (error) {
@@ -110,9 +110,9 @@ export class Alarms {
       const needsRead = isKommanderError(error, 'ENTRIES_COMPACTED') || !journals.isCurrent(range);
       if (!needsRead) this.#failure ??= { error };
     }
-    this.#watched.delete(partitionId);
+    this.#watchedPartitions.delete(partitionId);
     // Keeps the next read from using a local replica that has not applied this entry yet.
     journals.noteIndex(partitionId, index);
-    this.ring(range);
+    this.markDue(range);
   }
 }

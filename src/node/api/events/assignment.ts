@@ -107,7 +107,7 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
     ? await claimBatch(assignment, candidates)
     : undefined;
   if (state === undefined) {
-    alarms.ring(assignment.range);
+    alarms.markDue(assignment.range);
     return false;
   }
   // Since the page was read, another runner may have handled some of these records, or have lost
@@ -133,7 +133,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   assignment.isRung = false;
   const state = await readConsumerState(assignment);
   if (state === undefined) {
-    alarms.ring(range);
+    alarms.markDue(range);
     return undefined;
   }
   alarms.ringAfter(range, state.index);
@@ -159,7 +159,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   overlay(skipThrough, range, open, (position, isOpen) => (isOpen ? position : positionBeyondAll));
   const page = await readPage(subscription, range, 'records', skipThrough);
   if (page === undefined) {
-    alarms.ring(range);
+    alarms.markDue(range);
     return undefined;
   }
   const tasks = page.records

@@ -34,7 +34,7 @@ export interface ConsumerContext extends ConsumeSettings {
 /** As `EventMethods.consume`. */
 export async function consume(work: ConsumerContext): Promise<void> {
   const { access } = work;
-  const { limits } = work.reading;
+  const { limits } = work.subscription;
   const report = reporterOf(work);
   for (let error: unknown; !limits.signal?.aborted; ) {
     try {
@@ -53,7 +53,7 @@ export async function consume(work: ConsumerContext): Promise<void> {
 
 /** Ends only by throwing: the first error of an assignment, or ABORTED. Waits for all handlers. */
 async function runPool(work: ConsumerContext, report: HandlerPool['report']): Promise<never> {
-  const { access, reading, handler, name, newRunner } = work;
+  const { access, subscription: reading, handler, name, newRunner } = work;
   const ending = new AbortController();
   const callerSignal = reading.limits.signal;
   const stopping =
@@ -62,7 +62,7 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
   const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
   const { alarms } = subscription;
   const pool: HandlerPool = {
-    ...work.working,
+    ...work.handling,
     subscription,
     name,
     handler,
@@ -101,7 +101,7 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
           runs.delete(run);
           // The partition is looked at again if it was rung since the assignment's last read, or if
           // the assignment has claimed it.
-          if (assignment.isRung || assignment.hasClaimed) alarms.ring(range);
+          if (assignment.isRung || assignment.hasClaimed) alarms.markDue(range);
         });
       runs.add(run);
     }
@@ -134,7 +134,7 @@ function newAssignment(pool: HandlerPool, range: MachineRange, runner: string): 
 function reporterOf({
   access,
   name: consumer,
-  working: { onError },
+  handling: { onError },
 }: ConsumerContext): HandlerPool['report'] {
   const { owner, keys } = access;
   let quietUntilMs = Number.NEGATIVE_INFINITY;

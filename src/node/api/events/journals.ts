@@ -51,7 +51,7 @@ export class Journals {
   async forEach(range: SpanRange, visit: (part: MachineRange) => Promise<unknown>): Promise<void> {
     const { keys } = this.access;
     // Waits until the service's partitions have been created.
-    await keys.whenPlaced(this.#limits);
+    await keys.whenPartitionsExist(this.#limits);
     const visited = new Set<string>();
     const nameOf = (part: MachineRange): string => `${part.partitionId} ${part.rangeVersion}`;
     for (;;) {
@@ -80,7 +80,7 @@ export class Journals {
     const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
     const workLimit = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
-    const { answer, index } = await this.patiently((limits) =>
+    const { answer, index } = await this.withRetries((limits) =>
       sendEncodedQuery(access, route, call, { ...limits, ...workLimit, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
@@ -93,7 +93,7 @@ export class Journals {
   async write(range: MachineRange, step: ConsumerStep): Promise<void> {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
-    await this.patiently(async (limits) => {
+    await this.withRetries(async (limits) => {
       // If the partition still runs a version that is a plain `apply` function, that would treat
       // the entry as a command that it cannot decode.
       await this.#awaitVersionWithEvents(range, limits);
@@ -134,7 +134,7 @@ export class Journals {
   /** Ends early when the node closes. @throws ABORTED */
   async pause(delayMs: number): Promise<void> {
     const { signal } = this.#limits;
-    const { timing, life } = this.access.owner;
+    const { timing, lifecycle } = this.access.owner;
     let wake = (): void => {};
     // The timers of a closed node may never fire.
     const waking = { afterClose: () => wake() };
@@ -142,11 +142,11 @@ export class Journals {
     try {
       await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
         wake = () => wait.succeed();
-        life.attach(waking);
+        lifecycle.attach(waking);
       });
     } finally {
       timer.cancel();
-      life.detach(waking);
+      lifecycle.detach(waking);
     }
   }
 
@@ -161,7 +161,8 @@ export class Journals {
   async #awaitVersionWithEvents({ fromHash }: MachineRange, limits: WaitOptions): Promise<void> {
     const { access } = this;
     const route = access.keys.routeAt(fromHash);
-    if (!access.versions.oldest.isPlain || (access.reached.get(route.partitionId) ?? 0) > 1) return;
+    if (!access.versions.oldest.isPlain || (access.seenVersions.get(route.partitionId) ?? 0) > 1)
+      return;
     const found = await versionAt(access, route, limits);
     if (found.version === 1)
       await access.owner.awaitSwitch({ ...found, command: 'subscribe' }, limits);
@@ -174,7 +175,7 @@ export class Journals {
   }
 
   /** Retries a call after transient errors, until the timeout. */
-  async patiently<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
+  async withRetries<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
     const { signal } = this.#limits;
     const deadlineMs = clock.monotonicMs() + this.#limits.timeoutMs;

@@ -119,7 +119,7 @@ async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step,
       const page = await readPage(subscription, range, 'records');
       // At the journal's end, read again after the partition's next entry; otherwise at once.
       if (page?.isLast) alarms.ringAfter(range, page.index);
-      else alarms.ring(range);
+      else alarms.markDue(range);
       if (page !== undefined) yield consumePage(subscription, page);
     }
   } finally {
@@ -165,7 +165,7 @@ async function* pagesOfOneKey(
     watching?.cancel();
     endedWatch = undefined;
     watching = watchFor(fullAccess, { key, isExact: true, onChange });
-    await watching.begun(rest);
+    await watching.whenStarted(rest);
   };
   /** Moves the cursor past the records of other keys. */
   const skipOtherKeys = (): Cursor => {
@@ -174,7 +174,7 @@ async function* pagesOfOneKey(
   };
   try {
     for (let previousWatch: typeof endedWatch; ; previousWatch = endedWatch) {
-      await journals.patiently(restartWatch);
+      await journals.withRetries(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
         await nextTurn(access.owner.timing.clock);

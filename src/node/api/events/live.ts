@@ -60,10 +60,10 @@ interface CheckedQuery {
   readonly read: (options: WorkOptions) => Promise<unknown>;
 }
 
-/** The query without the caller's identity (`common`), and with it (`personal`). */
+/** The query without the caller's identity, and with it. */
 interface QueryVariants {
-  readonly common: CheckedQuery;
-  readonly personal: () => CheckedQuery;
+  readonly shared: CheckedQuery;
+  readonly perCaller: () => CheckedQuery;
 }
 
 type CallerOptions = WaitOptions & Pick<LiveOptions, 'caller'>;
@@ -71,9 +71,9 @@ type CallerOptions = WaitOptions & Pick<LiveOptions, 'caller'>;
 const optionTable = { ...limitsTable, caller: aCallerId };
 
 interface LiveQueryInput {
-  readonly given: unknown;
+  readonly rawInput: unknown;
   /** The input, if the schema has been run already. */
-  readonly checked?: Parsed;
+  readonly parsedInput?: Parsed;
   /** Throws for an answer that must not be encoded. Every caller passes the same check, or none. */
   readonly checkAnswer?: (answer: unknown) => void;
 }
@@ -96,14 +96,14 @@ interface Reader {
 interface SharedQuery extends CheckedQuery {
   readonly timeoutMs: number;
   readerCount: number;
-  readonly waiting: Set<Reader>;
+  readonly waitingReaders: Set<Reader>;
   /** Grows when the answer may have changed, and for a new reader, who must get a fresh answer. */
   changeCount: number;
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: SharedAnswer | undefined;
   /** Defined while the query runs. Aborted when the last reader leaves, to end a slow read. */
-  reading: AbortController | undefined;
+  readController: AbortController | undefined;
   watching: Watching | undefined;
 }
 
@@ -114,8 +114,12 @@ export function liveOf(
   method: Method,
 ): (given: unknown, options?: LiveOptions) => AsyncGenerator<unknown, void> {
   const queries = partOf(method.access, newLiveQueries);
-  return (given, options) =>
-    queries.open((callerOptions) => variantsOf(method, { given }, callerOptions), options, valueIn);
+  return (rawInput, options) =>
+    queries.open(
+      (callerOptions) => variantsOf(method, { rawInput }, callerOptions),
+      options,
+      valueIn,
+    );
 }
 
 /** As `liveOf`, but all readers get an answer as the same object, without a copy. */
@@ -137,13 +141,13 @@ export function valueIn(answer: SharedAnswer): unknown {
 /** The input is parsed once, because a schema may give another default each time. */
 async function variantsOf(
   method: Method,
-  { given, checked, checkAnswer }: LiveQueryInput,
+  { rawInput, parsedInput: checked, checkAnswer }: LiveQueryInput,
   { caller = method.caller, ...limits }: CallerOptions,
 ): Promise<QueryVariants> {
   const { access, name, operation } = method;
-  const parsing = checked ?? parsedInput(operation, given);
+  const parsing = checked ?? parsedInput(operation, rawInput);
   const { value } = isThenable(parsing)
-    ? await new CallTime(access.owner.timing, limits).untilParsed(parsing)
+    ? await new CallTime(access.owner.timing, limits).waitForSchema(parsing)
     : parsing;
   const key = validKey(operation, value);
   const text = orInvalidInput(encodeValue, value);
@@ -154,14 +158,14 @@ async function variantsOf(
     name,
     key: operation.options?.key && key,
     async read(options) {
-      const answer = await askQuery(asker, given, options, input);
+      const answer = await askQuery(asker, rawInput, options, input);
       checkAnswer?.(answer);
       return answer;
     },
   });
   return {
-    common: variantOf('all', { ...method, hidesCaller: true }),
-    personal() {
+    shared: variantOf('all', { ...method, hidesCaller: true }),
+    perCaller() {
       access.personalQueries.add(name);
       return caller === undefined
         ? variantOf('nobody', method)
@@ -173,7 +177,7 @@ async function variantsOf(
 /** The live queries of one service on one node. */
 class LiveQueries {
   readonly #access: ServiceAccess;
-  readonly #shared = new Map<string, SharedQuery>();
+  readonly #sharedQueries = new Map<string, SharedQuery>();
   /** By the name of a query: the limit on its reads, whatever their inputs. */
   readonly #readLimits = new Map<string, ConcurrencyLimit>();
   readonly #nextTurn: () => Promise<void>;
@@ -190,7 +194,7 @@ class LiveQueries {
     toResult: (answer: SharedAnswer) => Result,
   ): AsyncGenerator<Result, void> {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
-    const answers = this.#answers(reader, { questionsOf: variantsOf, give: toResult }, options);
+    const answers = this.#answers(reader, { variantsOf, toResult }, options);
     const finish = answers.return.bind(answers);
     // By itself, the generator would end only after the next change, which may never come.
     answers.return = (value) => {
@@ -204,11 +208,11 @@ class LiveQueries {
   async *#answers<Result>(
     reader: Reader,
     {
-      questionsOf: variantsOf,
-      give,
+      variantsOf,
+      toResult,
     }: {
-      readonly questionsOf: (callerOptions: CallerOptions) => Promise<QueryVariants>;
-      readonly give: (answer: SharedAnswer) => Result;
+      readonly variantsOf: (callerOptions: CallerOptions) => Promise<QueryVariants>;
+      readonly toResult: (answer: SharedAnswer) => Result;
     },
     given: LiveOptions | undefined,
   ): AsyncGenerator<Result, void> {
@@ -217,12 +221,12 @@ class LiveQueries {
     const { timeoutMs = defaultTimeoutMs, caller } = options;
     const signal = options.signal ?? undefined;
     const variants = await variantsOf({ timeoutMs, caller, ...(signal && { signal }) });
-    let shared = this.#join(variants.common, timeoutMs);
+    let shared = this.#join(variants.shared, timeoutMs);
     const next = (): Promise<SharedAnswer | undefined> =>
       waited({ deadlineMs: Infinity, signal }, (wait) => {
         reader.wait = wait;
         reader.neededCount = shared.changeCount;
-        shared.waiting.add(reader);
+        shared.waitingReaders.add(reader);
         offerAnswer(shared, reader);
         this.#refresh(shared);
       });
@@ -230,7 +234,7 @@ class LiveQueries {
       if (!needsCaller(error)) throw error;
       // The reader leaves first, so that joining again cannot exceed `readersMax`.
       this.#leave(shared, reader);
-      shared = this.#join(variants.personal(), timeoutMs);
+      shared = this.#join(variants.perCaller(), timeoutMs);
       return reader.hasLeft ? undefined : next();
     };
     try {
@@ -238,7 +242,7 @@ class LiveQueries {
         const answer = await next().catch(nextPersonal);
         if (answer === undefined) return;
         reader.last = answer;
-        yield give(answer);
+        yield toResult(answer);
       }
     } finally {
       this.#leave(shared, reader);
@@ -255,19 +259,19 @@ class LiveQueries {
       );
     }
     const id = `${timeoutMs} ${query.id}`;
-    const shared = this.#shared.get(id) ?? {
+    const shared = this.#sharedQueries.get(id) ?? {
       ...query,
       id,
       timeoutMs,
       readerCount: 0,
-      waiting: new Set<Reader>(),
+      waitingReaders: new Set<Reader>(),
       changeCount: 0,
       readCount: 0,
       answer: undefined,
-      reading: undefined,
+      readController: undefined,
       watching: undefined,
     };
-    this.#shared.set(id, shared);
+    this.#sharedQueries.set(id, shared);
     this.#readerCount += 1;
     shared.readerCount += 1;
     shared.changeCount += 1;
@@ -275,23 +279,24 @@ class LiveQueries {
   }
 
   #leave(shared: SharedQuery, reader: Reader): void {
-    shared.waiting.delete(reader);
+    shared.waitingReaders.delete(reader);
     this.#readerCount -= 1;
     shared.readerCount -= 1;
     if (shared.readerCount > 0) return;
-    this.#shared.delete(shared.id);
+    this.#sharedQueries.delete(shared.id);
     shared.watching?.cancel();
-    shared.reading?.abort();
+    shared.readController?.abort();
   }
 
   #refresh(shared: SharedQuery): void {
-    if (shared.reading === undefined && needsRead(shared)) void this.#readWhileWanted(shared);
+    if (shared.readController === undefined && needsRead(shared))
+      void this.#readWhileWanted(shared);
   }
 
   /** Never rejects. */
   async #readWhileWanted(shared: SharedQuery): Promise<void> {
     const journals = new Journals(this.#access, { timeoutMs: shared.timeoutMs });
-    shared.reading = new AbortController();
+    shared.readController = new AbortController();
     while (needsRead(shared)) {
       // The command that has woken the query is still running, and others may follow in its batch.
       // So the read waits for the next turn of the event loop.
@@ -300,32 +305,32 @@ class LiveQueries {
         // `patiently` repeats the read after retryable errors. One such error will not pass soon:
         // the service's switch to its next version is blocked. So that error is returned, not
         // thrown.
-        const refusal = await journals.patiently((limits) =>
+        const refusal = await journals.withRetries((limits) =>
           this.#read(shared, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;
             throw error;
           }),
         );
         if (refusal) throw refusal;
-        for (const reader of shared.waiting) offerAnswer(shared, reader);
+        for (const reader of shared.waitingReaders) offerAnswer(shared, reader);
       } catch (error) {
-        for (const { wait } of shared.waiting) wait?.fail(error as Error);
-        shared.waiting.clear();
+        for (const { wait } of shared.waitingReaders) wait?.fail(error as Error);
+        shared.waitingReaders.clear();
       }
     }
-    shared.reading = undefined;
+    shared.readController = undefined;
   }
 
   async #read(shared: SharedQuery, limits: WaitOptions): Promise<void> {
-    await this.#access.keys.whenPlaced(limits);
-    if (shared.waiting.size === 0) return;
+    await this.#access.keys.whenPartitionsExist(limits);
+    if (shared.waitingReaders.size === 0) return;
     const onChange = (): void => {
       shared.watching = undefined;
       shared.changeCount += 1;
       this.#refresh(shared);
     };
     shared.watching ??= watchFor(this.#access, { key: shared.key, isExact: false, onChange });
-    await shared.watching.begun(limits);
+    await shared.watching.whenStarted(limits);
     const limited = this.#readLimits.get(shared.name) ?? concurrencyLimit(liveLimits.readsMax);
     this.#readLimits.set(shared.name, limited);
     await limited(async () => {
@@ -333,11 +338,11 @@ class LiveQueries {
       // change during the read. The answer then counts as outdated, so that another read follows.
       const hasWatchFired = shared.watching === undefined;
       const readCount = hasWatchFired ? shared.changeCount - 1 : shared.changeCount;
-      const { timeoutMs, reading } = shared;
+      const { timeoutMs, readController } = shared;
       const options = {
         ...limits,
         _work: { timeoutMs },
-        ...(reading && { signal: reading.signal }),
+        ...(readController && { signal: readController.signal }),
       };
       shared.answer = answerOf(await shared.read(options));
       shared.readCount = readCount;
@@ -345,14 +350,14 @@ class LiveQueries {
   }
 }
 
-function needsRead({ waiting, readCount, changeCount }: SharedQuery): boolean {
-  return waiting.size > 0 && readCount < changeCount;
+function needsRead({ waitingReaders, readCount, changeCount }: SharedQuery): boolean {
+  return waitingReaders.size > 0 && readCount < changeCount;
 }
 
 /** Gives the answer to a waiting reader, if it is fresh enough and differs from its last one. */
-function offerAnswer({ answer, readCount, waiting }: SharedQuery, reader: Reader): void {
+function offerAnswer({ answer, readCount, waitingReaders }: SharedQuery, reader: Reader): void {
   if (answer === undefined || readCount < reader.neededCount || isSame(answer, reader.last)) return;
-  waiting.delete(reader);
+  waitingReaders.delete(reader);
   reader.wait?.succeed(answer);
 }
 

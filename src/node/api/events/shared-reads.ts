@@ -73,7 +73,7 @@ export async function* sharedItems(
       // that fails is unregistered, so the subscriber then tries again with another one.
       const mayHaveStaleError =
         existingReader !== undefined && existingReader !== currentReader && !existingReader.isAsked;
-      nextReader.hold();
+      nextReader.retain();
       currentReader?.release();
       currentReader = nextReader;
       let step: Step;
@@ -107,27 +107,27 @@ class SharedReader {
   cursorNow: (() => string) | undefined;
   readonly #readers: Map<string, SharedReader>;
   readonly #steps: AsyncGenerator<Step, unknown>;
-  readonly #ending = new AbortController();
+  readonly #stopController = new AbortController();
   readonly #waits = new Set<Wait<Step>>();
-  #holderCount = 0;
+  #subscriberCount = 0;
 
   constructor(readers: Map<string, SharedReader>, place: SubscriptionPosition, steps: Steps) {
     this.name = place.name;
     this.#readers = readers.set(place.name, this);
-    this.#steps = steps(place, this.#ending.signal, (cursorNow) => {
+    this.#steps = steps(place, this.#stopController.signal, (cursorNow) => {
       this.cursorNow = cursorNow;
     });
   }
 
   /** Counts a subscriber. The reader ends when the last one has called `release`. */
-  hold(): void {
-    this.#holderCount += 1;
+  retain(): void {
+    this.#subscriberCount += 1;
   }
 
   release(): void {
-    if (--this.#holderCount > 0) return;
+    if (--this.#subscriberCount > 0) return;
     this.#unregister();
-    this.#ending.abort();
+    this.#stopController.abort();
     void this.#steps.return(undefined);
   }
 
@@ -154,7 +154,7 @@ class SharedReader {
       while (step.records.length === 0 && step.place.name === this.name);
       this.#unregister();
       this.name = step.place.name;
-      const shouldRegister = this.#holderCount > 0 && !this.#readers.has(this.name);
+      const shouldRegister = this.#subscriberCount > 0 && !this.#readers.has(this.name);
       if (shouldRegister) this.#readers.set(this.name, this);
       for (const wait of this.#waits) wait.succeed(step);
     } catch (error) {

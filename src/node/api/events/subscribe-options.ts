@@ -71,8 +71,8 @@ export interface WorkSettings {
 
 export interface ConsumeSettings {
   readonly name: string;
-  readonly reading: SubscriptionSettings;
-  readonly working: WorkSettings;
+  readonly subscription: SubscriptionSettings;
+  readonly handling: WorkSettings;
 }
 
 export const limitsTable: Readonly<Record<'timeoutMs' | 'signal', OptionRow>> = {
@@ -126,8 +126,8 @@ export async function consumeSettings(
   );
   return {
     name: reading.consumer,
-    reading: await subscriptionSettings(access, reading),
-    working: { concurrency, attempts, backoffMs: firstMs ?? backoffMs, onError },
+    subscription: await subscriptionSettings(access, reading),
+    handling: { concurrency, attempts, backoffMs: firstMs ?? backoffMs, onError },
   };
 }
 

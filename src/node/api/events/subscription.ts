@@ -234,14 +234,14 @@ export async function* stateItems(
     // Version 0: the partition has no version of the service yet.
     if (version === 0) {
       const versionMismatch = { partitionId, version, command: call.name };
-      await journals.patiently((limits) => access.owner.awaitSwitch(versionMismatch, limits));
+      await journals.withRetries((limits) => access.owner.awaitSwitch(versionMismatch, limits));
       continue;
     }
     // No answer: the partition's version cannot run this call. Prepare it for that version instead.
     if (answers.length === 0) {
       const versionMismatch = { command: call.name, partitionId, version };
       const wasPreparedForVersion = call.lastVersion === version;
-      const callForBuild = await journals.patiently((limits) =>
+      const callForBuild = await journals.withRetries((limits) =>
         queryInBuild(access, asked, versionMismatch, limits),
       );
       if (callForBuild === undefined || wasPreparedForVersion)
@@ -268,7 +268,7 @@ export async function* turnItems(
   let page = await readPage(subscription, range, 'records');
   const needsClaim = page !== undefined && consumer !== undefined && page.records.length > 0;
   if (page !== undefined && needsClaim) page = await claimPage(subscription, consumer, page);
-  else if (page === undefined) alarms.ring(range);
+  else if (page === undefined) alarms.markDue(range);
   if (page === undefined) return;
   moveCursorToPageStart(subscription, page);
   update(subscription.unbound, range, () => 0);
@@ -285,12 +285,12 @@ export async function* turnItems(
       done = restrictedTo(cursor.positions, range);
       if (clock.monotonicMs() < endMs) continue;
       isEnding = false;
-      return alarms.ring(range);
+      return alarms.markDue(range);
     }
     done = restrictedTo(cursor.positions, range);
     isEnding = false;
     if (page.isLast) alarms.ringAfter(range, page.index);
-    else alarms.ring(range);
+    else alarms.markDue(range);
   } finally {
     const hasAdvanced = JSON.stringify(done) !== JSON.stringify(page.positions);
     if (needsClaim || hasAdvanced)
@@ -343,7 +343,7 @@ async function claimPage(
     if (page === undefined || hasOwnClaim)
       await acknowledge(subscription, { ...noProgress, isEnding: false });
   }
-  if (page === undefined) alarms.ring(range);
+  if (page === undefined) alarms.markDue(range);
   else {
     alarms.ringIn(range, Math.max(retryPauseMs, otherClaimsRemainingMs(access, page, runner)));
     alarms.ringAfter(range, page.index);

@@ -71,7 +71,7 @@ export interface Watching {
    *
    * @throws the errors of a read
    */
-  readonly begun: (limits: WaitOptions) => Promise<unknown> | undefined;
+  readonly whenStarted: (limits: WaitOptions) => Promise<unknown> | undefined;
   readonly watches: readonly Watch[];
   readonly cancel: () => void;
 }
@@ -111,10 +111,10 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
   };
   for (const watch of watches) watch.add(interest);
   return {
-    begun(limits) {
+    whenStarted(limits) {
       if (watches.every(({ hasBegun }) => hasBegun)) return undefined;
       const all = Promise.all(watches.map(({ begun }) => begun));
-      return new CallTime(access.owner.timing, limits).until(all, () => noAnswer(watches));
+      return new CallTime(access.owner.timing, limits).waitFor(all, () => noAnswer(watches));
     },
     watches,
     cancel() {
@@ -145,14 +145,14 @@ export class Watch implements ChangeListener {
   localPosition = 0;
   readonly #access: ServiceAccess;
   readonly #onEnd: () => void;
-  readonly #ending = new AbortController();
+  readonly #stopController = new AbortController();
   readonly #byKey = new Map<string, Set<Interest>>();
   /** The queries without a key, which any command concerns. */
-  readonly #keyless = newSweep(new Set());
+  readonly #keylessQueries = newSweep(new Set());
   /** The queries with a key, for a command that may change any key. */
-  readonly #keyed = newSweep(new Set());
+  readonly #keyedQueries = newSweep(new Set());
   /** The same queries, long after any other command: see `distrustMs`. */
-  readonly #safetySweep = newSweep(this.#keyed.interests);
+  readonly #safetySweep = newSweep(this.#keyedQueries.interests);
 
   constructor(access: ServiceAccess, range: MachineRange, onEnd: () => void) {
     this.range = range;
@@ -162,31 +162,33 @@ export class Watch implements ChangeListener {
     this.begun = promise;
     onRejection(promise, () => {});
     // After an error, the woken queries read for themselves, and so hit the error if it lasts.
-    void this.#follow(resolve)
-      .then(resolve, (error: unknown) => (this.#ending.signal.aborted ? resolve() : reject(error)))
+    void this.#pollChanges(resolve)
+      .then(resolve, (error: unknown) =>
+        this.#stopController.signal.aborted ? resolve() : reject(error),
+      )
       .then(() => this.onLoss());
   }
 
   add(interest: Interest): void {
     const { key, isExact } = interest;
-    if (key === undefined) this.#keyless.interests.add(interest);
+    if (key === undefined) this.#keylessQueries.interests.add(interest);
     else this.#byKey.set(key, (this.#byKey.get(key) ?? new Set()).add(interest));
-    if (key !== undefined && !isExact) this.#keyed.interests.add(interest);
+    if (key !== undefined && !isExact) this.#keyedQueries.interests.add(interest);
   }
 
   /** @returns whether the watch had this interest */
   delete(interest: Interest): boolean {
     const { key } = interest;
-    if (key === undefined) return this.#keyless.interests.delete(interest);
+    if (key === undefined) return this.#keylessQueries.interests.delete(interest);
     const ofKey = this.#byKey.get(key);
     if (!ofKey?.delete(interest)) return false;
     if (ofKey.size === 0) this.#byKey.delete(key);
-    this.#keyed.interests.delete(interest);
+    this.#keyedQueries.interests.delete(interest);
     return true;
   }
 
   endIfUnused(): void {
-    if (this.#byKey.size + this.#keyless.interests.size === 0) this.onLoss();
+    if (this.#byKey.size + this.#keylessQueries.interests.size === 0) this.onLoss();
   }
 
   onProgress(index: LogIndex, position: number): void {
@@ -198,21 +200,25 @@ export class Watch implements ChangeListener {
   onChange(key: string, isWide: boolean): void {
     const ofKey = this.#byKey.get(key);
     if (ofKey !== undefined) this.#wake(ofKey);
-    this.#sweep(this.#keyless, 0);
-    if (isWide) this.#sweep(this.#keyed, 0);
+    this.#sweep(this.#keylessQueries, 0);
+    if (isWide) this.#sweep(this.#keyedQueries, 0);
     else {
       const { distrustMs, sweepPauseMs } = watchTimes;
-      this.#sweep(this.#safetySweep, distrustMs + 5 * sweepPauseMs * this.#keyed.interests.size);
+      this.#sweep(
+        this.#safetySweep,
+        distrustMs + 5 * sweepPauseMs * this.#keyedQueries.interests.size,
+      );
     }
   }
 
   /** Ends the watch and wakes all its listeners, because further changes will not be reported. */
   onLoss(): void {
-    if (this.#ending.signal.aborted) return;
-    this.#ending.abort();
+    if (this.#stopController.signal.aborted) return;
+    this.#stopController.abort();
     this.#onEnd();
-    for (const { timer } of [this.#keyless, this.#keyed, this.#safetySweep]) timer?.cancel();
-    for (const interests of [this.#keyless.interests, ...this.#byKey.values()])
+    for (const { timer } of [this.#keylessQueries, this.#keyedQueries, this.#safetySweep])
+      timer?.cancel();
+    for (const interests of [this.#keylessQueries.interests, ...this.#byKey.values()])
       this.#wake(interests);
   }
 
@@ -243,10 +249,10 @@ export class Watch implements ChangeListener {
    * list is that replica's (`isLocal`), the poll asks for no keys, and only checks that the list is
    * still the same.
    */
-  async #follow(onBegun: () => void): Promise<void> {
+  async #pollChanges(onBegun: () => void): Promise<void> {
     const { range } = this;
     const { owner } = this.#access;
-    const { signal } = this.#ending;
+    const { signal } = this.#stopController;
     const timeoutMs = owner.timing.attemptMs;
     const journals = new Journals(this.#access, { timeoutMs, signal });
     const instance = instanceOf(owner.machineOf(range.partitionId));

@@ -14,7 +14,7 @@ function relayWith(messages: readonly Relayed[], entryBytesMax = 1_048_576) {
   const api = { node: { tickCount: 0 }, settings: { electionTicks: 10, entryBytesMax } } as Api;
   const termRuns = [1, 2, 3, 4, 5, 6].map((term) => ({ firstIndex: 10 * term, term }));
   const relay = {
-    partition: { id: 1, raft: { log: { termRuns } }, applying: { lastApplied: 50 } },
+    partition: { id: 1, raft: { log: { termRuns } }, applyState: { lastApplied: 50 } },
     range: { fromHash: 0, endHash: 1_000 },
     parsing: new Map(),
     unparsed: new Map(),
@@ -22,7 +22,7 @@ function relayWith(messages: readonly Relayed[], entryBytesMax = 1_048_576) {
   const recipient = {
     ...{ range: allHashes, version: 1, lastVersion: 2, failureCount: 0 },
     queue: new Set(messages),
-    held: new Map(),
+    blockedPositions: new Map(),
   } as Recipient;
   /** The positions of the messages, and the marks that they give to some hashes. */
   const next = (...hashes: number[]): string | undefined => {
@@ -48,7 +48,7 @@ test('a message for a later version keeps the mark of its sender below it, and i
   const messages = sentBy(1, 1, 1, 2).with(1, relayed(2, { fromHash: 1, firstVersion: 2 }));
   const { next, recipient } = relayWith(messages);
   assert.equal(next(1, 2), '1,4 up to 1,4');
-  assert.deepEqual([[...recipient.held], recipient.retryTick], [[[1, 2]], 1]);
+  assert.deepEqual([[...recipient.blockedPositions], recipient.retryTick], [[[1, 2]], 1]);
 });
 
 test('so does a message whose schema has not ended, but it needs no retry', () => {
@@ -57,7 +57,7 @@ test('so does a message whose schema has not ended, but it needs no retry', () =
     const { next, relay, recipient } = relayWith(messages);
     relay[list].set(messages[1] as Relayed, recipient);
     assert.equal(next(1, 2), '1,4 up to 1,4');
-    assert.deepEqual([recipient.held.size, recipient.retryTick], [0, undefined]);
+    assert.deepEqual([recipient.blockedPositions.size, recipient.retryTick], [0, undefined]);
   }
 });
 
@@ -77,7 +77,7 @@ test('messages that wait take no room, but 256 waiting senders end a batch', () 
     const { next, relay, recipient } = relayWith(messages, 2_000);
     for (const message of messages.slice(1, -1))
       if (message.position % 2 === 0) relay.unparsed.set(message, recipient);
-      else recipient.held.set(message.fromHash, message.position);
+      else recipient.blockedPositions.set(message.fromHash, message.position);
     return next(0);
   };
   assert.deepEqual([behind(255), behind(256)], ['1,257 up to 257', '1 up to 256']);

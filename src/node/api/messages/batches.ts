@@ -94,8 +94,7 @@ export async function drainQueue(
       const [obstacle] = featureObstacles(api.peers, 'messages');
       if (obstacle !== undefined)
         throw new Error(`"${obstacle.nodeId}" may run an earlier release, or has holdGeneration`);
-      // `early` is a message that needs a later version than the receiver is known to run.
-      if (recipient.early !== undefined) await askVersion(api, relay, recipient);
+      if (recipient.awaitingUpgrade !== undefined) await askVersion(api, relay, recipient);
       const batch = nextBatch(api, relay, recipient);
       const commit = batch && (await write(api, relay, { recipient, batch }));
       if (batch === undefined || commit === undefined) return;
@@ -118,9 +117,9 @@ export function isRetryDue({ node }: Api, { retryTick = Infinity }: Recipient): 
 function resume(recipient: Recipient): void {
   recipient.isPaused = false;
   recipient.retryTick = undefined;
-  recipient.held.clear();
+  recipient.blockedPositions.clear();
   for (const message of recipient.queue)
-    if (message.firstVersion > recipient.version) recipient.early = message;
+    if (message.firstVersion > recipient.version) recipient.awaitingUpgrade = message;
 }
 
 /**
@@ -150,9 +149,9 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   const options = { consistency: 'local', timeoutMs: api.settings.electionMs } as const;
   const { answer } = await query(api, () => partitionId, encodeRequest(versionCall, 0), options);
   const version = (dataCodec.decode(answer) as CallAnswer)[1] as number;
-  const { firstVersion = 0, command = '' } = recipient.early ?? {};
+  const { firstVersion = 0, command = '' } = recipient.awaitingUpgrade ?? {};
   recipient.version = Math.max(recipient.version, version);
-  recipient.early = undefined;
+  recipient.awaitingUpgrade = undefined;
   if (recipient.version >= firstVersion) return;
   // The receiver must first switch to a later version. Some machines do so only while a caller
   // waits for it, so the relay waits, and tries again as soon as the switch is made.
@@ -168,7 +167,7 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
  * of the queue. @returns undefined if all its messages must wait
  */
 export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
-  const { held, version, range, lastVersion } = recipient;
+  const { blockedPositions, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
   // Like `held`, `pending` has the first waiting position of a hash, but for messages whose input
   // an asynchronous schema has yet to validate. They need no timed retry: the next batch is sent
@@ -179,22 +178,23 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
     const { position, fromHash } = message;
     // Otherwise the positions of the batch would cover a message that it lacks.
     assert(position >= through, 'a queue is ascending by position');
-    const firstWaiting = held.get(fromHash) ?? pending.get(fromHash) ?? 0;
+    const firstWaiting = blockedPositions.get(fromHash) ?? pending.get(fromHash) ?? 0;
     assert(position >= firstWaiting, 'a hash waits from its first unsent message on');
     const isPending =
       pending.has(fromHash) || relay.parsing.has(message) || relay.unparsed.has(message);
-    const mustWait = isPending || held.has(fromHash) || message.firstVersion > version;
+    const mustWait = isPending || blockedPositions.has(fromHash) || message.firstVersion > version;
     if (!mustWait) remainingBytes -= Buffer.byteLength(JSON.stringify(message));
     const isFull =
       messages.length >= messageLimits.countMax || (remainingBytes < 0 && messages.length > 0);
     // Several messages may have the same position, and a batch must have all of them or none.
-    if (position > through && (isFull || held.size + pending.size >= heldCountMax)) break;
+    if (position > through && (isFull || blockedPositions.size + pending.size >= heldCountMax))
+      break;
     through = position;
     if (!mustWait) messages.push(message);
-    else if (held.has(fromHash) || pending.has(fromHash)) continue;
+    else if (blockedPositions.has(fromHash) || pending.has(fromHash)) continue;
     else if (isPending) pending.set(fromHash, position);
     else {
-      held.set(fromHash, position);
+      blockedPositions.set(fromHash, position);
       postpone(api, relay, recipient, `it runs version ${version}, which lacks ${message.command}`);
     }
   }
@@ -203,7 +203,7 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
   // message.
   const positions = uniformSpans(0);
   advance(positions, relay.range, through);
-  for (const [hash, first] of [...held, ...pending])
+  for (const [hash, first] of [...blockedPositions, ...pending])
     update(positions, hashRange(hash), (old) => Math.min(old, first - 1));
   const { service, space, unsentBytes } = relay;
   const sender = { service, space, positions, unsentBytes, history: recentTermsOf(relay) };
@@ -214,9 +214,9 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
  * Where the last terms of the sender's log begin. A recovery from a lost quorum uses this to
  * recognize entries that were never committed (docs/internals/messages.md#backups-and-recovery).
  */
-function recentTermsOf({ partition: { id, raft, applying } }: Relay): LogHistory {
+function recentTermsOf({ partition: { id, raft, applyState } }: Relay): LogHistory {
   const terms = raft.log.termRuns
-    .filter(({ firstIndex }) => firstIndex <= applying.lastApplied)
+    .filter(({ firstIndex }) => firstIndex <= applyState.lastApplied)
     .slice(-sentTermsMax)
     .map(({ firstIndex, term }) => [firstIndex, term] as const);
   return { partitionId: id, terms };
@@ -263,11 +263,14 @@ function applyBatchReport(
   for (const [at, message] of batch.messages.entries()) {
     const { position, from, fromHash, command, key, hash } = message;
     if (held.includes(at)) {
-      recipient.held.set(fromHash, Math.min(position, recipient.held.get(fromHash) ?? position));
+      recipient.blockedPositions.set(
+        fromHash,
+        Math.min(position, recipient.blockedPositions.get(fromHash) ?? position),
+      );
       continue;
     }
     assert(recipient.queue.delete(message), 'a message leaves its queue once');
-    if (answered.includes(at)) relay.answered.add(message);
+    if (answered.includes(at)) relay.awaitingReplies.add(message);
     else {
       const receiverHash = recipient.space * hashEnd + hash;
       const { input, caller, tag, refusal } = message;
@@ -277,7 +280,7 @@ function applyBatchReport(
     }
   }
   if (held.length > 0) postpone(api, relay, recipient, reason);
-  else if (recipient.held.size === 0) recipient.failureCount = 0;
+  else if (recipient.blockedPositions.size === 0) recipient.failureCount = 0;
 }
 
 /**
@@ -296,9 +299,9 @@ function reportIn({ replicas }: Api, recipient: Recipient, { result }: CommitRes
   throw failure.toError(false);
 }
 
-export function noteSettled({ unsettled, answered }: Relay, message: Relayed): void {
-  const messagesOfKey = unsettled.get(message.from);
+export function noteSettled({ unsettledByKey, awaitingReplies }: Relay, message: Relayed): void {
+  const messagesOfKey = unsettledByKey.get(message.from);
   messagesOfKey?.delete(message);
-  answered.delete(message);
-  if (messagesOfKey?.size === 0) unsettled.delete(message.from);
+  awaitingReplies.delete(message);
+  if (messagesOfKey?.size === 0) unsettledByKey.delete(message.from);
 }

@@ -83,15 +83,15 @@ export const messagesTopic: Topic<DeliveryRequest, void, Api> = {
     const { replicas } = api;
     const partition = ledPartition(replicas, partitionId);
     const limits = checkedRead(replicas, { timeoutMs });
-    if (partition.applying.lastApplied < index)
+    if (partition.applyState.lastApplied < index)
       await readHere(replicas, partition, limits, rangeVersion);
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partitionId);
     // A service without a name has no messages to wait for.
-    if (partition.versioning?.facts.hasName !== true) return;
+    if (partition.versionState?.facts.hasName !== true) return;
     const relay = relayOf(api, partition);
     if (relay === undefined) throw partitionMoved(partitionId);
     await waited<true>(limits, (wait) => {
-      relay.waits.add(wait, { key, index: partition.applying.lastApplied });
+      relay.waits.add(wait, { key, index: partition.applyState.lastApplied });
       // The relay is the leader's state for delivering messages. It reads the unsent ones from the
       // partition's state, and ends the wait if none of this key is left.
       void readOutbox(api, relay);

@@ -39,9 +39,9 @@ async function ask<Reply>(
   { partition, range }: Relay,
   request: OutboxRequest | PendingRequest,
 ): Promise<Reply> {
-  const { applied } = partition.ranging;
+  const { applied } = partition.keyRange;
   const check = (): void => {
-    const isSame = partition.ranging.applied === applied && range.endHash > 0;
+    const isSame = partition.keyRange.applied === applied && range.endHash > 0;
     if (!isSame || !isAtVersion(partition, routedVersion(api.replicas, partition.id)))
       throw partitionMoved(partition.id);
   };

@@ -3,11 +3,11 @@
 // send them. It reads only applied state, so it needs no lease: even a deposed leader sends only
 // committed messages. A relay exists only while there are messages (docs/internals/messages.md).
 //
-// The life cycle of a message: it is read from the journal into `unsettled` and the queue of its
-// `Recipient`, and sent in a batch (`batches.ts`). Normally it is then settled, and waits in
+// The life cycle of a message: it is read from the journal into `unsettledByKey` and the queue of
+// its `Recipient`, and sent in a batch (`batches.ts`). Normally it is then settled, and waits in
 // `delivered` until a `forget` entry deletes it from the journal. If it fails, and the receiver
-// sends an answer (a message that tells the sender), it is also put into `answered`, and stays
-// unsettled until that answer has run.
+// sends an answer (a message that tells the sender), it is also put into `awaitingReplies`, and
+// stays unsettled until that answer has run.
 
 import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -55,7 +55,7 @@ export function relayMessages(api: Api, partition: Partition): void {
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;
   // Any other machine would treat the outbox request as a query of the application.
-  assert(partition.versioning?.facts.hasName === true, 'only a service with a name has messages');
+  assert(partition.versionState?.facts.hasName === true, 'only a service with a name has messages');
   const relay = relayOf(api, partition);
   if (relay !== undefined) void readOutbox(api, relay);
 }
@@ -74,7 +74,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
   // the `space` apart, and its `range` within that space.
   const range = cluster.map.entries.get(partition.id)?.range;
   // The target of a split may lead before the partition map lists it.
-  const isKeyless = range === undefined && partition.ranging.applied.version === 0;
+  const isKeyless = range === undefined && partition.keyRange.applied.version === 0;
   if (isKeyless || !mayAppendSteps(replicas, partition)) return undefined;
   const relay: Relay = {
     partition,
@@ -87,9 +87,9 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
     position: 0,
     readIndex: 0,
     // Starts as after a failed read, so that the next tick reads the journal if nothing else does.
-    reading: 'failed',
-    unsettled: new Map(),
-    answered: new Set(),
+    readState: 'failed',
+    unsettledByKey: new Map(),
+    awaitingReplies: new Set(),
     unparsed: new Map(),
     parsing: new Map(),
     recipients: new Map(),
@@ -108,16 +108,16 @@ export function tickRelays(api: Api): void {
   for (const existing of [...relays.values()]) {
     const relay = isRelayCurrent(api, existing) ? existing : replaceRelay(api, existing);
     if (relay === undefined) continue;
-    const { partition, waits, recipients, answered, unsettled, delivered } = relay;
+    const { partition, waits, recipients, awaitingReplies, unsettledByKey, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
     // Once per election timeout, look whether the answers to `answered` messages have run.
-    const isSweep = answered.size > 0 && node.tickCount % settings.electionTicks === 0;
-    if (relay.reading === 'failed' || isSweep) void readOutbox(api, relay, isSweep);
+    const isSweep = awaitingReplies.size > 0 && node.tickCount % settings.electionTicks === 0;
+    if (relay.readState === 'failed' || isSweep) void readOutbox(api, relay, isSweep);
     for (const recipient of recipients.values())
       if (isRetryDue(api, recipient)) send(api, relay, recipient);
     parsePending(api, relay);
     if (delivered.length > 0) void forget(api, relay);
-    else if (relay.reading === 'idle' && unsettled.size + waits.length === 0)
+    else if (relay.readState === 'idle' && unsettledByKey.size + waits.length === 0)
       relays.delete(partition.id);
   }
 }
@@ -129,8 +129,8 @@ function replaceRelay(api: Api, { partition }: Relay): Relay | undefined {
 /** Whether any relay is making progress. Messages whose delivery keeps failing do not count. */
 export function isRelaying({ relays }: Api): boolean {
   return [...relays.values()].some(
-    ({ reading, recipients, delivered }) =>
-      reading !== 'idle' ||
+    ({ readState, recipients, delivered }) =>
+      readState !== 'idle' ||
       delivered.length > 0 ||
       [...recipients.values()].some(
         (recipient) => recipient.queue.size > 0 && recipient.failureCount < 3,
@@ -145,13 +145,13 @@ export function isRelaying({ relays }: Api): boolean {
  */
 export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promise<void> {
   // One read runs at a time. `again` makes the running loop read once more.
-  const isBusy = relay.reading === 'busy' || relay.reading === 'again';
-  relay.reading = 'again';
+  const isBusy = relay.readState === 'busy' || relay.readState === 'again';
+  relay.readState = 'again';
   if (isBusy) return;
   try {
-    while (relay.reading === 'again' && isRelayCurrent(api, relay)) {
-      relay.reading = 'busy';
-      const index = relay.partition.applying.lastApplied;
+    while (relay.readState === 'again' && isRelayCurrent(api, relay)) {
+      relay.readState = 'busy';
+      const index = relay.partition.applyState.lastApplied;
       const watched = isSweep || relay.waits.length > 0 ? nextWatched(relay) : [];
       const page = await readOutboxPage(api, relay, watched);
       for (const at of page.gone) noteSettled(relay, watched[at] as Relayed);
@@ -161,38 +161,39 @@ export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promi
       relay.unsentBytes = page.unsentBytes;
       relay.position = page.through;
       if (page.isLast) relay.readIndex = index;
-      else relay.reading = 'again';
+      else relay.readState = 'again';
       for (const recipient of relay.recipients.values())
         if (recipient.queue.size > 0) send(api, relay, recipient);
       settleWaits(relay);
     }
-    relay.reading = 'idle';
+    relay.readState = 'idle';
   } catch (error) {
-    relay.reading = 'failed';
+    relay.readState = 'failed';
     noteFailure(api, relay, error);
   }
 }
 
 /**
- * The messages of `Relay.answered` to look for next in the journal, which drops a message once its
- * answer has run. They take turns, so that none is left out for ever.
+ * The messages of `Relay.awaitingReplies` to look for next in the journal, which drops a message
+ * once its answer has run. They take turns, so that none is left out for ever.
  */
-function nextWatched({ answered }: Relay): Relayed[] {
+function nextWatched({ awaitingReplies }: Relay): Relayed[] {
   const watched: Relayed[] = [];
-  for (const message of answered) if (watched.push(message) === messageLimits.countMax) break;
-  for (const message of watched) if (answered.delete(message)) answered.add(message);
+  for (const message of awaitingReplies)
+    if (watched.push(message) === messageLimits.countMax) break;
+  for (const message of watched) if (awaitingReplies.delete(message)) awaitingReplies.add(message);
   return watched;
 }
 
 function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][number]): void {
-  const { map, range, unsettled } = relay;
+  const { map, range, unsettledByKey } = relay;
   const { from, key } = outboxItem.message;
   // A batch covers only the hashes of the sender's range. But a command that was written to a
   // partition by its number may have a key outside that range, so it counts under the nearest hash.
   const senderHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
   const fromHash = Math.min(senderHash, range.endHash - 1);
   const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
-  unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
+  unsettledByKey.set(from, (unsettledByKey.get(from) ?? new Set<Relayed>()).add(message));
   const recipient =
     outboxItem.receiver && recipientOf(api, relay, outboxItem.receiver, message.hash);
   if (recipient === undefined) return;
@@ -202,12 +203,12 @@ function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][numb
 }
 
 /**
- * Flags a message that needs a later service version than the recipient is known to run (`early`),
+ * Flags a message that needs a later service version than the recipient is known to run,
  * so that the recipient is asked for its version before the next batch.
  */
 function flagIfVersionTooNew(recipient: Recipient, message: Relayed): void {
   if (message.firstVersion > recipient.version && recipient.retryTick === undefined)
-    recipient.early = message;
+    recipient.awaitingUpgrade = message;
 }
 
 /**
@@ -276,9 +277,9 @@ function recipientOf(
     range: plainHashes(range),
     lastVersion,
     version,
-    early: undefined,
+    awaitingUpgrade: undefined,
     queue: new Set(),
-    held: new Map(),
+    blockedPositions: new Map(),
     isBusy: false,
     isPaused: false,
     retryTick: undefined,
@@ -301,7 +302,7 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
     if (relay.delivered.length >= messageLimits.countMax) void forget(api, relay);
     // The answer to a refused message may have run before this relay has learned of the refusal.
     // Then no further entry would make the relay read again.
-    if (relay.answered.size > 0 && relay.waits.length > 0) void readOutbox(api, relay);
+    if (relay.awaitingReplies.size > 0 && relay.waits.length > 0) void readOutbox(api, relay);
   });
 }
 
@@ -310,11 +311,11 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
  * key and log index. Once the journal is read up to that index, the wait covers the key's messages
  * up to the position read, and no later ones.
  */
-function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
+function settleWaits({ waits, readIndex, position, unsettledByKey }: Relay): void {
   waits.settle((wanted: WantedMessages) => {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
-    const [first] = unsettled.get(wanted.key) ?? [];
+    const [first] = unsettledByKey.get(wanted.key) ?? [];
     // True ends the wait, and undefined lets it continue.
     return first === undefined || first.position > wanted.position || undefined;
   });

@@ -42,9 +42,9 @@ function addReplica(api: Api, partition: Partition, totals: ReplicaTotals): void
   const state = stateOf(api, partition);
   const { reason } = logKeeper(api.replicas, partition);
   totals.byState[state] += 1;
-  if (partition.quiet.sleep !== undefined) totals.sleepingCount += 1;
+  if (partition.quiescence.sleep !== undefined) totals.sleepingCount += 1;
   totals.pendingEntries += partition.proposals.entries;
-  totals.unappliedEntries += Math.max(0, log.commitIndex - partition.applying.lastApplied);
+  totals.unappliedEntries += Math.max(0, log.commitIndex - partition.applyState.lastApplied);
   logEntries.set(reason, (logEntries.get(reason) ?? 0) + log.lastIndex - log.compactedIndex);
   if (state !== 'leader') return;
   for (const replicaId of progress.keys()) {
@@ -56,7 +56,7 @@ function addReplica(api: Api, partition: Partition, totals: ReplicaTotals): void
 }
 
 function stateOf(api: Api, partition: Partition): ReplicaState {
-  if (partition.stopped !== undefined) return 'stopped';
+  if (partition.stopError !== undefined) return 'stopped';
   if (isLeading(api.replicas, partition)) return 'leader';
   return leaderNode(api.replicas, partition) === undefined ? 'leaderless' : 'follower';
 }

@@ -290,14 +290,14 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{share}',
     description:
       'Use of the nearest limit, as a share of the use at which writes are refused: 1 is full.',
-    measure: ({ api }) => api.replicas.memory.status.fullness,
+    measure: ({ api }) => api.replicas.memoryWatch.status.fullness,
   },
   {
     name: 'kommander.state.size',
     kind: 'gauge',
     unit: 'By',
     description: 'Size of the states of all replicas on this node: about that of their snapshots.',
-    measure: ({ api }) => api.replicas.memory.status.stateBytes,
+    measure: ({ api }) => api.replicas.memoryWatch.status.stateBytes,
   },
   {
     name: 'kommander.partition.state.size',
@@ -477,6 +477,6 @@ function labelled(values: readonly (readonly [string, number])[]): Series[] {
 
 /** @param side 0 for the use of each limit, 1 for its size */
 function memorySeries({ replicas }: Api, side: 0 | 1): Series[] {
-  const { status } = replicas.memory;
+  const { status } = replicas.memoryWatch;
   return Object.entries(usesOf(status)).map(([limit, figures]) => [figures[side], limit]);
 }

@@ -1,7 +1,7 @@
 // Decides, for the readiness check, when a replica has caught up with its leader. Knowing a leader
 // is not enough: if another node stops while this one lacks entries, writes wait until this one has
-// them. A follower learns the leader's position from appends (`lag.heardIndex`), but not from
-// heartbeats. If no append comes, as while a snapshot is being prepared, the follower makes a
+// them. A follower learns the leader's position from appends (`lag.leaderCommitIndex`), but not
+// from heartbeats. If no append comes, as while a snapshot is being prepared, the follower makes a
 // linearizable read to learn that position.
 
 import { assert } from '../../../base/assert.ts';
@@ -38,10 +38,10 @@ export function beginCatchUp(
 
 /** @returns whether the replica has caught up, and has the vote that it is meant to have */
 export function advanceCatchUp(api: Api, partition: Partition, catchUp: CatchUp): boolean {
-  const { raft, applying } = partition;
+  const { raft, applyState } = partition;
   if (catchUp.applyIndex === undefined && hasLeadersLog(api, partition, catchUp))
     catchUp.applyIndex = raft.log.commitIndex;
-  return applying.lastApplied >= (catchUp.applyIndex ?? Infinity) && !awaitsVote(partition);
+  return applyState.lastApplied >= (catchUp.applyIndex ?? Infinity) && !awaitsVote(partition);
 }
 
 /**
@@ -60,28 +60,28 @@ export function awaitsVote({ raft: { id, confState } }: Partition): boolean {
  * enough, because the leader has moved far ahead meanwhile.
  */
 function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolean {
-  const { raft, lag, quiet } = partition;
+  const { raft, lag, quiescence } = partition;
   const { commitIndex } = raft.log;
   if (raft.leader === undefined) return false;
   // A replica falls asleep only with the whole log of its leader.
-  if (quiet.sleep !== undefined) return true;
+  if (quiescence.sleep !== undefined) return true;
   // Until a leader has committed in its own term, it does not know what earlier leaders have
   // committed.
   if (termAt(raft.log, commitIndex) !== raft.currentTerm) return false;
   if (raft.role === Role.leader) return true;
   if (!knowsLeaderPosition(partition, catchUp)) return false;
-  if (commitIndex >= lag.heardIndex) return true;
+  if (commitIndex >= lag.leaderCommitIndex) return true;
   const { round } = catchUp;
   const { tickCount } = api.node;
   if (round !== undefined && commitIndex < round.index) return false;
   if (round !== undefined && tickCount - round.sinceTick <= api.settings.electionTicks) return true;
-  catchUp.round = { index: lag.heardIndex, sinceTick: tickCount };
+  catchUp.round = { index: lag.leaderCommitIndex, sinceTick: tickCount };
   return false;
 }
 
 /** Whether the replica has learned the leader's position since it began to catch up. */
 function knowsLeaderPosition({ lag }: Partition, { staleIndex, read }: CatchUp): boolean {
-  return lag.heardIndex > staleIndex || read === 'answered';
+  return lag.leaderCommitIndex > staleIndex || read === 'answered';
 }
 
 /** Begins a read if the leader has not reported its position for half an election timeout. */

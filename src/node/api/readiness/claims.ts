@@ -1,6 +1,8 @@
 // A node must not report that it is ready while a partition counts on a vote that it cannot give.
 // The node may not know that it is a voter, for two reasons: after a readmission (its return with
-// an empty disk) it has no log at all, and a node can be made a voter before it has a log. Only the
+// an
+// empty disk) it has no log at all, and a node can be made a voter before it has a log. Only
+// the
 // other replicas know, so this file asks for their reports. Asking wakes no sleeping partition.
 //
 // A claim (in `readiness.claims`) is a partition for which this question is open. The answer goes
@@ -48,13 +50,15 @@ export function wasReadmitted({ cluster, peers, settings }: Api): boolean {
 /** Asks about all claims, unless that has just been done. Rejects only on a bug. */
 export async function examineClaims(api: Api): Promise<void> {
   const { readiness, node, settings } = api;
-  if (readiness.claims.size === 0 || node.tickCount < readiness.inquiryTick) return;
+  if (readiness.pendingVoters.size === 0 || node.tickCount < readiness.inquiryTick) return;
   readiness.inquiryTick = Number.POSITIVE_INFINITY;
-  const ids = [...readiness.claims.keys()];
+  const ids = [...readiness.pendingVoters.keys()];
   for (let at = 0; at < ids.length; at += pagePartitionsMax)
     await examinePage(api, ids.slice(at, at + pagePartitionsMax));
   assert(readiness.inquiryTick === Number.POSITIVE_INFINITY, 'one inquiry runs at a time');
-  const isUnanswered = [...readiness.claims.values()].some(({ isOwed }) => isOwed === undefined);
+  const isUnanswered = [...readiness.pendingVoters.values()].some(
+    ({ isVoteExpected }) => isVoteExpected === undefined,
+  );
   readiness.inquiryTick = node.tickCount + (isUnanswered ? 0 : settings.electionTicks);
 }
 
@@ -70,18 +74,21 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     ({ partitionId }) => partitionId,
   );
   for (const id of partitionIds) {
-    const claim = readiness.claims.get(id);
+    const claim = readiness.pendingVoters.get(id);
     const best = bestReplica(reports.get(id) ?? []);
     const isFromLeader = best !== undefined && best.leader === best.nodeId;
     if (claim === undefined || (waitsForSilent && !isFromLeader)) continue;
     // A leader knows that it has promoted a learner a moment before the learner does. If the
     // learner has caught up, it must not become unready for that moment. So a claim that arose
     // after the start becomes owed only while the replica is still being received.
-    const mayBeOwed = claim.isFromStart || claim.isOwed === true || isReceivingReplica(api, id);
+    const mayBeOwed =
+      claim.isFromStart || claim.isVoteExpected === true || isReceivingReplica(api, id);
     // A partition whose replicas are all unavailable must not take this node out of service.
-    claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
+    claim.isVoteExpected =
+      mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
     // Only a readmitted node has reason to keep asking until a leader has answered.
-    if (!claim.isOwed && (isFromLeader || !wasReadmitted(api))) readiness.claims.delete(id);
+    if (!claim.isVoteExpected && (isFromLeader || !wasReadmitted(api)))
+      readiness.pendingVoters.delete(id);
   }
 }
 

@@ -50,7 +50,7 @@ export function unreadyReasons(api: Api): string[] {
       return problem === undefined ? [] : `partition ${partition.id} ${problem}`;
     }),
     ...owedIds.map((id) =>
-      readiness.claims.get(id)?.isOwed
+      readiness.pendingVoters.get(id)?.isVoteExpected
         ? `partition ${id} waits for this node to get its replica`
         : `partition ${id} has not told yet whether it needs this node`,
     ),
@@ -77,13 +77,14 @@ export function isServing(api: Api): boolean {
   if (node.state !== 'running' || isGettingReplicas(api.peers) || replicas.lag.isOutdone)
     return false;
   reviewReadiness(api);
-  // The node has caught up (`started` is cleared), but not all peers have reached it yet
+  // The node has caught up (`seenPartitions` is cleared), but not all peers have reached it yet
   // (`isFound`).
-  const awaitsPeers = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
+  const awaitsPeers =
+    readiness.seenPartitions === undefined && !readiness.isFound && !isFirstStart(api);
   if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
   if (buildReasons(api).length > 0) return false;
   return [...replicas.partitions.values()].every((partition) => {
-    if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
+    if (partition.stopError !== undefined) return lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;
     // Why the replica is catching up. `absent`: the node was running, and has missed entries.
     const cause = readiness.catchUps.get(partition.id)?.cause;
@@ -101,7 +102,7 @@ export function isServing(api: Api): boolean {
 function buildReasons({ replicas, cluster }: Api): string[] {
   const reasons = new Set<string>();
   for (const partition of replicas.partitions.values()) {
-    const facts = partition.versioning?.facts._build;
+    const facts = partition.versionState?.facts._build;
     if (buildProblemOf(facts) === undefined || !cluster.map.entries.has(partition.id)) continue;
     const what = facts?.isRefused
       ? 'has a build that cannot work on its state'
@@ -114,7 +115,7 @@ function buildReasons({ replicas, cluster }: Api): string[] {
 }
 
 function problemOf(api: Api, partition: Partition): string | undefined {
-  if (partition.stopped !== undefined) return 'has stopped';
+  if (partition.stopError !== undefined) return 'has stopped';
   if (!hasReplica(partition)) return undefined;
   if (hasLostState(partition)) return 'has a damaged or doubted state on this node';
   if (partition.trouble?.kind === 'locked') return 'has a database that another program has locked';
@@ -136,7 +137,8 @@ function hasLostState(partition: Partition): boolean {
   // Most differences turn out to be harmless at the first comparison, so a doubt counts only after
   // it.
   return (
-    trouble?.kind === 'unusable' || (isInDoubt(partition) && outcomes?.doubt?.isChecked === true)
+    trouble?.kind === 'unusable' ||
+    (isInDoubt(partition) && outcomes?.suspectedDivergence?.isChecked === true)
   );
 }
 

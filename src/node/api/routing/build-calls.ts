@@ -22,7 +22,11 @@ import { type Method, singleInputCall } from './service-access.ts';
  */
 export async function buildCallAt(
   method: Method,
-  { key, given, input }: { readonly key: string; readonly given: unknown; readonly input: unknown },
+  {
+    key,
+    rawInput: given,
+    input,
+  }: { readonly key: string; readonly rawInput: unknown; readonly input: unknown },
   found: {
     readonly builds: Builds;
     readonly version: number;
@@ -34,7 +38,7 @@ export async function buildCallAt(
   if (version === undefined) return {};
   if (version === access.versions.newest) return singleInputCall(method, key, input);
   try {
-    const call = await found.time.untilParsed(callIn(version, kind, { name, key, given }));
+    const call = await found.time.waitForSchema(callIn(version, kind, { name, key, given }));
     return call === undefined ? {} : { ...singleInputCall(method, key, input), ...call };
   } catch (cause) {
     if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED')) throw cause;

@@ -52,7 +52,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
   }
 
   /** The options for the next step of the call. */
-  rest(): Options {
+  remainingOptions(): Options {
     if (this.#timeoutMs === undefined || this.#spentMs < 1) return this.#options;
     const { idempotencyKey, _beganMs = this.#beganMs }: HandleOptions = this.#options ?? {};
     const rest = { ...this.#options, timeoutMs: Math.max(1, this.restMs) };
@@ -63,7 +63,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
    * Waits for a promise until the timeout or the signal ends the call.
    * @throws ABORTED, and the result of `timeoutError`
    */
-  async until<Value>(promise: PromiseLike<Value>, timeoutError: () => Error): Promise<Value> {
+  async waitFor<Value>(promise: PromiseLike<Value>, timeoutError: () => Error): Promise<Value> {
     const { restMs } = this;
     const limits = { deadlineMs: Infinity, signal: this.#options?.signal ?? undefined };
     let timer: { cancel(): void } | undefined;
@@ -84,13 +84,13 @@ export class CallTime<Options extends WaitOptions | undefined> {
   }
 
   /** Waits for an asynchronous schema. @throws WAIT_TIMEOUT, ABORTED */
-  async untilParsed<Value>(parsing: PromiseLike<Value>): Promise<Value> {
+  async waitForSchema<Value>(parsing: PromiseLike<Value>): Promise<Value> {
     const timeoutMs = this.#timeoutMs;
     if (timeoutMs === undefined) {
       const options = { ...this.#options, timeoutMs: this.#timing.attemptMs };
-      return await new CallTime(this.#timing, options).untilParsed(parsing);
+      return await new CallTime(this.#timing, options).waitForSchema(parsing);
     }
-    const value = await this.until(parsing, () => slowSchema(timeoutMs));
+    const value = await this.waitFor(parsing, () => slowSchema(timeoutMs));
     // A schema that blocks the thread also holds up the timer, so the time is checked again.
     if (this.restMs <= 0) throw slowSchema(timeoutMs);
     return value;

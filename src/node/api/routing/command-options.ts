@@ -7,7 +7,7 @@ import { copyUnknownOptions } from '../../shared/index.ts';
 
 interface Inputs {
   /** The caller's raw input, and the schema's output for it. */
-  readonly given: unknown;
+  readonly rawInput: unknown;
   readonly input: unknown;
   readonly ifRangeVersion?: number | undefined;
 }
@@ -48,8 +48,8 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
  * A retry may reach a node with another version, or get other defaults from its schema. So
  * two calls are compared by the caller's raw input.
  */
-function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8Array | string {
-  const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [given], caller };
+function fingerprintOf({ name, caller }: Call, { rawInput, input }: Inputs): Uint8Array | string {
+  const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [rawInput], caller };
   try {
     return callAsJson(call) ?? encodeCall(call);
   } catch {

@@ -77,16 +77,16 @@ export function writeParsed(
   resultHandler?: ResultHandler,
 ): Promise<unknown> {
   const { access, operation } = method;
-  const { direct } = access.owner;
+  const { directCalls } = access.owner;
   const key = validKey(operation, input);
   // A key is "drawn" if the schema may have generated it, say as a random default. A retry with the
   // same idempotency key could then get another key, and so another partition (`drawn-keys.ts`).
-  const isDrawn =
+  const mayChangeKey =
     typeof options.idempotencyKey === 'string' && !isGivenKey(operation, rawInput, key);
-  const mustWait = isDrawn || options.waitForMessages !== undefined || options.retry === false;
+  const mustWait = mayChangeKey || options.waitForMessages !== undefined || options.retry === false;
   const to = mustWait ? undefined : directDestination(method, key, options);
-  if (to === undefined || direct === undefined) {
-    const writing = writeWhenReady(method, { given: rawInput, input, key, isDrawn }, options);
+  if (to === undefined || directCalls === undefined) {
+    const writing = writeWhenReady(method, { rawInput, input, key, mayChangeKey }, options);
     return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
   }
   const call = singleInputCall(method, key, input);
@@ -94,22 +94,22 @@ export function writeParsed(
   const hasDefaultOptions = options === noOptions && call.caller === undefined;
   const writeOptions = hasDefaultOptions
     ? undefined
-    : writeOptionsOf(call, { given: rawInput, input }, options);
+    : writeOptionsOf(call, { rawInput, input }, options);
   if (access.versions.builds === undefined)
-    return direct.write(to, data, writeOptions, resultHandler);
+    return directCalls.write(to, data, writeOptions, resultHandler);
   const time =
     options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
-  const writing = direct.write(to, data, writeOptions, undefined).then((commit) => {
+  const writing = directCalls.write(to, data, writeOptions, undefined).then((commit) => {
     // The service runs builds (frozen bundles of its code), so the call was made for one version
     // only. If the partition has switched to another meanwhile, it has refused the command
-    // (`isOvertaken`), which has changed nothing. Forget the cached version (`reached`), and retry
+    // (`isOvertaken`), which has changed nothing. Forget the cached version, and retry
     // on the slow path.
     if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
-    access.reached.delete(to.partitionId);
+    access.seenVersions.delete(to.partitionId);
     return writeWhenReady(
       method,
-      { given: rawInput, input, key, isDrawn },
-      time?.rest() ?? options,
+      { rawInput, input, key, mayChangeKey },
+      time?.remainingOptions() ?? options,
     );
   });
   return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
@@ -149,6 +149,6 @@ async function writeOnceParsed(
   // unhandled rejection.
   onRejection(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, withRetry(options));
-  const { value } = await time.untilParsed(parsing);
-  return await writeParsed(method, rawInput, value, time.rest());
+  const { value } = await time.waitForSchema(parsing);
+  return await writeParsed(method, rawInput, value, time.remainingOptions());
 }

@@ -50,7 +50,12 @@ export async function sendEncodedQuery(
   }
   const request = orInvalidInput(encodeRequest, call, owner.timeMs(), true);
   // Where the query's work has a limit of its own, `timeoutMs` is only for the wait before it.
-  const reply = await send(access, route, request, '_work' in options ? options : time.rest());
+  const reply = await send(
+    access,
+    route,
+    request,
+    '_work' in options ? options : time.remainingOptions(),
+  );
   // An answer is `[version, result]`. If the result is missing although the version fits the call,
   // the replica has not understood a request with a caller.
   const [version] = reply.answer;
@@ -89,6 +94,6 @@ export async function versionAt(
   const { partitionId, answer } = await sendEncodedQuery(access, route, call, options);
   const version = answer[1] as number;
   // Caches the version for later calls, unless it is later than this node knows.
-  if (version <= lastNumberOf(access.versions)) access.reached.set(partitionId, version);
+  if (version <= lastNumberOf(access.versions)) access.seenVersions.set(partitionId, version);
   return { partitionId, version };
 }

@@ -58,7 +58,7 @@ export class FirstCalls {
     );
     try {
       const waiting = Promise.race([this.#waitFor(earlyCall), halfTimeout.promise]);
-      await time.until(waiting, () => versionRefusal(earlyCall, []));
+      await time.waitFor(waiting, () => versionRefusal(earlyCall, []));
     } finally {
       timer.cancel();
     }
@@ -87,9 +87,9 @@ export class FirstCalls {
   ): Promise<Result> {
     const time = new CallTime(this.#owner.timing, options);
     const earlyCall = { partitionId, version: this.#versions.newest.number - 1, command };
-    await time.until(this.#waitFor(earlyCall), () => versionRefusal(earlyCall, []));
+    await time.waitFor(this.#waitFor(earlyCall), () => versionRefusal(earlyCall, []));
     this.#markWaitedFor(partitionId);
-    return call(time.rest());
+    return call(time.remainingOptions());
   }
 
   #waitFor(earlyCall: EarlyCall): Promise<void> {

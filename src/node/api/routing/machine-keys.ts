@@ -38,11 +38,11 @@ export interface MachineKeys {
    * Present if the node runs a build (bundled by `kommander freeze`) in place of the machine's own
    * definition.
    */
-  readonly frozen?: AnyDefinition | undefined;
+  readonly frozenDefinition?: AnyDefinition | undefined;
   /** Waits until the machine's partitions exist; undefined if they already do. */
-  whenPlaced(options?: WaitOptions): Promise<void> | undefined;
+  whenPartitionsExist(options?: WaitOptions): Promise<void> | undefined;
   /** Makes a call as soon as the partitions exist, with what is then left of its timeout. */
-  oncePlaced<Options extends WaitOptions | undefined, Result>(
+  callWhenPartitionsExist<Options extends WaitOptions | undefined, Result>(
     options: Options,
     call: (options: Options) => Promise<Result>,
   ): Promise<Result>;
@@ -58,7 +58,7 @@ export interface MachineKeys {
   hashOf(key: string | Uint8Array): number;
   /** Ascending, by the newest map that this node knows; empty until the partitions exist. */
   ranges(): readonly MachineRange[];
-  isPlaced(): boolean;
+  hasPartitions(): boolean;
 }
 
 /** What this file needs of a node, which may run in another thread. */
@@ -68,7 +68,7 @@ export interface KeySource {
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
   /** @param hash in the hash space of its machine: space n has the hashes n × 2³² + hash */
   readonly routeAt: (hash: number) => Route;
-  readonly awaitPlaced: (name: string, options: WaitOptions | undefined) => Promise<void>;
+  readonly awaitPartitions: (name: string, options: WaitOptions | undefined) => Promise<void>;
 }
 
 /** The function `keysOf` of a node. */
@@ -102,8 +102,8 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
   ): Promise<Result> => {
     const timing = { clock: settings.clock, attemptMs: settings.proposalTimeoutMs };
     const time = new CallTime(timing, options);
-    await source.awaitPlaced(name, options);
-    return await call(time.rest());
+    await source.awaitPartitions(name, options);
+    return await call(time.remainingOptions());
   };
   // Cached per partition map, which is immutable: a change replaces the object.
   let cachedSpace: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
@@ -111,15 +111,19 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     | { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] }
     | undefined;
   const keys: MachineKeys = {
-    frozen: settings.frozenMachines.get(machine)?.definition,
-    isPlaced: () => currentHashSpace() !== undefined,
-    whenPlaced: (options) =>
-      name === undefined || keys.isPlaced() ? undefined : source.awaitPlaced(name, options),
-    oncePlaced: (options, call) =>
-      name === undefined || keys.isPlaced() ? call(options) : afterPlacing(name, options, call),
+    frozenDefinition: settings.frozenMachines.get(machine)?.definition,
+    hasPartitions: () => currentHashSpace() !== undefined,
+    whenPartitionsExist: (options) =>
+      name === undefined || keys.hasPartitions()
+        ? undefined
+        : source.awaitPartitions(name, options),
+    callWhenPartitionsExist: (options, call) =>
+      name === undefined || keys.hasPartitions()
+        ? call(options)
+        : afterPlacing(name, options, call),
     route: (key) => keys.routeAt(keys.hashOf(key)),
     routeAt: (hash) =>
-      keys.isPlaced() ? placedRoute(hash) : deferredRoute(keys, () => placedRoute(hash)),
+      keys.hasPartitions() ? placedRoute(hash) : deferredRoute(keys, () => placedRoute(hash)),
     destinationOf(key) {
       const map = source.map();
       if (cachedSpace?.map !== map) cachedSpace = { map, space: currentHashSpace() };
@@ -166,17 +170,19 @@ function unknownMachineError(): KommanderError {
 function deferredRoute(keys: MachineKeys, route: () => Route): Route {
   // A caller may reuse its bytes as soon as the call has returned.
   const copyIfWaiting = <Data>(data: Data): Data =>
-    data instanceof Uint8Array && !keys.isPlaced() ? (new Uint8Array(data) as Data) : data;
+    data instanceof Uint8Array && !keys.hasPartitions() ? (new Uint8Array(data) as Data) : data;
   const replicate = async (...[first, second, third]: WriteArguments) => {
     if (!Array.isArray(first)) {
       const data = copyIfWaiting(second as Uint8Array);
-      return await keys.oncePlaced(third, (rest) => route().replicate(first as string, data, rest));
+      return await keys.callWhenPartitionsExist(third, (rest) =>
+        route().replicate(first as string, data, rest),
+      );
     }
     const entries = first.map((each?: ProposalInput) => ({
       ...each,
       data: copyIfWaiting(each?.data),
     }));
-    return await keys.oncePlaced(second as WaitOptions, (rest) =>
+    return await keys.callWhenPartitionsExist(second as WaitOptions, (rest) =>
       route().replicate(entries as ProposalInput[], rest),
     );
   };
@@ -185,10 +191,11 @@ function deferredRoute(keys: MachineKeys, route: () => Route): Route {
       return route().partitionId;
     },
     replicate: replicate as Route['replicate'],
-    read: (reader, options) => keys.oncePlaced(options, (rest) => route().read(reader, rest)),
+    read: (reader, options) =>
+      keys.callWhenPartitionsExist(options, (rest) => route().read(reader, rest)),
     query(callerRequest, options) {
       const request = copyIfWaiting(callerRequest);
-      return keys.oncePlaced(options, (rest) => route().query(request, rest));
+      return keys.callWhenPartitionsExist(options, (rest) => route().query(request, rest));
     },
   };
 }

@@ -63,7 +63,7 @@ export function machineMethods(
     async splitPartition(first: PartitionId | MachineFactory, options?: SplitOptions) {
       if (typeof first !== 'function') return await plain.splitPartition(first, options);
       const keys = keysOf(first);
-      return await keys.oncePlaced(options, (rest) =>
+      return await keys.callWhenPartitionsExist(options, (rest) =>
         plain.splitPartition(rangeToSplit(keys, rest).partitionId, rest),
       );
     },
@@ -75,7 +75,7 @@ export function machineMethods(
       if (typeof first !== 'function')
         return await plain.mergePartitions(first, second as PartitionId, third);
       const keys = keysOf(first);
-      return await keys.oncePlaced(second as SplitOptions | undefined, (rest) => {
+      return await keys.callWhenPartitionsExist(second as SplitOptions | undefined, (rest) => {
         const [target, source] = rangesToMerge(keys, rest);
         return plain.mergePartitions(target.partitionId, source.partitionId, rest);
       });

@@ -27,7 +27,7 @@ export interface Pending<Options> {
   readonly route: Route;
   readonly key: string;
   /** The caller's raw input. `input` is the newest schema's output for it. */
-  readonly given: unknown;
+  readonly rawInput: unknown;
   readonly input: unknown;
   readonly options: Options;
   readonly ifRangeVersion?: number;
@@ -55,7 +55,7 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
   for (let round = 1; ; round++) {
     const partitionVersion = await (isRetried
       ? versionWithRetries(access, route, time)
-      : versionAt(access, route, time.rest(), versionReadOptions));
+      : versionAt(access, route, time.remainingOptions(), versionReadOptions));
     const callAtVersion = { ...partitionVersion, command };
     const { version } = callAtVersion;
     const { builds } = versions;
@@ -66,12 +66,12 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
       ? callAt(method, pending, { version, time })
       : buildCallAt(method, pending, { builds, version, time }));
     // Without `inputs`, the partition's present version does not accept the call.
-    if ('inputs' in call) return [call, time.rest()];
+    if ('inputs' in call) return [call, time.remainingOptions()];
     versionReadOptions = undefined;
     try {
       if (callAtVersion.version > versions.newest.number || round > versions.all.length + roundsMax)
         throw versionFailure(callAtVersion).toError(false);
-      const { timeoutMs, signal } = time.rest();
+      const { timeoutMs, signal } = time.remainingOptions();
       await owner.awaitSwitch(callAtVersion, { timeoutMs, signal } as WaitOptions);
     } catch (error) {
       throw isKommanderError(error, 'MACHINE_VERSION') ? Object.assign(error, call) : error;
@@ -86,7 +86,7 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
  */
 async function callAt(
   method: Method,
-  { key, given: rawInput, input }: Pending<CallOptions>,
+  { key, rawInput, input }: Pending<CallOptions>,
   { version, time }: { readonly version: number; readonly time: CallTime<WaitOptions> },
 ): Promise<Call | { readonly cause?: unknown }> {
   const { access, kind, name } = method;
@@ -140,12 +140,12 @@ async function versionWithRetries(
   for (;;) {
     try {
       const timeoutMs = Math.max(1, Math.min(attemptMs, time.restMs));
-      return await versionAt(access, route, { ...time.rest(), timeoutMs });
+      return await versionAt(access, route, { ...time.remainingOptions(), timeoutMs });
     } catch (error) {
       if (!isKommanderError(error) || !error.retryable || error.code === 'QUEUE_FULL') throw error;
       const pauseMs = Math.ceil(attemptMs / pausesPerAttempt);
       if (time.restMs <= pauseMs) throw error;
-      await time.until(sleep(clock, pauseMs), () => error);
+      await time.waitFor(sleep(clock, pauseMs), () => error);
     }
   }
 }
@@ -181,7 +181,7 @@ async function awaitBuildOfVersion(
   const late = (): Error => versionRefusal(callAtVersion, []);
   for (let count = 0; callAtVersion.version > lastNumberOf(versions); count++) {
     if (count === buildPollsMax) throw late();
-    await time.until(sleep(timing.clock, timing.attemptMs / buildPollsMax), late);
+    await time.waitFor(sleep(timing.clock, timing.attemptMs / buildPollsMax), late);
   }
 }
 

@@ -81,23 +81,23 @@ class QueryReply implements Reply {
   declare readonly promise: Promise<unknown>;
   declare private readonly counter: CallCounter | undefined;
   declare private readonly startMs: number | undefined;
-  declare private readonly ends: PromiseWithResolvers<unknown>;
+  declare private readonly deferred: PromiseWithResolvers<unknown>;
 
   constructor(counter: CallCounter | undefined) {
     this.counter = counter;
     this.startMs = counter?.begin();
-    this.ends = Promise.withResolvers();
-    this.promise = this.ends.promise;
+    this.deferred = Promise.withResolvers();
+    this.promise = this.deferred.promise;
   }
 
   resolve(answer: unknown): void {
     this.counter?.end(this.startMs);
-    this.ends.resolve(answer);
+    this.deferred.resolve(answer);
   }
 
   reject(error: unknown): void {
     this.counter?.noteFailure(error, this.startMs);
-    this.ends.reject(error);
+    this.deferred.reject(error);
   }
 
   follow(reading: Promise<unknown>): void {
@@ -122,15 +122,15 @@ function startQuery(
   if (isThenable(parsing)) return reply.follow(readOnceParsed(method, rawInput, parsing, options));
   const input = parsing.value;
   const key = validKey(operation, input);
-  const { direct } = access.owner;
+  const { directCalls } = access.owner;
   const isSinglePartition = operation.options?.combine === undefined;
-  const to = direct && isSinglePartition ? directDestination(method, key) : undefined;
-  if (direct === undefined || to === undefined)
-    return reply.follow(readRouted(method, { given: rawInput, input, key, options }));
+  const to = directCalls && isSinglePartition ? directDestination(method, key) : undefined;
+  if (directCalls === undefined || to === undefined)
+    return reply.follow(readRouted(method, { rawInput, input, key, options }));
   const call = detachedCall(singleInputCall(method, key, input));
   const send = (rest: ReadOptions): Promise<unknown> =>
-    readRouted(method, { given: rawInput, input: call.inputs[0], key, options: rest });
-  direct.read(to, { call, timeMs: access.owner.timeMs(), options, reply, send });
+    readRouted(method, { rawInput, input: call.inputs[0], key, options: rest });
+  directCalls.read(to, { call, timeMs: access.owner.timeMs(), options, reply, send });
 }
 
 /**
@@ -154,8 +154,8 @@ async function readOnceParsed(
   // unhandled rejection.
   onRejection(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, options);
-  const checked = await time.untilParsed(parsing);
-  return await askQuery(method, rawInput, time.rest(), checked);
+  const checked = await time.waitForSchema(parsing);
+  return await askQuery(method, rawInput, time.remainingOptions(), checked);
 }
 
 async function readRouted(
@@ -164,10 +164,12 @@ async function readRouted(
 ): Promise<unknown> {
   const { access, name, operation } = method;
   const { keys } = access;
-  const { given: rawInput, input, key } = pending;
+  const { rawInput, input, key } = pending;
   const time = new CallTime(access.owner.timing, pending.options);
-  if (!keys.isPlaced())
-    return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
+  if (!keys.hasPartitions())
+    return keys.callWhenPartitionsExist(time.remainingOptions(), (options) =>
+      readRouted(method, { ...pending, options }),
+    );
   // Asks one partition, and retries if its version cannot run the query. If the partition is known
   // to accept the input of the newest version (`isSettled`), that input is sent alone. Otherwise
   // the call is prepared for the versions that the partition may be in. A node's first calls may
@@ -176,11 +178,11 @@ async function readRouted(
     // `isVersionAssigned`: this is a retry after the partition has got its version. This node's
     // replica may not have applied that yet, so the retry is linearizable.
     const options: ReadOptions = isVersionAssigned
-      ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
-      : time.rest();
+      ? { ...time.remainingOptions(), consistency: 'linearizable', maxStalenessMs: undefined }
+      : time.remainingOptions();
     const [call, rest] = isSettled(method, route)
       ? [singleInputCall(method, key, input), options]
-      : await prepareMixedVersionCall(method, { route, key, given: rawInput, input, options });
+      : await prepareMixedVersionCall(method, { route, key, rawInput, input, options });
     const { partitionId, answer } = await (access.firstCalls.isHeld(route)
       ? access.firstCalls.afterWait(route, name, rest, (left) =>
           sendEncodedQuery(access, route, call, left),
@@ -190,7 +192,7 @@ async function readRouted(
     // Version 0 means that the partition has no version yet.
     if (answer.length > 1) return answer[1];
     if (answer[0] === 0 && !isVersionAssigned) {
-      const { timeoutMs, signal } = time.rest();
+      const { timeoutMs, signal } = time.remainingOptions();
       const earlyCall = { partitionId, version: 0, command: name };
       await access.owner.awaitSwitch(earlyCall, { timeoutMs, signal } as WaitOptions);
       return askAt(route, round, true);
@@ -198,7 +200,7 @@ async function readRouted(
     // With builds (deployed bundles of the service's code), a call fits only one version. Forget
     // the version that the partition was last seen in, so that the next round finds it out again.
     if (access.versions.builds !== undefined && round < roundsMax) {
-      access.reached.delete(partitionId);
+      access.seenVersions.delete(partitionId);
       return askAt(route, round + 1, isVersionAssigned || round > 1);
     }
     throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);

@@ -41,7 +41,7 @@ export interface ServiceAccess {
   /** Whether the state is in SQLite, where a query may take long without blocking its node. */
   readonly hasStorage: boolean;
   /** The version that each partition was last seen in. A partition's version never decreases. */
-  readonly reached: Map<PartitionId, number>;
+  readonly seenVersions: Map<PartitionId, number>;
   /** Delays this node's first calls to a partition until it has switched to the newest version. */
   readonly firstCalls: FirstCalls;
   /** The names of the queries that were found to read their caller. */
@@ -84,7 +84,7 @@ export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess
   if (definition?.commands === undefined)
     throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
   const keys = owner.keysOf(machine as object);
-  const versions = versionsOf(keys.frozen ?? definition);
+  const versions = versionsOf(keys.frozenDefinition ?? definition);
   const access: ServiceAccess = {
     owner,
     machine: machine as object,
@@ -92,7 +92,7 @@ export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess
     versions,
     hasStorage: storageOf(definition) !== undefined,
     firstCalls: new FirstCalls(owner, keys, versions),
-    reached: new Map(),
+    seenVersions: new Map(),
     personalQueries: new Set(),
     parts: new Map(),
     handle: undefined,
@@ -140,15 +140,16 @@ export function routeOf(
 
 /** Whether the input of the newest version fits every version that the partition may be in. */
 export function isSettled(
-  { access: { versions, reached }, sameSince }: Method,
+  { access: { versions, seenVersions }, sameSince }: Method,
   { partitionId }: Partitioned,
   options?: CallOptions,
 ): boolean {
-  if (versions.builds !== undefined) return reached.get(partitionId) === versions.newest.number;
+  if (versions.builds !== undefined)
+    return seenVersions.get(partitionId) === versions.newest.number;
   // A call with an idempotency key always learns the version first. If this node's code were too
   // old, the partition would keep the refusal of the call as the result for that key.
   if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
-  return (reached.get(partitionId) ?? 0) >= sameSince;
+  return (seenVersions.get(partitionId) ?? 0) >= sameSince;
 }
 
 /** A call with a single input, for all versions that share the newest version's input schema. */
@@ -196,7 +197,7 @@ export function parsedInTime<Value>(
   time: CallTime<WaitOptions>,
   parsing: Value | Promise<Value>,
 ): Value | Promise<Value> {
-  return isThenable(parsing) ? time.untilParsed(parsing) : parsing;
+  return isThenable(parsing) ? time.waitForSchema(parsing) : parsing;
 }
 
 /** @throws INVALID_ARGUMENT */

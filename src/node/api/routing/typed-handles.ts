@@ -51,7 +51,7 @@ import { outcomeFinder } from './outcomes.ts';
 export interface Owner {
   readonly node: KommanderNode;
   /** Absent if the node is in another thread. */
-  readonly direct?: Direct;
+  readonly directCalls?: Direct;
   /** @throws UNKNOWN_PARTITION */
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
   /** Whether the partition has ended in a merge. */
@@ -61,7 +61,7 @@ export interface Owner {
   /** The node's time in milliseconds since 1970. */
   readonly timeMs: () => number;
   readonly timing: Timing;
-  readonly life: Life;
+  readonly lifecycle: Life;
   /** What the node keeps of each service that was called. */
   readonly parts: Parts;
   readonly metering: Metering;
@@ -134,12 +134,12 @@ export function onlyPartition<State, Command, Result, Queries>(
     if (length === 1) return typedPartition(owner, route.partitionId, machine);
     throw badArgument('machine', `it has ${length} partitions; use node.route(key, machine)`);
   };
-  if (keys.isPlaced()) return handle();
+  if (keys.hasPartitions()) return handle();
   // The machine's partition is not created ("placed") yet. Return a handle whose calls wait for it.
   let placedHandle: TypedPartition<State, Command, Result, Queries> | undefined;
   const deferUntilPlaced = (name: keyof typeof optionsArgumentIndex) => {
     return (...given: unknown[]): Promise<unknown> =>
-      keys.oncePlaced(
+      keys.callWhenPartitionsExist(
         given[optionsArgumentIndex[name]] as WaitOptions | undefined,
         async (rest) => {
           placedHandle ??= handle();
@@ -156,7 +156,7 @@ export function onlyPartition<State, Command, Result, Queries>(
       return route.partitionId;
     },
     async *entries(options) {
-      await keys.whenPlaced({ timeoutMs: timerMsMax, ...options });
+      await keys.whenPartitionsExist({ timeoutMs: timerMsMax, ...options });
       yield* handle().entries(options);
     },
   } as TypedPartition<State, Command, Result, Queries>;

@@ -34,9 +34,9 @@ import {
 
 interface Command extends Draw {
   /** The caller's raw input. `input` and `key` come from one run of the schema (a "draw"). */
-  readonly given: unknown;
+  readonly rawInput: unknown;
   /** It has an idempotency key, and its schema may give a retry another key. */
-  readonly isDrawn: boolean;
+  readonly mayChangeKey: boolean;
 }
 
 /** @throws as `replicate`, and MACHINE_VERSION */
@@ -50,10 +50,14 @@ export async function writeWhenReady(
   const { waitForMessages = false } = options;
   if (typeof waitForMessages !== 'boolean') throw badArgument('waitForMessages', waitForMessages);
   const time = new CallTime(owner.timing, options);
-  const placing = keys.whenPlaced(options);
+  const placing = keys.whenPartitionsExist(options);
   if (placing !== undefined) await placing;
-  const first = { ...command, route: routeOf(method, command.key), options: time.rest() };
-  const { key, commit } = command.isDrawn
+  const first = {
+    ...command,
+    route: routeOf(method, command.key),
+    options: time.remainingOptions(),
+  };
+  const { key, commit } = command.mayChangeKey
     ? await writeDrawn(method, first, time)
     : { key: command.key, commit: await writeRouted(method, first) };
   const { partitionId, index, result } = commit;
@@ -73,10 +77,10 @@ async function writeDrawn(
   time: CallTime<CallOptions>,
 ): Promise<{ readonly key: string; readonly commit: RoutedCommit }> {
   const { access, operation } = method;
-  const { given: rawInput } = first;
+  const { rawInput } = first;
   const idempotencyKey = first.options.idempotencyKey as string;
   const drawAgain = async (afterMs: number): Promise<Draw> => {
-    if (afterMs > 0) await time.untilParsed(sleep(access.owner.timing.clock, afterMs));
+    if (afterMs > 0) await time.waitForSchema(sleep(access.owner.timing.clock, afterMs));
     const { value: input } = await parsedInTime(time, parsedInput(operation, rawInput));
     return { input, key: validKey(operation, input) };
   };
@@ -86,8 +90,8 @@ async function writeDrawn(
     const pending = {
       ...draw,
       route: access.keys.route(draw.key),
-      given: rawInput,
-      options: time.rest(),
+      rawInput,
+      options: time.remainingOptions(),
     };
     try {
       return { key: draw.key, commit: await writeRouted(method, pending) };
@@ -111,10 +115,13 @@ async function writeRouted(method: Method, first: Pending<CallOptions>): Promise
   const time = new CallTime(access.owner.timing, first.options);
   let keyedOptions = first.options;
   for (let round = 1; ; round++) {
-    const options = { ...time.rest(), idempotencyKey: keyedOptions.idempotencyKey } as CallOptions;
+    const options = {
+      ...time.remainingOptions(),
+      idempotencyKey: keyedOptions.idempotencyKey,
+    } as CallOptions;
     const commit = await writeInVersion(method, { ...first, options });
     if (!isOvertaken(method, commit.result) || round === roundsMax) return commit;
-    access.reached.delete(commit.partitionId);
+    access.seenVersions.delete(commit.partitionId);
     keyedOptions = afterRefusal(keyedOptions);
   }
 }

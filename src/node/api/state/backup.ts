@@ -40,7 +40,7 @@ export interface CopyPiece {
 export interface HeldCopy {
   readonly facts: CopyFacts;
   /** @param start 0, or the `end` of a piece */
-  pieces(start: number): AsyncIterable<CopyPiece>;
+  chunks(start: number): AsyncIterable<CopyPiece>;
   /** Must be called exactly once. */
   free(): void;
 }
@@ -49,7 +49,7 @@ export interface HeldCopy {
 export interface PeerHold {
   /** The peer chooses the id. Later holds have higher ids. */
   readonly holdId: number;
-  readonly ended: AbortController;
+  readonly endController: AbortController;
   expiry: Timer | undefined;
   /** Undefined while the snapshot is being written. */
   outcome: PromiseSettledResult<HeldCopy> | undefined;
@@ -78,7 +78,7 @@ export interface Progress {
 
 /** Keeps a partition's log from compaction until the continuous backup has shipped it. */
 export interface BackupHold {
-  held: LogHold | undefined;
+  logHold: LogHold | undefined;
   /** The stored index after which the log is held. */
   index: LogIndex;
   /** Ascending: applied indexes, with the bytes that were applied up to each since the start. */
@@ -115,7 +115,7 @@ export interface Remembered {
  */
 export interface Watch {
   /** Aborted when the node closes. */
-  readonly ended: AbortController;
+  readonly closeController: AbortController;
   /** When the destination is checked next; infinite while a check is under way. */
   dueMs: number;
   /**
@@ -123,7 +123,7 @@ export interface Watch {
    */
   agreedMs: number | undefined;
   /** The mark of that record, unless a later check has failed. */
-  seen: Mark | undefined;
+  seenMark: Mark | undefined;
   /** Why the last check has failed. */
   failure: string | undefined;
   isRefused: boolean;
@@ -142,15 +142,18 @@ export interface Continuous extends LoadedBackup {
    * Invariant: its cuts are later than its `storedStamp`, up to which all cuts are in a record or
    * were given up.
    */
-  remembered: Remembered;
+  localState: Remembered;
   /**
-   * What this node's disk has of `remembered`, or is about to have. It may lack cuts, or still have
+   * What this node's disk has of `localState`, or is about to have. It may lack cuts, or still have
    * cuts that are in the backup by now.
    */
-  written: Remembered;
+  persistedState: Remembered;
   readonly watch: Watch;
   /** The peers that have told the shipper that their destination does not have the backup. */
-  readonly differences: Map<NodeId, { readonly reason: string; readonly heardMs: number }>;
+  readonly destinationMismatches: Map<
+    NodeId,
+    { readonly reason: string; readonly reportedMs: number }
+  >;
   /** When this node has started. Like `currentMs`, it is on the monotonic clock. */
   readonly startMs: number;
   /** The last answer of the shipper, unless the last call has failed. */
@@ -164,7 +167,7 @@ export interface Continuous extends LoadedBackup {
   newestCutMs: number | undefined;
   failure: string | undefined;
   askAtMs: number;
-  readonly holds: Map<Partition, BackupHold>;
+  readonly logHolds: Map<Partition, BackupHold>;
   heldBytes: number;
 }
 
@@ -177,7 +180,7 @@ export interface BackupFacts extends BackupStatus {
 
 export interface Backups {
   /** Undefined without the option `backup`. */
-  continuous: Continuous | undefined;
+  continuousBackup: Continuous | undefined;
   /** A node makes one backup at a time. */
   isRunning: boolean;
   /** At most one per partition and peer. */
@@ -185,5 +188,5 @@ export interface Backups {
 }
 
 export function newBackups(): Backups {
-  return { continuous: undefined, isRunning: false, peerHolds: new Map() };
+  return { continuousBackup: undefined, isRunning: false, peerHolds: new Map() };
 }

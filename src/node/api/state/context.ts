@@ -39,9 +39,9 @@ export interface Api extends Shared {
   readonly backups: Backups;
   readonly sessions: OwnSessions;
   /** The partitions whose replica on this node is being rebuilt. @owner api/divergence */
-  readonly rebuilding: Set<PartitionId>;
+  readonly rebuildingIds: Set<PartitionId>;
   /** @owner api/divergence */
-  readonly healings: Map<PartitionId, Healing>;
+  readonly autoRebuilds: Map<PartitionId, Healing>;
   /** @owner api/messages */
   readonly relays: Map<PartitionId, Relay>;
 }
@@ -58,8 +58,8 @@ export function newApi(shared: Shared, control: Control): Api {
     readiness: newReadiness(),
     backups: newBackups(),
     sessions: newOwnSessions(),
-    rebuilding: new Set(),
-    healings: new Map(),
+    rebuildingIds: new Set(),
+    autoRebuilds: new Map(),
     relays: new Map(),
   };
 }

@@ -15,7 +15,7 @@ export interface Delay {
   readonly targetIndex: LogIndex;
   /** The time waited for this target so far, and the time that the target before it took. */
   readonly waitedMs: number;
-  readonly formerMs: number;
+  readonly previousWaitMs: number;
 }
 
 /** What a replica waits for: a leader, a quorum, its state machine, or one of its followers. */
@@ -48,10 +48,10 @@ export interface IncidentHistory {
 export interface ServiceHistory {
   /** The last entry that was applied then. */
   index: LogIndex;
-  isAsking: boolean;
+  isQuerying: boolean;
   troubles?: Troubles | undefined;
   /** What was logged of each consumer that is in trouble. */
-  stages: Map<string, string>;
+  loggedStages: Map<string, string>;
 }
 
 export interface History {
@@ -64,8 +64,8 @@ export interface History {
   syncMs: number;
   storeBlockedMs: number;
   /** The mean time of a sync in each of the last ticks that had one. */
-  readonly syncs: { readonly atMs: number; readonly meanMs: number }[];
-  blocked:
+  readonly syncTimes: { readonly atMs: number; readonly meanMs: number }[];
+  lastLoopBlock:
     | { readonly atMs: number; readonly forMs: number; readonly isByDisk: boolean }
     | undefined;
   delays: Map<PartitionId, ReadonlyMap<Awaited, Delay>>;
@@ -85,8 +85,8 @@ export function newHistory(startedAtMs: number): History {
     syncCount: 0,
     syncMs: 0,
     storeBlockedMs: 0,
-    syncs: [],
-    blocked: undefined,
+    syncTimes: [],
+    lastLoopBlock: undefined,
     delays: new Map(),
     changes: new Map(),
     bugs: new Map(),

@@ -31,17 +31,17 @@ export interface Relay {
   position: number;
   readIndex: LogIndex;
   /** One read of the journal runs at a time; `again` asks for another one after it. */
-  reading: 'idle' | 'busy' | 'again' | 'failed';
+  readState: 'idle' | 'busy' | 'again' | 'failed';
   /**
    * The messages that are not settled, by the key that has sent them, each in order. A message is
    * settled when it has been received or, if it is in `answered`, when it has left the journal.
    */
-  readonly unsettled: Map<string, Set<Relayed>>;
+  readonly unsettledByKey: Map<string, Set<Relayed>>;
   /**
    * The unsettled messages that have failed, and whose answers (the messages that tell their
    * senders) have yet to run.
    */
-  readonly answered: Set<Relayed>;
+  readonly awaitingReplies: Set<Relayed>;
   /** The messages that wait for asynchronous validation, and those that are being validated. */
   readonly unparsed: Map<Relayed, Recipient>;
   readonly parsing: Map<Relayed, Recipient>;
@@ -72,14 +72,14 @@ export interface Recipient {
   /** The receiver is known to have reached this version. */
   version: number;
   /** A message that needs a later service version. Cleared once the receiver's version is asked. */
-  early: Relayed | undefined;
+  awaitingUpgrade: Relayed | undefined;
   /** Ascending by position. */
   readonly queue: Set<Relayed>;
   /**
    * A message that cannot run yet holds back the later ones from the same key hash. This has, for
    * each such hash, the position of its first waiting message.
    */
-  readonly held: Map<number, number>;
+  readonly blockedPositions: Map<number, number>;
   isBusy: boolean;
   /** Nothing is sent until `retryTick`, when the held messages are tried again too. */
   isPaused: boolean;

@@ -30,7 +30,7 @@ export interface PendingVoter {
   /** The node had no replica when it started. Otherwise it has begun to get one since. */
   readonly isFromStart: boolean;
   /** Whether the other replicas count on the vote; undefined until they were asked. */
-  isOwed: boolean | undefined;
+  isVoteExpected: boolean | undefined;
 }
 
 /** @owner api/readiness */
@@ -41,16 +41,16 @@ export interface Readiness {
    */
   isAsked: boolean;
   /** The partitions seen since the start; undefined once the node has caught up with all. */
-  started: Set<PartitionId> | undefined;
+  seenPartitions: Set<PartitionId> | undefined;
   /** When the node began to run. */
   sinceTick: number | undefined;
   readonly catchUps: Map<PartitionId, CatchUp>;
-  readonly claims: Map<PartitionId, PendingVoter>;
+  readonly pendingVoters: Map<PartitionId, PendingVoter>;
   /** The reads that are running. */
   readCount: number;
   /**
-   * When the peers are next asked whether they count on the votes in `claims`; infinite while they
-   * are being asked.
+   * When the peers are next asked whether they count on the votes in `pendingVoters`; infinite
+   * while they are being asked.
    */
   inquiryTick: number;
   /** Whether the members that this node reaches have reached it too, or the wait has ended. */
@@ -62,10 +62,10 @@ export interface Readiness {
 export function newReadiness(): Readiness {
   return {
     isAsked: false,
-    started: new Set(),
+    seenPartitions: new Set(),
     sinceTick: undefined,
     catchUps: new Map(),
-    claims: new Map(),
+    pendingVoters: new Map(),
     readCount: 0,
     inquiryTick: 0,
     isFound: false,

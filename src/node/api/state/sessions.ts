@@ -98,7 +98,7 @@ export interface OwnSessions {
    * The unused sessions. A partition's pool grows to its peak number of concurrent groups and
    * single writes.
    */
-  readonly idle: WeakMap<Partition, OwnSession[]>;
+  readonly idleSessions: WeakMap<Partition, OwnSession[]>;
   /** How many sessions were created since the node's start. */
   count: number;
   readonly gatherings: Map<PartitionId, Gathering>;
@@ -109,7 +109,7 @@ export interface OwnSessions {
 
 export function newOwnSessions(): OwnSessions {
   return {
-    idle: new WeakMap(),
+    idleSessions: new WeakMap(),
     count: 0,
     gatherings: new Map(),
     groups: new Set(),

@@ -59,8 +59,9 @@ export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
     const replicas = await Promise.all(
       localReplicas.map((each) => reportReplica(api, each, limits)),
     );
-    const { retired, splitSources } = api.replicas.ranges;
-    const isChanging = api.cluster.map.changes.length + retired.size + splitSources.size > 0;
+    const { retiredPartitions, splitSources } = api.replicas.ranges;
+    const isChanging =
+      api.cluster.map.changes.length + retiredPartitions.size + splitSources.size > 0;
     const unreached = otherMembers(api.peers).filter((id) => !hasContact(api.peers, id));
     return {
       version: releaseVersion,
@@ -89,10 +90,10 @@ async function reportReplica(
 }
 
 async function provesCurrent(api: Api, partition: Partition, limits: WaitLimits): Promise<boolean> {
-  if (api.node.state !== 'running' || partition.stopped !== undefined || isDiskFull(api.replicas))
+  if (api.node.state !== 'running' || partition.stopError !== undefined || isDiskFull(api.replicas))
     return false;
   // A sleeping replica has its leader's whole log, and a read would wake it.
-  if (partition.quiet.sleep !== undefined) return true;
+  if (partition.quiescence.sleep !== undefined) return true;
   try {
     await waited<ReadResult>(limits, (wait) => submitRead(api.replicas, partition, wait));
     return true;

@@ -17,11 +17,11 @@ export async function requireVersion(
 ): Promise<void> {
   const { replicas } = api;
   const limits = limitsOf(replicas, checkedOptions(options));
-  const { versioning } = partitionOf(replicas, partitionId);
-  const { newestVersion = Infinity } = versioning?.facts ?? {};
+  const { versionState } = partitionOf(replicas, partitionId);
+  const { newestVersion = Infinity } = versionState?.facts ?? {};
   if (!Number.isInteger(version) || version < 1 || version > newestVersion)
     throw badArgument('version', version);
-  const isReached = (): boolean => (versioning?.facts.version ?? 0) >= version;
+  const isReached = (): boolean => (versionState?.facts.version ?? 0) >= version;
   if (isReached()) return;
   // After a restart, a replica may not have replayed the switch yet. `listTickets` serves only as a
   // read barrier: it is the one linearizable read that every node can make of every partition.

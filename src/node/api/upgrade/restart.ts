@@ -32,7 +32,7 @@ export interface Member {
   /** `connected` is for a member whose release gives no reports. */
   readonly contact: 'reported' | 'connected' | 'none';
   /** The peers with which the member reports no contact. */
-  readonly unreached?: readonly NodeId[] | undefined;
+  readonly unreachedPeers?: readonly NodeId[] | undefined;
 }
 
 type Members = ReadonlyMap<ReplicaId, Member>;
@@ -85,7 +85,7 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
  */
 function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   const cannotReach = (one: Member, other: Member): boolean =>
-    one.unreached?.includes(other.nodeId) === true;
+    one.unreachedPeers?.includes(other.nodeId) === true;
   return among.some((candidate) => {
     const reached = among.filter(
       (each) => !cannotReach(candidate, each) && !cannotReach(each, candidate),
@@ -120,7 +120,7 @@ function riskOf(group: Group, stopped: ReplicaId, members: Members): string {
     const standing = standingOf(group, member);
     if (standing === 'down') return `${member.nodeId} does not answer`;
     if (standing === 'behind') return `${member.nodeId} has not caught up`;
-    const unreachedIds = answering.filter((nodeId) => member.unreached?.includes(nodeId));
+    const unreachedIds = answering.filter((nodeId) => member.unreachedPeers?.includes(nodeId));
     return unreachedIds.map((nodeId) => `${member.nodeId} does not reach ${nodeId}`);
   });
   return problems.length === 0

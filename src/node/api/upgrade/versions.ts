@@ -44,7 +44,7 @@ export async function machineVersions(
   const { replicas, node } = api;
   const { map } = api.cluster;
   const typedPartitions = [...replicas.partitions.values()].filter(
-    ({ id, versioning }) => versioning && map.entries.has(id) && (partitionId ?? id) === id,
+    ({ id, versionState }) => versionState && map.entries.has(id) && (partitionId ?? id) === id,
   );
   if (typedPartitions.length === 0 || node.state !== 'running') return [];
   const memberFacts = await surveyVersions(
@@ -63,11 +63,11 @@ export async function machineVersions(
     const status = withBackupNeeds(api, versionsOf(memberFacts, machine, ids));
     const builds = buildsOf(api, ids[0] ?? 0, status);
     const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
-    const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
-    const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
+    const isPlain = partitions.every(({ versionState }) => versionState?.facts.isPlain);
+    const isOnDemand = partitions.every(({ versionState }) => versionState?.facts.isOnDemand);
     const hasNoSwitchAhead = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
     if (isPlain && hasNoSwitchAhead) return [];
-    const isBuiltIn = partitions.every(({ versioning }) => versioning?.facts.isBuiltIn);
+    const isBuiltIn = partitions.every(({ versionState }) => versionState?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
 }

@@ -66,7 +66,7 @@ export const explainTopic: Topic<void, BalanceReport, Control> = {
       state: stateOf(control, surveyed, moves),
       replicationFactor: policyOf(control).replicationFactor ?? 0,
       nodes: surveyed.nodes.map((node) => loadOf(control, surveyed, node)),
-      recent: structuredClone(surveyed.watch.recent),
+      recent: structuredClone(surveyed.watch.recentSteps),
       next: [surveyed.demotion ?? [], moves.map(stepOf)].flat().slice(0, roundLimits.movesMax),
       problems: problems.flat().slice(0, problemsMax),
     };

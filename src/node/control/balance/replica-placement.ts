@@ -93,7 +93,7 @@ export async function nodesForPlacement(
   const demand = demandOf(policyOf(operation.control), placement);
   const votingNodes = clusterNodes.nodes.filter(({ role }) => role === 'voter');
   const eligibleNodes = votingNodes.filter((node) => mayVote(node, demand));
-  const neededCount = Math.min(Math.max(1, demand.factor), votingNodes.length);
+  const neededCount = Math.min(Math.max(1, demand.replicationFactor), votingNodes.length);
   const description = `voting nodes with the labels ${demand.labels.join(', ')}`;
   if (eligibleNodes.length < neededCount) {
     const advice =
@@ -139,7 +139,7 @@ export async function spreadReplicas(
   const learners = idsOf(
     onePerHost(clusterNodes.nodes.filter((node) => shouldLearn(node, demand))),
   );
-  const isOnAll = demand.factor === 0 && !hasSharedHost(clusterNodes.nodes);
+  const isOnAll = demand.replicationFactor === 0 && !hasSharedHost(clusterNodes.nodes);
   const length = isOnAll ? 1 : Math.min(partitionCount, clusterNodes.nodes.length);
   return Array.from({ length }, (_, at) => {
     const partitionId = firstId + at;
@@ -229,7 +229,10 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   // `rolesIn` is called many times for a partition, and should choose the same substitutes each
   // time, so that the steps taken match the plan. So its choice is cached for as long as the
   // members and the states of the nodes (`facts`) are unchanged.
-  const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
+  const choices = new Map<
+    PartitionId,
+    { readonly fingerprint: string; readonly roles: Goal['roles'] }
+  >();
   const substitutes = new Set<NodeId>();
   const rolesIn = (members: MembersWithLeader): Goal['roles'] => {
     const { partitionId, returning } = members;
@@ -244,9 +247,9 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     const currentNodes = nodes.map((node) =>
       withCurrentState(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
     );
-    const facts = `${voters} ${learners} ${returning} ${currentNodes.map(({ state, role }) => state + role)}`;
+    const fingerprint = `${voters} ${learners} ${returning} ${currentNodes.map(({ state, role }) => state + role)}`;
     const cachedChoice = choices.get(partitionId);
-    if (cachedChoice?.facts === facts) return cachedChoice.roles;
+    if (cachedChoice?.fingerprint === fingerprint) return cachedChoice.roles;
     const demand = demandOf(control.cluster.map.policy, placement);
     const partition = { ...demand, partitionId, voters, learners };
     const roles = placedRoles({ nodes: currentNodes, votes }, partition, goal.roles);
@@ -258,7 +261,7 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     const added = [...roles.keys()].filter(isNew);
     if (cachedChoice === undefined) addTo(votes, added, 1);
     for (const nodeId of added) if (!goal.roles.has(nodeId)) substitutes.add(nodeId);
-    choices.set(partitionId, { facts, roles });
+    choices.set(partitionId, { fingerprint, roles });
     return roles;
   };
   // If this node is leaving, it gives up its replica of partition 0 first, and no longer sees

@@ -1,8 +1,8 @@
 // Builds the balancer's view of the cluster (a survey) from the nodes' reports, on the leader of
 // partition 0. A `Watch` keeps what only shows over several reports: the load of partitions, and
 // which nodes are slow or lost. A sample is the change of counters between two reports. A
-// partition's `heat` is roughly its load in multiples of the mean, and it `isFixed` while it cannot
-// be moved.
+// partition's `loadLevel` is roughly its load in multiples of the mean, and it `isFixed` while it
+// cannot be moved.
 
 import type { Layout, LedPartition } from '../../../cluster/balance-layout.ts';
 import { surplusVoter } from '../../../cluster/host-roles.ts';
@@ -55,7 +55,7 @@ export function watchOf(control: Control): Watch {
       nodes: new Map(),
       partitions: new Map(),
       sampledAt: -Infinity,
-      recent: [],
+      recentSteps: [],
     };
   return control.balance.watch;
 }
@@ -92,8 +92,12 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
   for (const nodeId of watch.nodes.keys())
     if (!control.peers.replicaIds.has(nodeId)) watch.nodes.delete(nodeId);
   for (const nodeId of control.peers.replicaIds.keys()) {
-    const node = watch.nodes.get(nodeId) ?? { heardAt: now, meters: undefined, health: goodHealth };
-    if (reports.has(nodeId)) node.heardAt = now;
+    const node = watch.nodes.get(nodeId) ?? {
+      lastSeenAt: now,
+      meters: undefined,
+      health: goodHealth,
+    };
+    if (reports.has(nodeId)) node.lastSeenAt = now;
     watch.nodes.set(nodeId, node);
   }
   if (now - watch.sampledAt < sampleElectionsMin.node) return;
@@ -130,9 +134,13 @@ function delaysOf(control: Control, before: Meters, after: Meters): Delays {
 }
 
 function withHealth(watch: Watch, node: PlacedNode, now: number): PlacedNode {
-  const { heardAt = now, health = goodHealth } = watch.nodes.get(node.nodeId) ?? {};
+  const { lastSeenAt = now, health = goodHealth } = watch.nodes.get(node.nodeId) ?? {};
   const isSlow = node.state === 'healthy' && now < health.slowUntil;
-  return { ...node, state: isSlow ? 'slow' : node.state, isLost: now - heardAt >= lostElections };
+  return {
+    ...node,
+    state: isSlow ? 'slow' : node.state,
+    isLost: now - lastSeenAt >= lostElections,
+  };
 }
 
 /** @returns the partitions that were reported */
@@ -144,7 +152,8 @@ function watchPartitions({ partitions }: Watch, reports: Reports, now: number): 
       if (report.term < watched.report.term) continue;
       watched.leader = leader;
       watched.report = report;
-      if (watched.left.length > 0) watched.left = watched.left.filter(({ until }) => now < until);
+      if (watched.recentlyLeft.length > 0)
+        watched.recentlyLeft = watched.recentlyLeft.filter(({ until }) => now < until);
       sample(watched, now);
       partitions.set(report.partitionId, watched);
       ledIds.add(report.partitionId);
@@ -152,7 +161,7 @@ function watchPartitions({ partitions }: Watch, reports: Reports, now: number): 
   }
   const all = [...partitions.values()];
   const heats = nextHeats(all);
-  for (const [at, watched] of all.entries()) watched.heat = heats[at] ?? 0;
+  for (const [at, watched] of all.entries()) watched.loadLevel = heats[at] ?? 0;
   return ledIds;
 }
 
@@ -160,26 +169,26 @@ function firstSeen(leader: NodeId, report: LeaderReport, sampledAt: number): Wat
   return {
     leader,
     report,
-    sampled: report,
+    sampleStart: report,
     sampledAt,
     rates: undefined,
-    heat: 0,
-    left: [],
+    loadLevel: 0,
+    recentlyLeft: [],
     failure: undefined,
   };
 }
 
 function sample(watched: WatchedPartition, now: number): void {
-  const { report, sampled } = watched;
+  const { report, sampleStart } = watched;
   const elections = now - watched.sampledAt;
-  if (report.term === sampled.term) {
+  if (report.term === sampleStart.term) {
     if (elections < sampleElectionsMin.partition) return;
     const rate = (sum: 'writes' | 'bytes'): number =>
-      Math.max(0, report[sum] - sampled[sum]) / elections;
+      Math.max(0, report[sum] - sampleStart[sum]) / elections;
     const rates = { writes: rate('writes'), bytes: rate('bytes') };
     watched.rates = averaged(watched.rates, rates, elections);
   }
-  watched.sampled = report;
+  watched.sampleStart = report;
   watched.sampledAt = now;
 }
 
@@ -200,7 +209,7 @@ function ledPartitions(
   for (const { partitionId, placement } of control.cluster.map.entries.values()) {
     const watched = watch.partitions.get(partitionId);
     if (watched === undefined) continue;
-    const { report, leader, heat, left } = watched;
+    const { report, leader, loadLevel, recentlyLeft } = watched;
     const named = { voters: namesOf(report.voters), learners: namesOf(report.learners) };
     // A node that returns with an empty disk is readmitted under a new replica id. Its old id,
     // which maps to no node, stays in the partition until the new replica has caught up.
@@ -213,8 +222,18 @@ function ledPartitions(
     const { voters, learners } = hasFormerReplica ? lastingMembers({ ...named, returning }) : named;
     const isChanging = report.isJoint || changeOf(control.cluster.map, partitionId) !== undefined;
     const isFixed = isReadmitting || isChanging || !ledIds.has(partitionId);
-    const { factor, labels } = demandOf(policy, placement);
-    partitions.push({ partitionId, factor, labels, voters, learners, leader, heat, left, isFixed });
+    const { replicationFactor, labels } = demandOf(policy, placement);
+    partitions.push({
+      partitionId,
+      replicationFactor,
+      labels,
+      voters,
+      learners,
+      leader,
+      loadLevel,
+      recentlyLeft,
+      isFixed,
+    });
   }
   return partitions;
 }

@@ -60,7 +60,7 @@ function endpointsToAsk(control: Control): Endpoint[] {
   // Even a healthy node asks now and then: the seed node through which the initial members met may
   // still be waiting to join, without knowing any of them.
   if (isIdle && !(isDue && isFoundedTogether(control.cluster.genesis))) return [];
-  const listed = [...control.gossip.discovered, ...control.cluster.roster.members].flatMap(
+  const listed = [...control.gossip.discoveredNodes, ...control.cluster.roster.members].flatMap(
     (one) => one.endpoint ?? [],
   );
   const endpoints = new Set([...listed, ...(control.settings.join ?? [])]);

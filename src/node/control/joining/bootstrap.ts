@@ -20,7 +20,7 @@ const steadyElections = 2;
 
 /**
  * Proposes a cluster if enough nodes are there and it is this node's turn. Success shows in
- * `newcomer.chosen`.
+ * `newcomer.chosenRecord`.
  *
  * @param others the other nodes without a cluster, each once
  * @param silentCount endpoints from the options and from discovery that did not answer

@@ -38,20 +38,20 @@ export interface Newcomer {
   /** This node's promises in the agreement on a bootstrap record, as they are on the disk. */
   acceptor: AcceptorState;
   /** The write of the next acceptor state; it never rejects. */
-  storing: Promise<void> | undefined;
+  pendingWrite: Promise<void> | undefined;
   /** Why that write failed. */
   failure: Error | undefined;
   /** Whether this node may help to found a cluster. False once it knows that one exists. */
-  mayFound: boolean;
+  mayBootstrap: boolean;
   /** The record that a quorum has accepted. */
-  chosen: SystemState | undefined;
+  chosenRecord: SystemState | undefined;
   /**
    * Endpoints of the nodes that have called, to be asked in the next round. At most
    * `memberCountMax`.
    */
   readonly hints: Set<Endpoint>;
   /** The nodes that answered in the last round. */
-  reached: ReadonlyMap<NodeId, Endpoint>;
+  respondents: ReadonlyMap<NodeId, Endpoint>;
   /**
    * The nodes that could form a cluster, and when this node proposes that cluster unless the nodes
    * change.
@@ -68,13 +68,13 @@ export async function answerAsNewcomer(
   if (request.kind === 'lookup' && request.endpoint !== undefined)
     noteHint(newcomer.hints, request.endpoint);
   if (request.kind === 'chosen') {
-    newcomer.chosen ??= request.record;
+    newcomer.chosenRecord ??= request.record;
   }
   const next = nextAcceptor(newcomer, request);
   if (next !== undefined) await storeAcceptor(newcomer, next);
   return {
     kind: 'newcomer',
-    endpoints: new Map([[settings.nodeId, newcomer.endpoint], ...newcomer.reached]),
+    endpoints: new Map([[settings.nodeId, newcomer.endpoint], ...newcomer.respondents]),
     acceptor: newcomer.acceptor,
     expectedCount: settings.bootstrapExpect,
     partitionCount: settings.partitions,
@@ -89,23 +89,23 @@ export async function answerAsNewcomer(
  * request queues behind a write.
  */
 function nextAcceptor(newcomer: Newcomer, request: DirectRequest): AcceptorState | undefined {
-  const { acceptor, mayFound, storing, failure } = newcomer;
-  if (!mayFound || storing !== undefined || failure !== undefined) return undefined;
+  const { acceptor, mayBootstrap, pendingWrite, failure } = newcomer;
+  if (!mayBootstrap || pendingWrite !== undefined || failure !== undefined) return undefined;
   if (request.kind === 'prepare') return afterPrepare(acceptor, request.ballot);
   return request.kind === 'accept' ? afterAccept(acceptor, request) : undefined;
 }
 
 function storeAcceptor(newcomer: Newcomer, acceptor: AcceptorState): Promise<void> {
-  newcomer.storing = writeAcceptor(newcomer.wal, newcomer.settings.nodeId, acceptor).then(
+  newcomer.pendingWrite = writeAcceptor(newcomer.wal, newcomer.settings.nodeId, acceptor).then(
     () => {
       newcomer.acceptor = acceptor;
-      newcomer.storing = undefined;
+      newcomer.pendingWrite = undefined;
     },
     (error: unknown) => {
       newcomer.failure = asError(error);
     },
   );
-  return newcomer.storing;
+  return newcomer.pendingWrite;
 }
 
 /** @throws errors of the store */

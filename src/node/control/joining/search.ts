@@ -30,9 +30,9 @@ import { askAll, type Newcomer, noteHint } from './newcomer.ts';
 /** The leads: the endpoints at which a round of the search begins. */
 export interface Leads {
   /** From the option `join` and from discovery. */
-  readonly listed: readonly Endpoint[];
+  readonly configured: readonly Endpoint[];
   /** From the answers that counted in the last round. Each round replaces these endpoints. */
-  readonly named: Set<Endpoint>;
+  readonly learned: Set<Endpoint>;
 }
 
 /**
@@ -43,19 +43,19 @@ export interface Leads {
  */
 export async function lookUpAll(
   newcomer: Newcomer,
-  { listed, named }: Leads,
+  { configured, learned }: Leads,
 ): Promise<{ readonly others: readonly Heard[]; readonly errors: readonly KommanderError[] }> {
-  const leads = new Set([...listed, ...named]);
+  const leads = new Set([...configured, ...learned]);
   const callers = new Set(newcomer.hints);
   newcomer.hints.clear();
-  named.clear();
+  learned.clear();
   const recordEndpoints =
     knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
   const answers = await askOthers(newcomer, [...leads, ...callers, ...recordEndpoints]);
   const validAnswers = [...answers.values()].filter(
     (each): each is Heard => !isKommanderError(each),
   );
-  const listsOthers = listed.some((each) => answers.has(each));
+  const listsOthers = configured.some((each) => answers.has(each));
   const intendedCluster = findIntendedCluster(newcomer, validAnswers, { leads, listsOthers });
   const others = new Map<string, Heard>();
   for (const answer of validAnswers) {
@@ -67,18 +67,18 @@ export async function lookUpAll(
     if (!isTrusted && !leads.has(answer.askedAt)) continue;
     if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
     others.set(`${answer.nodeId} ${clusterHash}`, answer);
-    for (const hint of answer.endpoints.values()) noteHint(named, hint);
+    for (const hint of answer.endpoints.values()) noteHint(learned, hint);
   }
-  newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
-  const listedAnswers = [...new Set(listed)].map((each) => answers.get(each));
+  newcomer.respondents = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
+  const listedAnswers = [...new Set(configured)].map((each) => answers.get(each));
   return {
     others: [...others.values()],
     errors: listedAnswers.filter((each) => isKommanderError(each)),
   };
 }
 
-function knownRecord({ chosen, acceptor }: Newcomer): SystemState | undefined {
-  return chosen ?? acceptor.accepted?.record;
+function knownRecord({ chosenRecord, acceptor }: Newcomer): SystemState | undefined {
+  return chosenRecord ?? acceptor.accepted?.record;
 }
 
 /**

@@ -48,11 +48,11 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     const parent = origin.kind === 'split' && replicas.partitions.get(origin.parentId);
     // The parent's leader will lead the new partition, so a node without a replica need not search
     // for it.
-    if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.found);
+    if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.discoveredLeader);
     // One voter, chosen by the partition's id, starts the first election without waiting.
     const { voters } = partition.raft.confState;
     if (
-      partition.stopped === undefined &&
+      partition.stopError === undefined &&
       voters[partitionId % voters.length] === partition.raft.id
     )
       campaignEagerly(replicas, partition);

@@ -18,7 +18,7 @@ export interface GivenMachines {
 
 export const machinesTopic: Topic<void, GivenMachines, Control> = {
   name: 'machines',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: nothing,
   response: record<GivenMachines>({

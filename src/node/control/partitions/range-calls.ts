@@ -49,22 +49,22 @@ function stepPartitionId(step: RangeStep): PartitionId {
  */
 export const stepTopic: Topic<RangeStep, void, Control> = {
   name: 'range-step',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   request: rangeStepCodec,
   response: nothing,
   async answer(control, step) {
     const partition = ledPartition(control.replicas, stepPartitionId(step));
-    if (partition.ranging.applied.version >= step.version) return;
+    if (partition.keyRange.applied.version >= step.version) return;
     const missing = missingForRanges(partition);
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
     if (step.kind === 'merge') await awaitSource(control, step);
     // A step must wait for a snapshot that is being written. Waiting before the step is appended
     // keeps writes from queueing behind it.
-    await control.replicas.partitions.get(step.targetId)?.snapshots.taking;
-    await partition.snapshots.taking;
+    await control.replicas.partitions.get(step.targetId)?.snapshots.pendingSnapshot;
+    await partition.snapshots.pendingSnapshot;
     checkOpen(control);
-    if (partition.stopped !== undefined) throw partition.stopped;
+    if (partition.stopError !== undefined) throw partition.stopError;
     const data = encode(rangeStepCodec, step);
     await commitAsLeader(control, partition, { type: systemTypes.range, data });
   },
@@ -95,7 +95,7 @@ interface ReplicaFacts {
 
 export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control> = {
   name: 'replica',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
   answer(control, partitionId) {
@@ -123,8 +123,8 @@ export const splitObstacleTopic: Topic<PartitionId, string | undefined, Control>
   request: whole,
   response: optional(text),
   async answer({ replicas }, partitionId) {
-    const { machine, versioning } = replicas.partitions.get(partitionId) ?? {};
-    return versioning && (await machine?.agenda?.())?.splitObstacle;
+    const { machine, versionState } = replicas.partitions.get(partitionId) ?? {};
+    return versionState && (await machine?.agenda?.())?.splitObstacle;
   },
 };
 

@@ -40,13 +40,17 @@ export interface WatchedPartition {
   leader: NodeId;
   report: LeaderReport;
   /** The report with which the present sample began, and when. */
-  sampled: LeaderReport;
+  sampleStart: LeaderReport;
   sampledAt: number;
   rates: Rates | undefined;
   /** Roughly the partition's load in multiples of the mean; 0 if it is quiet. */
-  heat: number;
+  loadLevel: number;
   /** The nodes that the partition has left because of load, and must avoid until `until`. */
-  left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId; readonly until: number }[];
+  recentlyLeft: readonly {
+    readonly kind: MoveKind;
+    readonly nodeId: NodeId;
+    readonly until: number;
+  }[];
   /** The moves that have failed in a row. The partition is left alone until `retryAt`. */
   failure:
     | { readonly count: number; readonly retryAt: number; readonly reason: string }
@@ -55,7 +59,7 @@ export interface WatchedPartition {
 
 export interface WatchedNode {
   /** When the node last answered, or was first missed. */
-  heardAt: number;
+  lastSeenAt: number;
   /** The meters with which the present sample began. */
   meters: Meters | undefined;
   health: Health;
@@ -68,7 +72,7 @@ export interface Watch {
   readonly partitions: Map<PartitionId, WatchedPartition>;
   /** When the nodes' present sample began. */
   sampledAt: number;
-  recent: readonly BalanceStep[];
+  recentSteps: readonly BalanceStep[];
 }
 
 export interface BalanceWork {

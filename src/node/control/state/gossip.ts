@@ -9,7 +9,7 @@ export interface Gossip {
   /** The option `advertise`, or else where the transport listens. */
   endpoint: Endpoint;
   /** The last report of discovery. */
-  discovered: readonly DiscoveredNode[];
+  discoveredNodes: readonly DiscoveredNode[];
   /** This start, and the earlier ones with this directory. */
   ownStart: MemberStart;
   /** The time of the last synced write that peers were told of. */
@@ -20,7 +20,7 @@ export interface Gossip {
    */
   readonly removedAtTicks: Map<NodeId, number>;
   /** Whether the roster of another cluster was logged. */
-  hasRefusedRoster: boolean;
+  hasRefusedMembership: boolean;
   /** How many endpoints were asked for the roster since the start. */
   lookupCount: number;
 }
@@ -28,11 +28,11 @@ export interface Gossip {
 export function newGossip(endpoint: Endpoint, ownStart: MemberStart): Gossip {
   return {
     endpoint,
-    discovered: [],
+    discoveredNodes: [],
     ownStart,
     toldSyncedAt: 0,
     removedAtTicks: new Map(),
-    hasRefusedRoster: false,
+    hasRefusedMembership: false,
     lookupCount: 0,
   };
 }

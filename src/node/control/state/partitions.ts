@@ -8,12 +8,12 @@ export interface PartitionWork {
    * The versions of the splits and merges that this node is driving, each with the reason why it
    * does not advance.
    */
-  readonly driven: Map<number, string | undefined>;
+  readonly runningChanges: Map<number, string | undefined>;
   /** For how many election timeouts in a row each replica has looked as if it had been removed. */
   readonly strayRounds: WeakMap<Partition, number>;
   /** Replicas whose leaders are being asked whether they are still members. */
-  readonly doubted: Set<Partition>;
-  readonly naming: Naming;
+  readonly membershipChecks: Set<Partition>;
+  readonly machineCreation: Naming;
 }
 
 /** The attempts to give the names of the option `machines` their partitions. */
@@ -25,23 +25,23 @@ interface Naming {
   sinceMs: number | undefined;
   dueMs: number;
   /** Why the last attempt has failed. */
-  obstacle: KommanderError | undefined;
+  lastError: KommanderError | undefined;
   /** The message of the last obstacle that was logged. */
-  logged: string | undefined;
+  loggedMessage: string | undefined;
 }
 
 export function newPartitionWork(): PartitionWork {
   return {
-    driven: new Map(),
+    runningChanges: new Map(),
     strayRounds: new WeakMap(),
-    doubted: new Set(),
-    naming: {
+    membershipChecks: new Set(),
+    machineCreation: {
       waiting: new Set(),
       isRunning: false,
       sinceMs: undefined,
       dueMs: -Infinity,
-      obstacle: undefined,
-      logged: undefined,
+      lastError: undefined,
+      loggedMessage: undefined,
     },
   };
 }

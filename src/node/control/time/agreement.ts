@@ -12,7 +12,7 @@
 //
 // - `check`: `undisputed` at first, `disputed` once the timestamp of a peer's message has
 //   disagreed, and `compared` once clocks were read without a majority for this time.
-// - `use`: `unused` at first, `held` while proposals wait for the comparison, and `stamped` once an
+// - `usage`: `unused` at first, `held` while proposals wait for the comparison, and `stamped` once an
 //   entry has got its timestamp from this time.
 // - `floor`: a timestamp that is not below any from before the restart.
 
@@ -37,13 +37,13 @@ const stepDelayMs = 60_000;
 export function tickTime(control: Control): void {
   const { time, clocks } = control;
   // Reading the time notices a jump of the wall clock.
-  time.steady.wallMs();
+  time.steadyClock.wallMs();
   if (time.jump !== undefined && time.jump !== clocks.loggedJump) {
     clocks.loggedJump = time.jump;
     control.observe({ level: 'warn', name: 'clock-jumped', fields: { byMs: time.jump.byMs } });
   }
   if (control.node.state !== 'running') return;
-  if (time.start?.use === 'held') retryHeldEntries(control);
+  if (time.start?.usage === 'held') retryHeldEntries(control);
   if (nowMs(control) - clocks.comparedAtMs >= intervalMs(control)) void compareClocks(control);
 }
 
@@ -63,14 +63,15 @@ export function stepTime(control: Control, toMs: number): void {
 }
 
 /** The time between two comparisons; none while a disputed start may hold up the first entries. */
-function intervalMs({ time: { start, steady }, clocks, settings }: Control): number {
-  if (start?.check === 'disputed' && start.use !== 'stamped') return 0;
-  const isInDoubt = clocks.isDisputed || steady.leadMs !== 0 || clocks.plannedStep !== undefined;
+function intervalMs({ time: { start, steadyClock }, clocks, settings }: Control): number {
+  if (start?.check === 'disputed' && start.usage !== 'stamped') return 0;
+  const isInDoubt =
+    clocks.isDisputed || steadyClock.leadMs !== 0 || clocks.plannedStep !== undefined;
   return isInDoubt ? settings.electionMs : comparisonIntervalMs;
 }
 
 function retryHeldEntries(control: Control): void {
-  for (const partition of control.replicas.turns.watched)
+  for (const partition of control.replicas.turns.tickedPartitions)
     if (partition.proposals.queue.length > 0) markDirty(control.replicas, partition);
 }
 
@@ -101,14 +102,14 @@ function correctTime(control: Control): void {
   // If there are other members but none has answered, this node's clock alone decides nothing.
   if (!isAlone && ![...control.peers.table.values()].some(({ clock }) => clock !== undefined))
     return;
-  const timeMs = time.steady.wallMs();
+  const timeMs = time.steadyClock.wallMs();
   const toMs = targetTimeMs(control, readings, timeMs);
   if (Math.abs(toMs - timeMs) <= clockToleranceMs) clocks.plannedStep = undefined;
   else if (!(isAlone || isBackwards(control, toMs)) || hasStepPersisted(control, toMs - timeMs))
     stepTime(control, toMs);
   if (time.start === undefined || isAlone) return;
   noteCompared(time);
-  if (hasMajority(readings, time.steady.lastMs)) confirmStartupTime(control);
+  if (hasMajority(readings, time.steadyClock.lastMs)) confirmStartupTime(control);
 }
 
 /**
@@ -116,9 +117,9 @@ function correctTime(control: Control): void {
  * that are far ahead.
  */
 function plausibleReadings(control: Control): ClockReading[] {
-  const { steady } = control.time;
-  const timeMs = steady.wallMs();
-  const readings = [{ wallMs: timeMs - steady.leadMs, errorMs: 0 }];
+  const { steadyClock } = control.time;
+  const timeMs = steadyClock.wallMs();
+  const readings = [{ wallMs: timeMs - steadyClock.leadMs, errorMs: 0 }];
   for (const { nodeId: from, clock } of control.peers.table.values()) {
     if (clock === undefined) continue;
     const { originMs, errorMs } = clock;
@@ -139,7 +140,7 @@ function targetTimeMs(
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
   const isJustStarted =
-    start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
+    start !== undefined && start.usage !== 'stamped' && start.check !== 'compared';
   if (!isJustStarted || readings.length !== 2) return medianMs;
   if (hasMajority(readings, medianMs)) return medianMs;
   // There are only two clocks, and they differ, so the median cannot tell which is right. A node
@@ -155,9 +156,9 @@ function targetTimeMs(
  * node to the time of its peers.
  */
 function isBackwards({ time }: Control, toMs: number): boolean {
-  const { start, hybrid } = time;
-  if (timestampWallMs(hybrid.now()) - toMs <= driftMsMax) return false;
-  if (start === undefined || start.use === 'stamped') return true;
+  const { start, hybridClock } = time;
+  if (timestampWallMs(hybridClock.now()) - toMs <= driftMsMax) return false;
+  if (start === undefined || start.usage === 'stamped') return true;
   // This node has stamped nothing since its start. So timestamps go back only if both its stored
   // ones and those in its peers' disagreeing messages are far ahead of the new time.
   const knownMs = Math.min(timestampWallMs(start.floor), start.disputedMs ?? Infinity);

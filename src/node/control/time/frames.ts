@@ -16,12 +16,12 @@ const spreadMsMax = 3 * clockToleranceMs;
 
 export function noteFrameTime(control: Control, from: NodeId, { timestamp, items }: Frame): void {
   const { time } = control;
-  const { steady, start } = time;
+  const { steadyClock, start } = time;
   const peerMs = timestampWallMs(timestamp);
   // Most frames agree with the cached time (`lastMs`), which saves reading the clock.
   const isAgreed =
-    Math.abs(peerMs - steady.lastMs) <= clockToleranceMs ||
-    Math.abs(peerMs - steady.wallMs()) <= clockToleranceMs;
+    Math.abs(peerMs - steadyClock.lastMs) <= clockToleranceMs ||
+    Math.abs(peerMs - steadyClock.wallMs()) <= clockToleranceMs;
   if (isAgreed) {
     if (start !== undefined) confirmStartupTime(control);
     mergeTimestamp(control, from, timestamp);
@@ -31,11 +31,11 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
   disputeStart(time, peerMs);
   // This node has just started, and comparing the wall clocks gave no majority (`compared`). If a
   // leader's append is ahead of this node, adopt the leader's time.
-  if (start?.check === 'compared' && peerMs > steady.lastMs && items.some(isAppend))
+  if (start?.check === 'compared' && peerMs > steadyClock.lastMs && items.some(isAppend))
     stepTime(control, peerMs);
   // A node that has started with a wrong clock must not move the other nodes' clocks. Only a
   // leader's appends may, so that the log stays in order.
-  const aheadMs = peerMs - steady.lastMs;
+  const aheadMs = peerMs - steadyClock.lastMs;
   const isIgnored = aheadMs > spreadMsMax && aheadMs <= driftMsMax && !items.some(isAppend);
   if (!isIgnored) mergeTimestamp(control, from, timestamp);
 }

@@ -18,13 +18,13 @@ export function resumeAppending(replicas: Replicas): void {
   const { appendPause } = replicas;
   appendPause.timer?.cancel();
   appendPause.timer = undefined;
-  for (const partition of appendPause.waiting) markDirty(replicas, partition);
-  appendPause.waiting.clear();
+  for (const partition of appendPause.waitingPartitions) markDirty(replicas, partition);
+  appendPause.waitingPartitions.clear();
 }
 
 /** Whether the partition's proposals must wait. If so, the main loop visits it after the pause. */
 export function awaitsPause({ appendPause }: Replicas, partition: Partition): boolean {
   if (appendPause.timer === undefined) return false;
-  appendPause.waiting.add(partition);
+  appendPause.waitingPartitions.add(partition);
   return true;
 }

@@ -37,8 +37,8 @@ export function checkAppendable(
  * range. Such a retry still gets its cached result, unless the partition is frozen for a merge
  * (`sealedFor`).
  */
-function hasCachedResult({ sessionTable, ranging }: Partition, { request }: Proposal): boolean {
-  if (request === undefined || ranging.applied.sealedFor !== undefined) return false;
+function hasCachedResult({ sessionTable, keyRange }: Partition, { request }: Proposal): boolean {
+  if (request === undefined || keyRange.applied.sealedFor !== undefined) return false;
   return 'id' in request && hasReceipt(sessionTable, request.id);
 }
 

@@ -72,10 +72,10 @@ import { skipUnit, usesStore } from './unusable-store.ts';
  * budget is spent. In the last case, the caller must call again after the budget's pause.
  */
 export function runApplier(replicas: Replicas, partition: Partition): void {
-  const { applying } = partition;
-  while (applying.stage === 'ready' && partition.stopped === undefined) {
+  const { applyState } = partition;
+  while (applyState.stage === 'ready' && partition.stopError === undefined) {
     if (replicas.node.isDrained || replicas.turns.budget.pause !== undefined) return;
-    let work = applying.pauses === undefined ? undefined : runDuePause(partition);
+    let work = applyState.pauses === undefined ? undefined : runDuePause(partition);
     const stage = work === undefined ? 'applying' : 'paused';
     if (work === undefined) {
       const unit = takeUnit(partition);
@@ -83,7 +83,7 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
       work = executeOrSkip(replicas, partition, unit);
     }
     if (work === undefined) continue;
-    enterStage(applying, stage);
+    enterStage(applyState, stage);
     void resumeAfter(replicas, partition, work);
   }
 }
@@ -101,7 +101,7 @@ function executeOrSkip(
   partition: Partition,
   queuedUnit: ApplyUnit,
 ): Promise<void> | undefined {
-  if (partition.ranging.applied.isEmptied && needsState(queuedUnit)) return undefined;
+  if (partition.keyRange.applied.isEmptied && needsState(queuedUnit)) return undefined;
   const unit: ApplyUnit =
     queuedUnit.kind === 'entries'
       ? { kind: 'entries', entries: nextBatch(replicas, partition, queuedUnit) }
@@ -109,7 +109,7 @@ function executeOrSkip(
   if (partition.machine?.recallsResults !== true || !usesStore(unit))
     return execute(replicas, partition, unit);
   const skipIfUnusable = (error?: unknown): undefined => {
-    if (!isUnusable(partition) || partition.stopped !== undefined) throw error;
+    if (!isUnusable(partition) || partition.stopError !== undefined) throw error;
     const index = skipUnit(replicas, partition, unit);
     if (index !== undefined) noteApplied(replicas, partition, index);
   };
@@ -141,7 +141,7 @@ function execute(
     case 'restore':
       return restoreApplied(replicas, partition, unit.snapshot);
     case 'snapshot':
-      return takeDueSnapshot(replicas, partition, unit.why);
+      return takeDueSnapshot(replicas, partition, unit.reason);
     case 'emptyMachine':
       return emptyMachine(replicas, partition);
     case 'done':
@@ -162,20 +162,21 @@ function nextBatch(
   partition: Partition,
   unit: { readonly entries: readonly Entry[]; readonly from?: number },
 ): readonly Entry[] {
-  const { applying } = partition;
+  const { applyState } = partition;
   const isTimed = partition.machine !== undefined || replicas.events.hasEntryListeners;
-  const countMax = isTimed ? applying.countMax : Number.POSITIVE_INFINITY;
+  const countMax = isTimed ? applyState.countMax : Number.POSITIVE_INFINITY;
   let { entries, from = 0 } = unit;
   // If the batch has room, add the entries of the units that are queued behind this one.
-  if (applying.units.length > 1 && entries.length - from < countMax) {
+  if (applyState.units.length > 1 && entries.length - from < countMax) {
     entries = withBacklog(partition, from === 0 ? entries : entries.slice(from));
     from = 0;
   }
   const fitsInOneBatch = from === 0 && entries.length <= countMax;
-  if (fitsInOneBatch && applying.pauses === undefined && !replicas.node.isReplaying) return entries;
+  if (fitsInOneBatch && applyState.pauses === undefined && !replicas.node.isReplaying)
+    return entries;
   const batch = entries.slice(from, from + batchCount(entries, from, countMax));
   const fitCount = replicas.node.isReplaying ? replayCountMax(replicas, partition) : batch.length;
-  batch.length = Math.min(fitCount, countBeforePause(applying, batch));
+  batch.length = Math.min(fitCount, countBeforePause(applyState, batch));
   if (from + batch.length < entries.length) putBack(partition, entries, from + batch.length);
   return batch;
 }
@@ -209,7 +210,7 @@ function skipAlreadyApplied(
   partition: Partition,
   entries: readonly Entry[],
 ): readonly Entry[] {
-  const { machineIndex } = partition.applying;
+  const { machineIndex } = partition.applyState;
   const [first] = entries;
   if (first === undefined || originalIndex(partition.gaps, first.index) > machineIndex)
     return entries;
@@ -303,20 +304,20 @@ export async function restoreApplied(
   partition: Partition,
   snapshot: Snapshot,
 ): Promise<void> {
-  const { applying, ranging } = partition;
+  const { applyState, keyRange } = partition;
   const { index, confState, data } = snapshot;
   // The snapshot has no results, so callers who wait for an entry in it get "outcome unknown".
   settleSkipped(partition, index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
-  await partition.snapshots.taking;
-  if (ranging.copying !== undefined) await ranging.copying;
-  const { stage } = applying;
-  enterStage(applying, 'restoring');
+  await partition.snapshots.pendingSnapshot;
+  if (keyRange.mergeCopy !== undefined) await keyRange.mergeCopy;
+  const { stage } = applyState;
+  enterStage(applyState, 'restoring');
   endStoreTrouble(replicas, partition);
   forgetOutcomes(replicas, partition);
-  noteRange(ranging, descriptorOf(data)?.range ?? firstRangeState, index);
+  noteRange(keyRange, descriptorOf(data)?.range ?? firstRangeState, index);
   await restoreState(replicas, partition, snapshot);
-  enterStage(applying, stage);
+  enterStage(applyState, stage);
   endSnapshotHold(replicas, partition, storedName(data));
   // Fail such callers once more: during the restore, an earlier leader may have answered that it
   // had appended a forwarded write at an index that the snapshot covers.
@@ -342,7 +343,7 @@ function finish(
   replicas.meters.appliedEntries += entries.length;
   // An entry that an administrator has skipped was replaced by an empty one. Its caller must not
   // see that as a success.
-  for (const skip of replicas.skips.decided.get(partition.id)?.entries ?? noSkips) {
+  for (const skip of replicas.skips.byPartition.get(partition.id)?.entries ?? noSkips) {
     if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
       settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');
   }
@@ -351,22 +352,22 @@ function finish(
 }
 
 function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
-  const { applying } = partition;
-  applying.lastApplied = Math.max(applying.lastApplied, index);
+  const { applyState } = partition;
+  applyState.lastApplied = Math.max(applyState.lastApplied, index);
   noteChanged(replicas, partition);
   if (partition.raft.role === Role.leader) noteServiceChanged(replicas, partition);
   // Most entries concern none of the following parts.
-  if (replicas.skips.stops.size > 0) forgetPassedStop(replicas, partition);
+  if (replicas.skips.failedEntries.size > 0) forgetPassedStop(replicas, partition);
   if (partition.reads.rounds.length > 0) settleReads(partition);
-  if (partition.feeding !== undefined) wakeFeeds(partition);
+  if (partition.feedState !== undefined) wakeFeeds(partition);
   if (partition.membership.waits.length > 0) settleMembershipWaits(replicas, partition);
-  if (applying.isRestored || applying.lastApplied < applying.restoreThroughIndex) return;
-  applying.isRestored = true;
+  if (applyState.isRestored || applyState.lastApplied < applyState.restoreThroughIndex) return;
+  applyState.isRestored = true;
   // The replay after a restart is complete. The entries that were read from disk for it are no
   // longer needed; an idle partition should use little memory.
   partition.pages.clear();
   replicas.events.emit('restoreFinished', {
     partitionId: partition.id,
-    lastApplied: applying.lastApplied,
+    lastApplied: applyState.lastApplied,
   });
 }

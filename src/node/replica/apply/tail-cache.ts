@@ -49,8 +49,8 @@ export function trimCache(partition: Partition, partitionCount: number): void {
 }
 
 /** The index up to which no follower and no feed (reader of the log) will ask for an entry. */
-function lastUnneeded({ raft, feeding }: Partition): LogIndex {
-  if (feeding !== undefined) return 0;
+function lastUnneeded({ raft, feedState }: Partition): LogIndex {
+  if (feedState !== undefined) return 0;
   let index = raft.log.appliedIndex - spareEntries;
   if (raft.role === Role.leader)
     for (const { matchIndex } of raft.progress.values()) index = Math.min(index, matchIndex);

@@ -56,7 +56,7 @@ export function routedRead(read: Read, rangeVersion: number, mayMove = false): R
  *   stopped the replica
  */
 export function checkServing(replicas: Replicas, partition: Partition): void {
-  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  if (partition.stopError !== undefined) throw withoutEffect(partition.stopError);
   if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
   if (!isGettingReplicas(replicas.peers) || !isEverywhere(replicas.cluster.map, partition.id))
     throw noReplica(replicas, partition);
@@ -137,9 +137,9 @@ export async function readAndUse<Result>(
   use: (position: ReadResult) => Result | Promise<Result>,
 ): Promise<Result> {
   const position = await readHere(replicas, partition, read, read.rangeVersion);
-  const { applied } = partition.ranging;
+  const { applied } = partition.keyRange;
   const check = (): void => {
-    const isSame = partition.ranging.applied === applied && replicas.partitions.has(partition.id);
+    const isSame = partition.keyRange.applied === applied && replicas.partitions.has(partition.id);
     if (!isSame || !isAtVersion(partition, read.rangeVersion)) throw partitionMoved(partition.id);
   };
   try {
@@ -165,8 +165,8 @@ export async function queryHere(
     answer: await answerOf(machine, query, queryLimitsOf(replicas, read)).catch(
       (error: unknown) => {
         // The query has hit a failure of this replica, which is no fault of its caller.
-        if (partition.stopped !== undefined && partition.trouble !== undefined)
-          throw withoutEffect(partition.stopped);
+        if (partition.stopError !== undefined && partition.trouble !== undefined)
+          throw withoutEffect(partition.stopError);
         // A slow query ends when its node closes.
         checkOpen(replicas);
         if (!isUnusable(partition)) throw error;

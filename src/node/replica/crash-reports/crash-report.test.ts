@@ -166,7 +166,7 @@ test('a report can be made of a running replica', async () => {
   );
   const outcome = replayCrashReport(report, () => {});
   assert.deepEqual([outcome.kind, outcome.differences, outcome.end.role], ['clean', [], 'leader']);
-  const closing = host.life.close();
+  const closing = host.lifecycle.close();
   await clock.run(10_000);
   await closing;
 });

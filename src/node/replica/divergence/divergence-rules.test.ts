@@ -199,7 +199,7 @@ test('a learner does not count against a majority of the voters', () => {
 function sourcesWith(doubt: Partial<Doubt>, more: Partial<Outcomes> = {}, voters = 'abc'): string {
   const outcomes: Outcomes = {
     ...newOutcomes(),
-    doubt: doubtOf('lacking', 'bc a', { isFenced: true, ...doubt }),
+    suspectedDivergence: doubtOf('lacking', 'bc a', { isFenced: true, ...doubt }),
     toldIndex: 4,
     comparedIndexes: new Map(Array.from('abcde').map((nodeId) => [nodeId, 4])),
     ...more,
@@ -209,7 +209,7 @@ function sourcesWith(doubt: Partial<Doubt>, more: Partial<Outcomes> = {}, voters
 
 test('a replica is replaced only if it is fenced, compared, and contradicts a caller', () => {
   assert.equal(sourcesWith({}), 'bc');
-  assert.equal(sourcesWith({}, { doubt: undefined }), '');
+  assert.equal(sourcesWith({}, { suspectedDivergence: undefined }), '');
   for (const name of ['isFenced', 'isChecked', 'isTold'])
     assert.equal(sourcesWith({ [name]: false }), '', name);
 });

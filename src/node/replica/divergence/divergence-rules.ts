@@ -180,10 +180,17 @@ export function judge(
  * (`toldIndex`). A peer that is in doubt itself (`weights`) is no source.
  */
 export function sourcesOf(outcomes: Outcomes, replicaGroup: ReplicaGroup): NodeId[] {
-  const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
-  if (doubt === undefined || !doubt.isFenced || !doubt.isChecked || !doubt.isTold) return [];
-  const majority = majorityOf(doubt, replicaGroup) ?? [];
-  if (![...doubt.dissenters].every((dissenter) => majority.includes(dissenter))) return [];
+  const { suspectedDivergence, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
+  if (
+    suspectedDivergence === undefined ||
+    !suspectedDivergence.isFenced ||
+    !suspectedDivergence.isChecked ||
+    !suspectedDivergence.isTold
+  )
+    return [];
+  const majority = majorityOf(suspectedDivergence, replicaGroup) ?? [];
+  if (![...suspectedDivergence.dissenters].every((dissenter) => majority.includes(dissenter)))
+    return [];
   if (majority.some((nodeId) => nodeId === replicaGroup.nodeId || contradicted.has(nodeId)))
     return [];
   return majority.filter(

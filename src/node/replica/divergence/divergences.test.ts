@@ -36,15 +36,15 @@ function hear(replica: ComparedReplica, index: number, groups: string): string {
 
 function review({ replicas, partition }: ComparedReplica): string {
   reviewDoubt(replicas, partition);
-  const doubt = partition.outcomes?.doubt;
-  assert.equal(replicas.outcomes.doubted.has(partition), doubt !== undefined);
+  const doubt = partition.outcomes?.suspectedDivergence;
+  assert.equal(replicas.outcomes.suspectedPartitions.has(partition), doubt !== undefined);
   if (doubt === undefined) return 'none';
   const state = isInDoubt(partition) ? 'fenced' : 'open';
   return `${state}: ${doubt.difference} at ${doubt.index} by ${[...doubt.dissenters].join('')}`;
 }
 
 function doubtOf({ partition }: ComparedReplica): Doubt {
-  return outcomesOf(partition).doubt ?? assert.fail('there is no doubt');
+  return outcomesOf(partition).suspectedDivergence ?? assert.fail('there is no doubt');
 }
 
 function doubtEvents({ events }: ComparedReplica): string[] {
@@ -56,7 +56,7 @@ function restarted(replica: ComparedReplica): ComparedReplica {
   storeDoubts(replica.replicas);
   const next = comparedReplica();
   resumeDoubts(next.replicas, replica.meta);
-  outcomesOf(next.partition).isAsking = true;
+  outcomesOf(next.partition).isComparisonPending = true;
   return next;
 }
 
@@ -246,7 +246,7 @@ test('of two verdicts about the same replicas, the later one counts', () => {
 test('a replica that has stopped keeps its doubt', () => {
   const replica = comparedReplica();
   const fenced = differ(replica, 'lacking');
-  Object.assign(replica.partition, { stopped: new Error('stopped') });
+  Object.assign(replica.partition, { stopError: new Error('stopped') });
   assert.equal(review(replica), fenced);
 });
 

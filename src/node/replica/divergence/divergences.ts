@@ -75,7 +75,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   // cannot be prepared here, unlike on the peer.
   outcomes.isErratic = differingVerdict !== undefined && (outcomes.isErratic || doAllDiffer(differingVerdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
-  const previousDoubt = outcomes.doubt;
+  const previousDoubt = outcomes.suspectedDivergence;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
   // compared, so that the difference is reported.
   if (difference === 'untold' && (previousDoubt || differingVerdict || !isLeading(replicas, partition)))
@@ -86,15 +86,15 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   let doubt = previousDoubt;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
     const inheritedDoubt = previousDoubt?.difference === 'untold' ? undefined : previousDoubt;
-    doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
+    doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applyState.lastApplied });
     for (const each of inheritedDoubt?.dissenters ?? []) doubt.dissenters.add(each);
     doubt.isFenced = inheritedDoubt?.isFenced ?? false;
     doubt.isLogged = inheritedDoubt?.isLogged ?? false;
-    doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
+    doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.history, index) ?? '');
     // Compare at once, unless a difference this bad has proved harmless before.
     if (isWorse(difference, outcomes.harmless)) outcomes.askAtMs = Number.NEGATIVE_INFINITY;
-    outcomes.doubt = doubt;
-    replicas.outcomes.doubted.add(partition);
+    outcomes.suspectedDivergence = doubt;
+    replicas.outcomes.suspectedPartitions.add(partition);
   }
   const hasNewEvidence =
     !doubt.dissenters.has(dissenter) || doubt !== previousDoubt || (isTold && !doubt.isTold);
@@ -103,7 +103,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   doubt.dissenters.add(dissenter);
   doubt.isTold ||= isTold;
   doubt.isStale = true;
-  doubt.lastIndex = partition.applying.lastApplied;
+  doubt.lastIndex = partition.applyState.lastApplied;
 }
 
 export function newDoubt(
@@ -131,11 +131,14 @@ export function newDoubt(
 /** Applies the rules to what is known now. Called at every tick, and when a peer has answered. */
 export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   const { outcomes } = partition;
-  const doubt = outcomes?.doubt;
-  if (outcomes === undefined || doubt === undefined || partition.stopped !== undefined) return;
+  const doubt = outcomes?.suspectedDivergence;
+  if (outcomes === undefined || doubt === undefined || partition.stopError !== undefined) return;
   if (replicas.partitions.get(partition.id) !== partition || !isRunning(partition))
     return forgetOutcomes(replicas, partition);
-  assert(replicas.outcomes.doubted.has(partition), 'every doubt is listed, and so is stored');
+  assert(
+    replicas.outcomes.suspectedPartitions.has(partition),
+    'every doubt is listed, and so is stored',
+  );
   const replicaGroup = replicaGroupOf(replicas, partition);
   learnFromVerdict(replicas, partition, doubt);
   for (const dissenter of doubt.dissenters)
@@ -148,7 +151,7 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   const ruling =
     doubt.dissenters.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...replicaGroup, ageMs });
   if (ruling === 'dropped') return endDoubt(replicas, partition);
-  if (doubt.isStale && !outcomes.isAsking && nowMs(replicas) >= outcomes.askAtMs)
+  if (doubt.isStale && !outcomes.isComparisonPending && nowMs(replicas) >= outcomes.askAtMs)
     void compareStates(replicas, partition, doubt);
   setFenced(replicas, partition, { doubt, isFenced: ruling === 'fenced' });
   if (!doubt.isFenced) return;
@@ -167,16 +170,23 @@ export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
 
 /** Whether a doubt waits for its comparison, unless its kind of difference was harmless before. */
 export function isUndecided({ outcomes }: Partition): boolean {
-  const { doubt, harmless = 'untold' } = outcomes ?? {};
-  return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);
+  const { suspectedDivergence, harmless = 'untold' } = outcomes ?? {};
+  return (
+    suspectedDivergence !== undefined &&
+    !suspectedDivergence.isChecked &&
+    isWorse(suspectedDivergence.difference, harmless)
+  );
 }
 
 /** The peers from which this replica may be rebuilt without an administrator. */
 export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
   const { outcomes } = partition;
-  if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
+  if (outcomes?.suspectedDivergence === undefined || !replicas.settings.rebuildReplicas) return [];
   const sources = sourcesOf(outcomes, replicaGroupOf(replicas, partition));
-  assert(sources.length === 0 || outcomes.doubt.isFenced, 'only a fenced replica is replaced');
+  assert(
+    sources.length === 0 || outcomes.suspectedDivergence.isFenced,
+    'only a fenced replica is replaced',
+  );
   assert(!sources.includes(replicas.settings.nodeId), 'a replica is not its own source');
   return sources;
 }
@@ -256,7 +266,7 @@ async function compareStates(
   doubt: Doubt,
 ): Promise<void> {
   const outcomes = outcomesOf(partition);
-  assert(!outcomes.isAsking, 'a replica asks for one comparison at a time');
+  assert(!outcomes.isComparisonPending, 'a replica asks for one comparison at a time');
   const comparisons = comparisonsOf(replicas.comparisons, partition.id);
   const ask = (isOnlyIfSmall: boolean): Promise<unknown> => {
     const timeoutMs = isOnlyIfSmall ? smallMsMax : verifyMsMax;
@@ -267,7 +277,7 @@ async function compareStates(
   const { firstMs, doubledMsMax, factor, msMax } = comparisonBackoff;
   const startMs = nowMs(replicas);
   let pauseMs = doubled(firstMs, doubt.askCount++, doubledMsMax);
-  outcomes.isAsking = true;
+  outcomes.isComparisonPending = true;
   doubt.isStale = false;
   try {
     if (!comparisons.isLarge) await ask(true);
@@ -282,8 +292,8 @@ async function compareStates(
     const fields = { partitionId: partition.id, error };
     replicas.observe({ level, name: 'comparison-failed', fields });
   }
-  outcomes.isAsking = false;
-  if (outcomes.doubt === doubt || outcomes.doubt === undefined)
+  outcomes.isComparisonPending = false;
+  if (outcomes.suspectedDivergence === doubt || outcomes.suspectedDivergence === undefined)
     outcomes.askAtMs = nowMs(replicas) + pauseMs;
   if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
   // The dissenter may have been out of reach, so the comparison is repeated.
@@ -292,12 +302,12 @@ async function compareStates(
 
 export function endDoubt(replicas: Replicas, partition: Partition): void {
   const { outcomes } = partition;
-  const doubt = outcomes?.doubt;
+  const doubt = outcomes?.suspectedDivergence;
   if (outcomes === undefined || doubt === undefined) return;
   setFenced(replicas, partition, { doubt, isFenced: false });
-  outcomes.doubt = undefined;
+  outcomes.suspectedDivergence = undefined;
   replicas.outcomes.isUnstored ||= doubt.isKept;
-  replicas.outcomes.doubted.delete(partition);
+  replicas.outcomes.suspectedPartitions.delete(partition);
   const fields = { partitionId: partition.id };
   if (doubt.isLogged) observeMassEvent(replicas, { level: 'info', name: 'doubt-ended', fields });
 }

@@ -236,7 +236,7 @@ export const outcomes: readonly ComparisonOutcome[] = [
 
 export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
   name: 'comparison.compare',
-  room: 'comparison',
+  callLimit: 'comparison',
   request: record<CompareRequest>({ partitionId: whole, timeoutMs: whole, isOnlyIfSmall: flag }),
   response: record<Comparison>({
     ...verdictFields,

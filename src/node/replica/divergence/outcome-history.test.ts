@@ -37,7 +37,7 @@ function propose({ partition }: ComparedReplica, firstIndex: number, more: objec
 
 function toldIndexes({ partition }: ComparedReplica): number[] {
   const all = { afterIndex: 0, throughIndex: Infinity };
-  return outcomeRangesOf(outcomesOf(partition).trail, all).flatMap((stretch) =>
+  return outcomeRangesOf(outcomesOf(partition).history, all).flatMap((stretch) =>
     Array.from({ length: stretch.bytes.byteLength / outcomeBytes }, (_, at) =>
       viewOf(stretch).getInt32(at * outcomeBytes, true) & told ? stretch.fromIndex + at : [],
     ).flat(),
@@ -48,27 +48,27 @@ test('an outcome is found by its index, and an entry that is no command has none
   const replica = comparedReplica();
   replica.apply([3, success, 7], [5, refusal | misfit | told, -8]);
   replica.apply([5, bug], [40, success, 9]);
-  const { trail, lastIndex } = outcomesOf(replica.partition);
+  const { history, lastIndex } = outcomesOf(replica.partition);
   const expected = [undefined, '1 7', undefined, '2 -8', undefined, '1 9', undefined];
   const indexes = [2, 3, 4, 5, 6, 40, 41];
   assert.deepEqual(
-    indexes.map((index) => outcomeAt(trail, index)),
+    indexes.map((index) => outcomeAt(history, index)),
     expected,
   );
-  const stretches = outcomeRangesOf(trail, { afterIndex: 0, throughIndex: 50 });
+  const stretches = outcomeRangesOf(history, { afterIndex: 0, throughIndex: 50 });
   assert.deepEqual(
     indexes.map((index) => outcomeIn(stretches, index)),
     expected,
   );
   assert.equal(lastIndex, 40);
-  assert.ok(replica.replicas.outcomes.changed.has(replica.partition));
+  assert.ok(replica.replicas.outcomes.changedPartitions.has(replica.partition));
 });
 
 test('stretches have exactly the indexes that are asked for, across chunks', () => {
   const replica = comparedReplica();
   replica.apply(...successes(1, 30));
   const shapeOf = (afterIndex: number, throughIndex: number): string[] =>
-    outcomeRangesOf(outcomesOf(replica.partition).trail, { afterIndex, throughIndex }).map(
+    outcomeRangesOf(outcomesOf(replica.partition).history, { afterIndex, throughIndex }).map(
       (stretch) =>
         `${stretch.bytes.byteLength / outcomeBytes} from ${viewOf(stretch).getInt32(4, true)}`,
     );
@@ -82,8 +82,8 @@ test('the oldest chunks give way when the trails have reached their bound', (t) 
   lowerLimits(t, trailLimits, { chunkCountMax: 8, bytesMax });
   const replica = comparedReplica();
   replica.apply(...successes(1, 32));
-  const { trail } = outcomesOf(replica.partition);
-  assert.deepEqual([outcomeAt(trail, 16), outcomeAt(trail, 17)], [undefined, '1 17']);
+  const { history } = outcomesOf(replica.partition);
+  assert.deepEqual([outcomeAt(history, 16), outcomeAt(history, 17)], [undefined, '1 17']);
   assert.equal(replica.replicas.outcomes.byteCount, bytesMax);
 });
 
@@ -125,5 +125,5 @@ test('the last success for a caller, the last misfit and the last suspect are no
   assert.equal(replica.apply([1, success], [2, refusal]), undefined);
   assert.equal(replica.apply([3, refusal | misfit]), 3);
   assert.equal(replica.apply([4, bug], [5, refusal], [6, bug], [7, success]), 4);
-  assert.deepEqual([outcomes.toldIndex, outcomes.misfitIndex], [1, 3]);
+  assert.deepEqual([outcomes.toldIndex, outcomes.unpreparedIndex], [1, 3]);
 });

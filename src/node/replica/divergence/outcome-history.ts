@@ -69,14 +69,14 @@ export function recordOutcomes(
   const { outcomes } = partition;
   const isAwaited = partition.proposals.pending.length > 0;
   const hasCaller = isAwaited ? tellerOf(partition, entries) : undefined;
-  let chunk = outcomes.trail.at(-1);
+  let chunk = outcomes.history.at(-1);
   let suspectIndex: LogIndex | undefined;
   for (let at = 0; at < hashes.length; at += 3) {
     const index = hashes[at] as LogIndex;
     if (index <= outcomes.lastIndex) continue;
     const mark = (hashes[at + 1] as number) | (hasCaller?.(index) ? markBits.told : 0);
     if (chunk === undefined || (index - chunk.fromIndex) * outcomeBytes >= chunk.view.byteLength)
-      chunk = addChunk(replicas, outcomes.trail, index);
+      chunk = addChunk(replicas, outcomes.history, index);
     const offset = (index - chunk.fromIndex) * outcomeBytes;
     chunk.view.setInt32(offset, mark, true);
     chunk.view.setInt32(offset + 4, hashes[at + 2] as number, true);
@@ -85,10 +85,10 @@ export function recordOutcomes(
     if (isAwaited && isToldSuccess(mark)) outcomes.toldIndex = index;
     if (!(mark & markBits.misfit) && (mark & markBits.status) !== statuses.bug) continue;
     if (mark & markBits.told) suspectIndex = index;
-    if (mark & markBits.misfit) outcomes.misfitIndex = index;
+    if (mark & markBits.misfit) outcomes.unpreparedIndex = index;
   }
   assert(outcomes.toldIndex <= outcomes.lastIndex, 'a success that was told has its outcome');
-  replicas.outcomes.changed.add(partition);
+  replicas.outcomes.changedPartitions.add(partition);
   return suspectIndex;
 }
 
@@ -124,25 +124,25 @@ function tellerOf(
 
 function addChunk(
   { outcomes: nodeOutcomes }: Replicas,
-  trail: Chunk[],
+  history: Chunk[],
   fromIndex: LogIndex,
 ): Chunk {
   const { bytesMax, chunkCountMin, chunkCountMax } = trailLimits;
-  const last = trail.at(-1) ?? { fromIndex, count: 0 };
+  const last = history.at(-1) ?? { fromIndex, count: 0 };
   assert(last.fromIndex + last.count <= fromIndex, 'the chunks of a trail do not overlap');
   const count = Math.min(chunkCountMax, Math.max(chunkCountMin, 2 * last.count));
   const chunk = {
     fromIndex,
     count: 0,
     view: new DataView(new ArrayBuffer(count * outcomeBytes)),
-    trail,
+    history,
   };
-  trail.push(chunk);
+  history.push(chunk);
   nodeOutcomes.chunks.push(chunk);
   nodeOutcomes.byteCount += chunkBytes + chunk.view.byteLength;
   while (nodeOutcomes.byteCount > bytesMax) {
     const oldest = must(nodeOutcomes.chunks.shift(), 'only chunks are counted');
-    const first = oldest.trail.shift();
+    const first = oldest.history.shift();
     assert(first === oldest, 'the oldest chunk of the node is the first of its trail');
     nodeOutcomes.byteCount -= chunkBytes + oldest.view.byteLength;
   }

@@ -29,11 +29,11 @@ function tell(replica: ComparedReplica, outcomes: Hashed[], telling: Telling = {
   const { peer = 'b', afterIndex = 0, throughIndex = 20, doubtIndex } = telling;
   const other = comparedReplica();
   other.apply(...outcomes);
-  const question = { partitionId: 1, afterIndex, throughIndex, doubtIndex };
-  const stretches = outcomeRangesOf(outcomesOf(other.partition).trail, question);
+  const request = { partitionId: 1, afterIndex, throughIndex, doubtIndex };
+  const stretches = outcomeRangesOf(outcomesOf(other.partition).history, request);
   const usual = { stretches, doubtedOutcome: undefined, doubt: undefined, isChecked: false };
-  const answer = { ...question, ...usual, ...telling };
-  compareWithPeerOutcomes(replica.replicas, replica.partition, { peer, question, answer });
+  const response = { ...request, ...usual, ...telling };
+  compareWithPeerOutcomes(replica.replicas, replica.partition, { peer, request, response });
 }
 
 function replicaWith(...outcomes: Hashed[]): ComparedReplica {
@@ -43,9 +43,9 @@ function replicaWith(...outcomes: Hashed[]): ComparedReplica {
 }
 
 function doubtOf({ partition }: ComparedReplica): string | undefined {
-  const { doubt } = outcomesOf(partition);
-  if (doubt === undefined) return undefined;
-  const { difference, index, dissenters, isTold } = doubt;
+  const { suspectedDivergence } = outcomesOf(partition);
+  if (suspectedDivergence === undefined) return undefined;
+  const { difference, index, dissenters, isTold } = suspectedDivergence;
   return `${difference} at ${index} by ${[...dissenters].join('')}${isTold ? ', told' : ''}`;
 }
 
@@ -95,7 +95,7 @@ test('the doubt is about the first of the worst differences', () => {
   assert.equal(doubtOf(replica), 'result at 2 by b, told');
   tell(replica, outcomes);
   assert.equal(doubtOf(replica), 'lacking at 4 by b, told');
-  assert.equal(outcomesOf(replica.partition).doubt?.isFenced, true);
+  assert.equal(outcomesOf(replica.partition).suspectedDivergence?.isFenced, true);
 });
 
 test('among differences of one kind, the first that a caller got is preferred', () => {
@@ -203,13 +203,18 @@ test('the first outcome of each peer for the doubted command is kept', () => {
   const replica = comparedReplica('abcde');
   replica.apply([2, refusal]);
   tell(replica, [[2, success | told]]);
-  const { doubt = assert.fail('it is in doubt') } = outcomesOf(replica.partition);
+  const { suspectedDivergence = assert.fail('it is in doubt') } = outcomesOf(replica.partition);
   tell(replica, [], { doubtIndex: 2, doubtedOutcome: 'later' });
   tell(replica, [], { peer: 'e', doubtIndex: 1, doubtedOutcome: 'of another command' });
-  Object.assign(doubt, { isStale: false, groups: [['a'], ['b', 'c']] });
+  Object.assign(suspectedDivergence, { isStale: false, groups: [['a'], ['b', 'c']] });
   tell(replica, [], { peer: 'c', doubtIndex: 2, doubtedOutcome: '1 0' });
-  assert.equal(doubt.isStale, false);
+  assert.equal(suspectedDivergence.isStale, false);
   tell(replica, [], { peer: 'd', doubtIndex: 2, doubtedOutcome: '1 0' });
-  assert.equal(doubt.isStale, true, 'a replica that was not compared has answered');
-  assert.deepEqual(Object.fromEntries(doubt.outcomes), { a: '2 0', b: '1 0', c: '1 0', d: '1 0' });
+  assert.equal(suspectedDivergence.isStale, true, 'a replica that was not compared has answered');
+  assert.deepEqual(Object.fromEntries(suspectedDivergence.outcomes), {
+    a: '2 0',
+    b: '1 0',
+    c: '1 0',
+    d: '1 0',
+  });
 });

@@ -57,8 +57,8 @@ export interface OutcomesResponse {
 
 interface Reply {
   readonly peer: NodeId;
-  readonly question: OutcomesRequest;
-  readonly answer: OutcomesResponse;
+  readonly request: OutcomesRequest;
+  readonly response: OutcomesResponse;
 }
 
 /**
@@ -70,34 +70,36 @@ export function compareWithPeerOutcomes(
   partition: Partition,
   reply: Reply,
 ): void {
-  const { peer, question, answer } = reply;
+  const { peer, request, response } = reply;
   assert(peer !== replicas.settings.nodeId, 'a replica does not ask itself');
-  assert(answer.partitionId === partition.id, 'an answer is taken by its own partition');
+  assert(response.partitionId === partition.id, 'an answer is taken by its own partition');
   const outcomes = outcomesOf(partition);
   const { comparedIndexes, weights, contradicted } = outcomes;
   if (contradicted.has(peer) && hasBecomeEqual(replicas, partition, peer))
     contradicted.delete(peer);
   const wasContradicted = contradicted.has(peer);
-  comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
-  if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
+  comparedIndexes.set(peer, Math.max(request.afterIndex, response.throughIndex));
+  if (response.doubt !== undefined && response.isChecked)
+    weights.set(peer, weightOf(response.doubt));
   else weights.delete(peer);
-  if (majorityLacksForgottenOutcome(replicas, partition, answer))
+  if (majorityLacksForgottenOutcome(replicas, partition, response))
     noteContradiction(partition, peer);
   for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
     if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
       raiseDoubt(replicas, partition, evidence);
-  const { doubt } = outcomes;
-  if (doubt === undefined) return;
-  replicas.outcomes.isUnstored ||= doubt.isFenced && !wasContradicted && contradicted.has(peer);
+  const { suspectedDivergence } = outcomes;
+  if (suspectedDivergence === undefined) return;
+  replicas.outcomes.isUnstored ||=
+    suspectedDivergence.isFenced && !wasContradicted && contradicted.has(peer);
   // The doubt collects every replica's outcome of the disputed command, to see who agrees with
   // whom. If the last comparison of states left this peer out, another one is worthwhile.
   const outcome =
-    doubt.index === question.doubtIndex
-      ? answer.doubtedOutcome
-      : outcomeIn(answer.stretches, doubt.index);
-  if (outcome !== undefined && !doubt.outcomes.has(peer)) {
-    doubt.outcomes.set(peer, outcome);
-    doubt.isStale ||= doubt.groups?.flat().includes(peer) === false;
+    suspectedDivergence.index === request.doubtIndex
+      ? response.doubtedOutcome
+      : outcomeIn(response.stretches, suspectedDivergence.index);
+  if (outcome !== undefined && !suspectedDivergence.outcomes.has(peer)) {
+    suspectedDivergence.outcomes.set(peer, outcome);
+    suspectedDivergence.isStale ||= suspectedDivergence.groups?.flat().includes(peer) === false;
   }
   reviewDoubt(replicas, partition);
 }
@@ -105,7 +107,7 @@ export function compareWithPeerOutcomes(
 function noteContradiction(partition: Partition, peer: NodeId): void {
   const outcomes = outcomesOf(partition);
   outcomes.contradicted.add(peer);
-  outcomes.contradictedIndex = partition.applying.lastApplied;
+  outcomes.contradictedIndex = partition.applyState.lastApplied;
 }
 
 /** Whether the peer had this replica's state after the last contradiction, as after a rebuild. */
@@ -134,7 +136,7 @@ function majorityLacksForgottenOutcome(
   const { doubt, isChecked } = answer;
   if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
   if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;
-  return outcomeAt(outcomesOf(partition).trail, doubt.index) === undefined;
+  return outcomeAt(outcomesOf(partition).history, doubt.index) === undefined;
 }
 
 /**
@@ -146,15 +148,19 @@ function majorityLacksForgottenOutcome(
  * - An SQL statement could not be prepared here (`misfitIndex`), and the peer has no outcome of
  *   that command.
  */
-function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
-  const { peer, question, answer } = reply;
-  const { doubt, stretches } = answer;
+function indirectEvidence({ history, unpreparedIndex }: Outcomes, reply: Reply): Evidence[] {
+  const { peer, request, response } = reply;
+  const { doubt, stretches } = response;
   const isNew = (index: LogIndex): boolean =>
-    question.afterIndex < index && index <= answer.throughIndex;
-  if (doubt !== undefined && isNew(doubt.index) && outcomeAt(trail, doubt.index) === doubt.outcome)
+    request.afterIndex < index && index <= response.throughIndex;
+  if (
+    doubt !== undefined &&
+    isNew(doubt.index) &&
+    outcomeAt(history, doubt.index) === doubt.outcome
+  )
     return doubt.dissenters.map((dissenter) => ({ ...doubt, dissenter }));
-  if (!isNew(misfitIndex) || outcomeIn(stretches, misfitIndex) !== undefined) return [];
-  return [{ difference: 'unconfirmed', index: misfitIndex, dissenter: peer, isTold: false }];
+  if (!isNew(unpreparedIndex) || outcomeIn(stretches, unpreparedIndex) !== undefined) return [];
+  return [{ difference: 'unconfirmed', index: unpreparedIndex, dissenter: peer, isTold: false }];
 }
 
 /**
@@ -162,14 +168,14 @@ function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evide
  * on which a caller of the peer may rely (`isBinding`), or else the first. Also notes whether the
  * peer lacks a success that a caller got from this replica.
  */
-function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
+function worstDifference(partition: Partition, { peer, response }: Reply): Evidence | undefined {
   const outcomes = outcomesOf(partition);
   let worst: Evidence | undefined;
-  for (const peerRange of answer.stretches) {
+  for (const peerRange of response.stretches) {
     const peerView = viewOf(peerRange);
     const afterIndex = peerRange.fromIndex - 1;
     const throughIndex = afterIndex + Math.floor(peerView.byteLength / outcomeBytes);
-    for (const ownRange of outcomeRangesOf(outcomes.trail, { afterIndex, throughIndex })) {
+    for (const ownRange of outcomeRangesOf(outcomes.history, { afterIndex, throughIndex })) {
       const view = viewOf(ownRange);
       const shift = (ownRange.fromIndex - peerRange.fromIndex) * outcomeBytes;
       for (let offset = 0; offset < view.byteLength; offset += outcomeBytes) {

@@ -26,13 +26,13 @@ export const smallMsMax = 5_000;
 const runningMax = 64;
 
 /** Called when a replica has applied entries or restored a snapshot. */
-export function noteChanged(replicas: Replicas, { id, machine, applying }: Partition): void {
+export function noteChanged(replicas: Replicas, { id, machine, applyState }: Partition): void {
   if (machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   const { due } = replicas.comparisons;
   // Thousands of partitions that were never written would otherwise be compared after each
   // election.
-  if (applying.machineIndex === 0) return;
-  const index = applying.lastApplied;
+  if (applyState.machineIndex === 0) return;
+  const index = applyState.lastApplied;
   const existing = due.get(id);
   if (existing !== undefined) existing.lastIndex = index;
   else due.set(id, { lastIndex: index, atMs: nowMs(replicas) + comparisonDelayMs });

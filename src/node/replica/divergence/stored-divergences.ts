@@ -76,9 +76,9 @@ export function storeDoubts(replicas: Replicas): void {
   if (!replicas.outcomes.isUnstored) return;
   replicas.outcomes.isUnstored = false;
   for (const { key, isFenced } of storageKeys) {
-    const stored = [...replicas.outcomes.doubted].flatMap((partition) => {
+    const stored = [...replicas.outcomes.suspectedPartitions].flatMap((partition) => {
       const outcomes = outcomesOf(partition);
-      const doubt = must(outcomes.doubt, 'only a replica with a doubt is listed');
+      const doubt = must(outcomes.suspectedDivergence, 'only a replica with a doubt is listed');
       if (doubt.isFenced !== isFenced || !(isFenced || doubt.isKept)) return [];
       const contradicted = [...outcomes.contradicted].slice(-memberCountMax);
       const facts = factsOf(replicas, doubt);
@@ -106,8 +106,9 @@ function resume(replicas: Replicas, stored: StoredDoubt, isFenced: boolean): voi
   const { difference, index, isTold, dissenters, outcome } = stored.facts;
   const partition = replicas.partitions.get(partitionId);
   replicas.outcomes.isUnstored = true;
-  if (partition === undefined || !hasOutcomes(partition) || partition.outcomes?.doubt) return;
-  const doubt = {
+  if (partition === undefined || !hasOutcomes(partition) || partition.outcomes?.suspectedDivergence)
+    return;
+  const suspectedDivergence = {
     ...newDoubt(replicas, { difference, index, sinceIndex }),
     dissenters: new Set(dissenters),
     isTold,
@@ -115,7 +116,11 @@ function resume(replicas: Replicas, stored: StoredDoubt, isFenced: boolean): voi
     isKept: !isFenced,
     isResumed: isFenced,
   };
-  doubt.outcomes.set(replicas.settings.nodeId, outcome);
-  partition.outcomes = { ...newOutcomes(), contradicted: new Set(contradicted), doubt };
-  replicas.outcomes.doubted.add(partition);
+  suspectedDivergence.outcomes.set(replicas.settings.nodeId, outcome);
+  partition.outcomes = {
+    ...newOutcomes(),
+    contradicted: new Set(contradicted),
+    suspectedDivergence,
+  };
+  replicas.outcomes.suspectedPartitions.add(partition);
 }

@@ -25,7 +25,7 @@ export const verdictFields: { readonly [Name in keyof Verdict]: Codec<Verdict[Na
 
 export const verdictTopic: Topic<Verdict, void, Replicas> = {
   name: 'comparison.verdict',
-  room: 'comparison',
+  callLimit: 'comparison',
   request: record<Verdict>(verdictFields),
   response: nothing,
   isReadOnly: true,

@@ -55,7 +55,7 @@ interface Waiting {
    * Whether to wait for as long as the replica follows a leader, which keeps idle feeds cheap.
    * False for a peer, which must get its answer in time.
    */
-  readonly isPatient: boolean;
+  readonly waitsIndefinitely: boolean;
 }
 
 const entryKind = choice([EntryKind.normal, EntryKind.confChange]);
@@ -82,7 +82,7 @@ export const pageTopic: Topic<PageRequest, PageAnswer, Replicas> = {
   }),
   isReadOnly: true,
   answer: (replicas, request) =>
-    servePage(replicas, request, { signal: undefined, isPatient: false }),
+    servePage(replicas, request, { signal: undefined, waitsIndefinitely: false }),
 };
 
 /** @throws QUEUE_FULL, ABORTED, NODE_CLOSED, WAL_CORRUPT */
@@ -97,8 +97,8 @@ export async function servePage(
   const { log } = partition.raft;
   const missing = { kind: 'missing', firstIndex: log.compactedIndex + 1 } as const;
   if (fromIndex <= log.compactedIndex) return missing;
-  if (fromIndex > partition.applying.lastApplied) {
-    if (partition.stopped !== undefined || !isFollowing(replicas, partition)) return missing;
+  if (fromIndex > partition.applyState.lastApplied) {
+    if (partition.stopError !== undefined || !isFollowing(replicas, partition)) return missing;
     await untilApplied(replicas, partition, { ...waiting, waitMs });
   }
   const { overdueCount } = feedingOf(replicas, partition);
@@ -133,14 +133,14 @@ export async function storedPage(
     const timer = replicas.settings.clock.setTimer(waitMs, giveUp);
     // The end of the replica or the node must end the wait too.
     const check = (): void => {
-      if (partition.stopped !== undefined || replicas.node.state !== 'running')
+      if (partition.stopError !== undefined || replicas.node.state !== 'running')
         wait.succeed(undefined);
     };
-    feeding.sleepers.add(check);
+    feeding.wakeCallbacks.add(check);
     appliedEntries(replicas, partition, fromIndex)
       .finally(() => {
         timer.cancel();
-        feeding.sleepers.delete(check);
+        feeding.wakeCallbacks.delete(check);
         if (isOverdue) feeding.overdueCount -= 1;
       })
       .then(
@@ -157,8 +157,10 @@ export function partitionWithLog(
 ): Partition | undefined {
   const partition =
     replicas.partitions.get(partitionId) ??
-    [...replicas.ranges.retired].find((each) => each.id === partitionId && !isLogDropped(each));
-  if (partition === undefined || partition.ranging.applied.isEmptied) return undefined;
+    [...replicas.ranges.retiredPartitions].find(
+      (each) => each.id === partitionId && !isLogDropped(each),
+    );
+  if (partition === undefined || partition.keyRange.applied.isEmptied) return undefined;
   const { log, progress, id } = partition.raft;
   return log.lastIndex > 0 || progress.has(id) ? partition : undefined;
 }
@@ -170,11 +172,11 @@ export function partitionWithLog(
 export async function untilApplied(
   replicas: Replicas,
   partition: Partition,
-  { waitMs, signal, isPatient }: Waiting & { readonly waitMs: number },
+  { waitMs, signal, waitsIndefinitely }: Waiting & { readonly waitMs: number },
 ): Promise<void> {
   const { clock, queuedEntriesMax } = replicas.settings;
-  const { sleepers } = feedingOf(replicas, partition);
-  if (sleepers.size >= queuedEntriesMax) {
+  const { wakeCallbacks } = feedingOf(replicas, partition);
+  if (wakeCallbacks.size >= queuedEntriesMax) {
     throw new KommanderError(
       `${queuedEntriesMax} feeds wait for partition ${partition.id}, the maximum; end some first`,
       { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
@@ -182,30 +184,31 @@ export async function untilApplied(
   }
   let wake = (): void => {};
   const check = (): void => {
-    if (isPatient && isFollowing(replicas, partition)) timer = clock.setTimer(waitMs, check);
+    if (waitsIndefinitely && isFollowing(replicas, partition))
+      timer = clock.setTimer(waitMs, check);
     else wake();
   };
   let timer = clock.setTimer(waitMs, check);
   try {
     await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
       wake = () => wait.succeed();
-      sleepers.add(wake);
+      wakeCallbacks.add(wake);
     });
   } finally {
-    sleepers.delete(wake);
+    wakeCallbacks.delete(wake);
     timer.cancel();
   }
 }
 
 /**
- * Returns the partition's feed state, and notes that a feed reads the partition now. `sleepers` are
- * the waiting requests; `overdueCount` counts the disk reads that have timed out and still hang.
+ * Returns the partition's feed state, and notes that a feed reads the partition now. `overdueCount`
+ * counts the disk reads that have timed out and still hang.
  */
 function feedingOf(replicas: Replicas, partition: Partition): Feeding {
-  partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0, overdueCount: 0 };
-  partition.feeding.keptUntilMs =
+  partition.feedState ??= { wakeCallbacks: new Set(), keptUntilMs: 0, overdueCount: 0 };
+  partition.feedState.keptUntilMs =
     nowMs(replicas) + feedLimits.keptElections * replicas.settings.electionMs;
-  return partition.feeding;
+  return partition.feedState;
 }
 
 /**
@@ -217,7 +220,7 @@ function shownEntries(
   partition: Partition,
   entries: readonly Entry[],
 ): readonly Entry[] {
-  const { version, sealedFor } = partition.ranging.applied;
+  const { version, sealedFor } = partition.keyRange.applied;
   return entriesAfterSkips(replicas, partition, entries).map((entry) => {
     const step = rangeStepIn(entry);
     const isAbortedSeal =
@@ -232,10 +235,10 @@ async function appliedEntries(
   partition: Partition,
   fromIndex: LogIndex,
 ): Promise<readonly Entry[]> {
-  const { id: partitionId, applying } = partition;
+  const { id: partitionId, applyState } = partition;
   const { log } = partition.raft;
   const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
-  const pageEnd = Math.min(applying.lastApplied + 1, fromIndex + pageEntriesMax);
+  const pageEnd = Math.min(applyState.lastApplied + 1, fromIndex + pageEntriesMax);
   const isGone = (): boolean =>
     fromIndex <= log.compactedIndex || partitionWithLog(replicas, partitionId) === undefined;
   if (fromIndex >= pageEnd || isGone()) return [];

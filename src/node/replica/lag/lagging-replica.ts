@@ -39,22 +39,27 @@ export function defersToLeader(replicas: Replicas, partition: Partition): boolea
  * its failure instead.
  */
 export function mayAskLeader(replicas: Replicas, partition: Partition): boolean {
-  if (partition.raft.role === Role.leader || partition.stopped !== undefined) return false;
+  if (partition.raft.role === Role.leader || partition.stopError !== undefined) return false;
   const leader = leaderNode(replicas, partition);
   return leader === undefined || takesCalls(replicas.peers, leader);
 }
 
 /**
  * The last entry that this node knows to be committed: from its own log, from a leader's message
- * (`heardIndex`), from a result that a peer gave a caller here (`shownIndex`), or from a peer's
- * applied index (`missedIndex`).
+ * (`leaderCommitIndex`), from a result that a peer gave a caller here (`shownIndex`), or from a
+ * peer's applied index (`missedIndex`).
  */
 export function committedIndex({ raft, lag }: Partition): LogIndex {
-  return Math.max(raft.log.commitIndex, lag.heardIndex, lag.shownIndex, lag.missedIndex ?? 0);
+  return Math.max(
+    raft.log.commitIndex,
+    lag.leaderCommitIndex,
+    lag.shownIndex,
+    lag.missedIndex ?? 0,
+  );
 }
 
 function isBehind(partition: Partition): boolean {
-  return partition.applying.lastApplied < committedIndex(partition);
+  return partition.applyState.lastApplied < committedIndex(partition);
 }
 
 /** Whether the tick timer must check the replica for lag, even if it is idle and gets no ticks. */
@@ -74,8 +79,8 @@ export function noteLeaderPosition(
   let index = 0;
   if (message.type === 'appendEntries') index = message.leaderCommit;
   else if (message.type === 'installSnapshot') index = message.snapshot.index;
-  if (index <= partition.lag.heardIndex) return;
-  partition.lag.heardIndex = index;
+  if (index <= partition.lag.leaderCommitIndex) return;
+  partition.lag.leaderCommitIndex = index;
   partition.lag.peerIndexes ??= new Map();
   partition.lag.peerIndexes.set(message.from, index);
   watch(replicas, partition);
@@ -109,6 +114,6 @@ export function noteServedByPeer(replicas: Replicas, partition: Partition, index
 /**
  * The index that a bounded read (one with `maxStalenessMs`) must see even if it asks no other node.
  */
-export function readFloor({ applying, lag }: Partition): LogIndex {
-  return Math.max(applying.lastApplied, lag.shownIndex, lag.missedIndex ?? 0);
+export function readFloor({ applyState, lag }: Partition): LogIndex {
+  return Math.max(applyState.lastApplied, lag.shownIndex, lag.missedIndex ?? 0);
 }

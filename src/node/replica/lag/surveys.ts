@@ -58,7 +58,7 @@ interface Progress {
 
 export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = {
   name: 'progress',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   request: list(whole, lagLimits.partitionsMax),
   response: record<Progress>({
     appliedIndexes: list(whole, lagLimits.partitionsMax),
@@ -69,10 +69,10 @@ export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = 
   answer: (replicas, partitionIds) => ({
     appliedIndexes: partitionIds.map((id) => {
       const partition = replicas.partitions.get(id);
-      return partition !== undefined && isRunning(partition) ? partition.applying.lastApplied : 0;
+      return partition !== undefined && isRunning(partition) ? partition.applyState.lastApplied : 0;
     }),
     canStore: !cannotStore(replicas),
-    hasLastingLag: replicas.lag.hasLastingLag,
+    hasLastingLag: replicas.lag.hasPersistentLag,
   }),
 };
 
@@ -90,9 +90,9 @@ interface Survey {
    * Whether this node was already reporting lasting lag or a failing disk when it asked its peers.
    * If several nodes degrade together, the last one to ask therefore sees that all are degraded.
    */
-  readonly wasTroubled: boolean;
+  readonly wasDegraded: boolean;
   /** At least one peer can write to its disk, and has no lasting lag. */
-  hasSoundPeer: boolean;
+  hasHealthyPeer: boolean;
 }
 
 /**
@@ -102,21 +102,21 @@ interface Survey {
 export function tickSurveys(replicas: Replicas): void {
   const { lag } = replicas;
   if (replicas.node.tickCount < lag.dueTick) return;
-  lag.judge?.();
-  lag.judge = undefined;
+  lag.applySurvey?.();
+  lag.applySurvey = undefined;
   lag.dueTick = replicas.node.tickCount + replicas.settings.electionTicks;
   const suspects = takeSuspects(replicas);
   if (suspects.length > 0 || cannotStore(replicas)) void survey(replicas, suspects);
-  else lag.hasLastingLag = lag.isOutdone = false;
+  else lag.hasPersistentLag = lag.isOutdone = false;
 }
 
 function takeSuspects(replicas: Replicas): Partition[] {
   const suspects: Partition[] = [];
-  for (const partition of replicas.turns.watched) {
-    const { lag, applying } = partition;
-    const isDelayed = applying.lastApplied < lag.expectedIndex || isLagging(partition);
+  for (const partition of replicas.turns.tickedPartitions) {
+    const { lag, applyState } = partition;
+    const isDelayed = applyState.lastApplied < lag.expectedIndex || isLagging(partition);
     lag.expectedIndex = committedIndex(partition);
-    lag.surveyedIndex = applying.lastApplied;
+    lag.surveyedIndex = applyState.lastApplied;
     notePeerPositions(partition);
     if (isDelayed && isRunning(partition)) suspects.push(partition);
     else clearLagging(replicas, partition);
@@ -126,18 +126,20 @@ function takeSuspects(replicas: Replicas): Partition[] {
 
 /** Rejects only on a bug. */
 async function survey(replicas: Replicas, suspects: readonly Partition[]): Promise<void> {
-  const { lag, quiet, settings } = replicas;
+  const { lag, quiescence, settings } = replicas;
   const results: Survey = {
     positions: new Map(suspects.map((partition) => [partition, []])),
-    wasTroubled: lag.hasLastingLag || cannotStore(replicas),
-    hasSoundPeer: false,
+    wasDegraded: lag.hasPersistentLag || cannotStore(replicas),
+    hasHealthyPeer: false,
   };
   lag.dueTick = Number.POSITIVE_INFINITY;
   // `quiet.exchanges` tracks the node-to-node heartbeats (pulses) with each peer.
-  const reachablePeers = [...quiet.exchanges.values()].filter(({ state }) => state !== 'down');
+  const reachablePeers = [...quiescence.pulseExchanges.values()].filter(
+    ({ state }) => state !== 'down',
+  );
   await Promise.all(reachablePeers.map((exchange) => ask(replicas, exchange, results)));
   lag.dueTick = replicas.node.tickCount + settings.electionTicks;
-  lag.judge = () => judge(replicas, results);
+  lag.applySurvey = () => judge(replicas, results);
 }
 
 async function ask(replicas: Replicas, exchange: PulseExchange, results: Survey): Promise<void> {
@@ -146,7 +148,7 @@ async function ask(replicas: Replicas, exchange: PulseExchange, results: Survey)
   if (shared.length === 0 && !cannotStore(replicas)) return;
   const progress = await progressOf(replicas, exchange, shared);
   const canStore = progress?.canStore === true;
-  results.hasSoundPeer ||= canStore && !progress.hasLastingLag;
+  results.hasHealthyPeer ||= canStore && !progress.hasLastingLag;
   for (const [at, partition] of shared.entries()) {
     const appliedIndex = progress?.appliedIndexes[at];
     results.positions.get(partition)?.push({ replicaId, appliedIndex, canStore });
@@ -174,14 +176,14 @@ async function progressOf(
  * Gives the verdict on each surveyed replica, and then on the node. The node `isOutdone` if it has
  * lasting lag or cannot store, while a peer has neither problem.
  */
-function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Survey): void {
+function judge(replicas: Replicas, { positions, wasDegraded, hasHealthyPeer }: Survey): void {
   let hasLastingLag = false;
   for (const [partition, peers] of positions) {
-    const { lag, applying } = partition;
+    const { lag, applyState } = partition;
     // A peer that is slow to answer leaves the last verdict standing.
     const indexes = peers.map(({ appliedIndex }) => appliedIndex ?? lag.missedIndex ?? 0);
     const missedIndex = Math.max(0, ...indexes);
-    if (missedIndex <= applying.lastApplied || !isRunning(partition)) {
+    if (missedIndex <= applyState.lastApplied || !isRunning(partition)) {
       clearLagging(replicas, partition);
       continue;
     }
@@ -189,28 +191,29 @@ function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Sur
     if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
     // A migration that takes longer here than on a peer says nothing about the other partitions.
     if (isSwitching(replicas, partition)) continue;
-    const isStuck = applying.lastApplied === lag.surveyedIndex;
+    const isStuck = applyState.lastApplied === lag.surveyedIndex;
     hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
   }
-  replicas.lag.hasLastingLag = hasLastingLag;
-  replicas.lag.isOutdone = wasTroubled && hasSoundPeer && (hasLastingLag || cannotStore(replicas));
+  replicas.lag.hasPersistentLag = hasLastingLag;
+  replicas.lag.isOutdone =
+    wasDegraded && hasHealthyPeer && (hasLastingLag || cannotStore(replicas));
 }
 
 function markLagging(replicas: Replicas, partition: Partition, missedIndex: LogIndex): void {
-  const { id: partitionId, lag, applying } = partition;
+  const { id: partitionId, lag, applyState } = partition;
   lag.missedIndex = missedIndex;
   lag.verdictCount += 1;
   if (partitionId === 0) replicas.owner.onSystemLagging();
   if (lag.verdictCount > 1) return;
-  const fields = { partitionId, lastApplied: applying.lastApplied, missedIndex };
+  const fields = { partitionId, lastApplied: applyState.lastApplied, missedIndex };
   observeMassEvent(replicas, { level: 'warn', name: 'replica-lagging', fields });
   wakeFeeds(partition);
 }
 
 function clearLagging(replicas: Replicas, partition: Partition): void {
   if (!isLagging(partition)) return;
-  const { id: partitionId, lag, applying } = partition;
-  const hasCaughtUp = applying.lastApplied >= (lag.missedIndex ?? 0);
+  const { id: partitionId, lag, applyState } = partition;
+  const hasCaughtUp = applyState.lastApplied >= (lag.missedIndex ?? 0);
   lag.missedIndex = undefined;
   lag.verdictCount = lag.ledCount = 0;
   const fields = { partitionId };
@@ -227,7 +230,7 @@ function offerLeadership(
   partition: Partition,
   peers: readonly Position[],
 ): void {
-  const { raft, lag, applying } = partition;
+  const { raft, lag, applyState } = partition;
   // Where all nodes stall, they overtake each other by chance. Only a lag that outlasts this node's
   // election timeout shows that another node is doing better.
   if (lag.verdictCount * replicas.settings.electionMs < ownTimeoutMs(replicas)) return;
@@ -236,7 +239,7 @@ function offerLeadership(
   if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
   const candidates = peers
     .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
-    .filter(({ appliedIndex = 0 }) => appliedIndex > applying.lastApplied)
+    .filter(({ appliedIndex = 0 }) => appliedIndex > applyState.lastApplied)
     .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0));
   const successor = candidates[offerCount % candidates.length];
   if (successor === undefined) return;

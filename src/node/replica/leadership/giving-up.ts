@@ -50,19 +50,19 @@ export function handOverAll(replicas: Replicas): void {
  * whose disk is full too does not respond.
  */
 export function transferWhileFull(replicas: Replicas): void {
-  const { offers } = replicas.stall;
+  const { transferCounts } = replicas.stall;
   const { fullSinceMs } = replicas.writer;
-  if (fullSinceMs === undefined) return offers.clear();
+  if (fullSinceMs === undefined) return transferCounts.clear();
   const fullMs = nowMs(replicas) - fullSinceMs;
   if (fullMs < replicas.settings.electionMs) return;
   for (const partition of replicas.partitions.values()) {
     if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) continue;
     const candidates = successors(partition.raft);
-    const offerCount = offers.get(partition) ?? 0;
+    const offerCount = transferCounts.get(partition) ?? 0;
     const successor = candidates[offerCount % candidates.length];
     if (successor === undefined) continue;
     if (offerCount === 0) logGivenAway(replicas, partition, { fullMs });
-    offers.set(partition, offerCount + 1);
+    transferCounts.set(partition, offerCount + 1);
     transferTo(replicas, partition, successor);
   }
 }

@@ -12,5 +12,5 @@ test('a node that once expected to lead, and has lost its replica, asks its peer
   expectLeader(partition, 'a');
   partition.raft.progress.delete(partition.raft.id);
   assert.equal(await searchLeader(replicas, partition, ['b'], async (asked) => asked), 'b');
-  assert.equal(partition.leadership.found, 'b');
+  assert.equal(partition.leadership.discoveredLeader, 'b');
 });

@@ -1,5 +1,5 @@
-// Finds the leader of a partition, and calls it. Only this file writes `leadership.found`, the
-// cached result of the last search.
+// Finds the leader of a partition, and calls it. Only this file writes
+// `leadership.discoveredLeader`, the cached result of the last search.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -44,8 +44,9 @@ export async function searchLeader<Response>(
 ): Promise<Response> {
   const { leadership } = partition;
   const known = leaderNode(replicas, partition);
-  const likely = hasReplica(partition) ? known : leadership.found;
-  // Only the core can tell that this node leads: `found` may be an expectation from long ago.
+  const likely = hasReplica(partition) ? known : leadership.discoveredLeader;
+  // Only the core can tell that this node leads: `discoveredLeader` may be an expectation from long
+  // ago.
   if (likely === replicas.settings.nodeId && likely === known) return ask(likely);
   for (let hint: unknown = likely; untried.length > 0; ) {
     const hinted = untried.indexOf(hint as NodeId);
@@ -54,21 +55,21 @@ export async function searchLeader<Response>(
     const [peer = ''] = untried.splice(at, 1);
     try {
       const response = await ask(peer);
-      leadership.found = peer;
+      leadership.discoveredLeader = peer;
       return response;
     } catch (error) {
-      if (leadership.found === peer) leadership.found = undefined;
+      if (leadership.discoveredLeader === peer) leadership.discoveredLeader = undefined;
       if (!isKommanderError(error, 'NOT_LEADER')) throw error;
       hint = error.details.leader;
     }
   }
-  if (leadership.found === likely) leadership.found = undefined;
+  if (leadership.discoveredLeader === likely) leadership.discoveredLeader = undefined;
   throw noLeader(replicas, partition);
 }
 
 /** Makes the next search begin at `leader`, as long as the partition has no replica here. */
 export function expectLeader({ leadership }: Partition, leader: NodeId | undefined): void {
-  leadership.found = leader;
+  leadership.discoveredLeader = leader;
 }
 
 /**

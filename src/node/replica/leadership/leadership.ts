@@ -22,10 +22,10 @@ export function noteSoftState(replicas: Replicas, partition: Partition, { role }
   const term = partition.raft.currentTerm;
   const fields = { partitionId: partition.id, leader, term, role };
   // A failed campaign changes the role, but the leader remains unknown.
-  if (leader === partition.leadership.reported) {
+  if (leader === partition.leadership.reportedLeader) {
     replicas.observe({ level: 'debug', name: 'role-changed', fields });
   } else {
-    partition.leadership.reported = leader;
+    partition.leadership.reportedLeader = leader;
     if (leader !== undefined) replicas.meters.leaderChanges += 1;
     if (leader === replicas.settings.nodeId) replicas.meters.electionsWon += 1;
     observeMassEvent(replicas, { level: 'info', name: 'leader-changed', fields });
@@ -100,9 +100,13 @@ export function submitTransfer(
  * Whether the leader has recently heard from the replica. A quorum check resets `isRecentlyActive`,
  * so right after a check every replica counts as heard.
  */
-function isHeardOf(replicas: Replicas, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
+function isHeardOf(
+  replicas: Replicas,
+  { raft, quiescence }: Partition,
+  replicaId: ReplicaId,
+): boolean {
   const isJustChecked =
-    quiet.sleep === undefined &&
+    quiescence.sleep === undefined &&
     raft.electionElapsed <= heartbeatGapTicks(replicas) + replicas.settings.heartbeatTicks;
   return isJustChecked || raft.progress.get(replicaId)?.isRecentlyActive === true;
 }

@@ -3,10 +3,12 @@
 // would have to wait for this node's state machine. So the partitions that have entries to apply
 // (`toApply`) may wait, in three ways:
 //
-// - A follower on which no caller waits is moved to `backlog.held` until the running disk write
+// - A follower on which no caller waits is moved to `backlog.held` until
+// the running disk write
 //   ends.
 // - A large batch is postponed for a few turns.
-// - When the time budget for applying is spent (`budget.pause` is set), timers and I/O get a turn
+// - When the time budget
+// for applying is spent (`budget.pause` is set), timers and I/O get a turn
 //   before any partition continues.
 
 import { Role } from '../../../raft/types.ts';
@@ -38,14 +40,15 @@ const postponedTurnsMax = 3;
 export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
   const { toApply, backlog, budget } = replicas.turns;
   if (budget.pause !== undefined && toApply.size > 0) return false;
-  if (backlog.held.size > 0 || backlog.entryCount >= heldEntriesMin) holdUnawaited(replicas);
+  if (backlog.deferredPartitions.size > 0 || backlog.entryCount >= heldEntriesMin)
+    holdUnawaited(replicas);
   const isLarge = backlog.entryCount >= postponedEntriesMin && toApply.size > 0;
   const mustWait = backlog.isAnnounced || (isLarge && (hasSent || isWriterBusy(replicas)));
   if (mustWait && backlog.turnCount++ < postponedTurnsMax) return false;
   backlog.entryCount = backlog.turnCount = 0;
   backlog.isReleased = backlog.isAnnounced = false;
   if (toApply.size === 0) return true;
-  const partitions = toApply.take();
+  const partitions = toApply.drain();
   for (let at = 0; at < partitions.length; at++) {
     const partition = partitions[at] as Partition;
     guard(replicas, partition, runApplier);
@@ -62,9 +65,9 @@ export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
 function holdUnawaited({ turns, writer, node }: Replicas): void {
   const { toApply, backlog } = turns;
   if (writer.stage !== 'syncing' || backlog.isReleased || node.state !== 'running') return;
-  if (backlog.held.size === 0) backlog.heldAtSync = writer.syncCount;
-  for (const partition of toApply.take())
-    (isAwaited(partition) ? toApply : backlog.held).add(partition);
+  if (backlog.deferredPartitions.size === 0) backlog.heldAtSync = writer.syncCount;
+  for (const partition of toApply.drain())
+    (isAwaited(partition) ? toApply : backlog.deferredPartitions).add(partition);
 }
 
 function isAwaited({ raft, proposals, reads }: Partition): boolean {
@@ -76,7 +79,7 @@ function isAwaited({ raft, proposals, reads }: Partition): boolean {
  * may wait on it now.
  */
 export function reviewHeld({ turns }: Replicas, partition: Partition): void {
-  if (turns.backlog.held.has(partition)) turns.toApply.add(partition);
+  if (turns.backlog.deferredPartitions.has(partition)) turns.toApply.add(partition);
 }
 
 /** Called at the end of a turn. If the write has ended, its acknowledgements are on their way. */
@@ -89,8 +92,8 @@ export function releaseAfterWrite(replicas: Replicas): void {
 /** Called at every tick, so that a slow disk does not stop the state machines. */
 export function releaseHeld(replicas: Replicas): void {
   const { toApply, backlog } = replicas.turns;
-  if (backlog.held.size === 0) return;
-  for (const partition of backlog.held.take()) toApply.add(partition);
+  if (backlog.deferredPartitions.size === 0) return;
+  for (const partition of backlog.deferredPartitions.drain()) toApply.add(partition);
   backlog.isReleased = true;
   scheduleTurn(replicas);
 }

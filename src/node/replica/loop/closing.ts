@@ -6,8 +6,8 @@ import type { Replicas } from '../state/context.ts';
 /** Ends transfers, which resume after the next start, and abandons unfinished snapshots. */
 export async function endSnapshots(replicas: Replicas): Promise<void> {
   const receiving = [...replicas.snapshots.receives.values()].map(
-    ({ snapshots }) => snapshots.receiving,
+    ({ snapshots }) => snapshots.pendingReceive,
   );
   endTransfers(replicas);
-  await Promise.allSettled([...replicas.snapshots.work, ...receiving]);
+  await Promise.allSettled([...replicas.snapshots.pendingWork, ...receiving]);
 }

@@ -41,13 +41,13 @@ export function receiveForPartition(
   }
   // A stopped replica ignores its messages, but callers still get their responses.
   const isForReplica = item.kind !== 'propose' && item.kind !== 'proposeResponse';
-  if (isForReplica && partition.stopped !== undefined) {
+  if (isForReplica && partition.stopError !== undefined) {
     endSnapshotReceive(partition);
     return;
   }
   // If an administrator has decided to skip an entry, the replica ignores each peer until that peer
   // has stored the same decision (`../skip-gate.ts`).
-  const mayBeGated = isForReplica && replicas.skips.decided.size > 0;
+  const mayBeGated = isForReplica && replicas.skips.byPartition.size > 0;
   if (mayBeGated && !passesSkipGate(replicas, partition, from)) return;
   switch (item.kind) {
     case 'raft':
@@ -116,7 +116,7 @@ function receiveMessage(
     if (tryOutbid(replicas, partition, message)) return;
   }
   // A busy leader times the acknowledgements of the followers on which callers wait (`calling`).
-  if (message.type === 'appendEntriesResponse' && partition.batching?.calling.size)
+  if (message.type === 'appendEntriesResponse' && partition.batching?.callingFollowers.size)
     noteAcknowledged(replicas, partition, message);
   // The follower keeps rejecting appends after an entry that it has acknowledged.
   if (isResponse && showsLostLog(replicas, partition, from, message))

@@ -30,7 +30,7 @@ import { guard, markDirty, unwatch, watch } from '../turns.ts';
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(replicas: Replicas): void {
   const urgentCampaigns: Partition[] = [];
-  for (const partition of replicas.turns.watched) {
+  for (const partition of replicas.turns.tickedPartitions) {
     // A leader that falls asleep first notes its commit index, which learners must reach.
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
@@ -49,7 +49,7 @@ export function tickPartitions(replicas: Replicas): void {
       tickCore(replicas, partition);
   }
   if (replicas.node.tickCount % replicas.settings.electionTicks !== 0) return;
-  for (const partition of replicas.turns.watched) {
+  for (const partition of replicas.turns.tickedPartitions) {
     guard(replicas, partition, () => advanceReadmissions(replicas, partition));
     partition.pages.clearIfUnused();
   }
@@ -57,7 +57,7 @@ export function tickPartitions(replicas: Replicas): void {
 
 /** Expires the deadlines of callers, and stops watching the partitions that need no timer. */
 export function sweepPartitions(replicas: Replicas): void {
-  for (const partition of replicas.turns.watched) {
+  for (const partition of replicas.turns.tickedPartitions) {
     if (hasCallers(partition)) {
       expireProposals(replicas, partition);
       sweepReads(replicas, partition);
@@ -66,13 +66,13 @@ export function sweepPartitions(replicas: Replicas): void {
     } else if (!needsTimer(replicas, partition)) {
       unwatch(replicas, partition);
       replicas.owner.onUnwatched(partition);
-      if (isCrowded(replicas) && partition.stopped === undefined) shrink(partition.raft);
+      if (isCrowded(replicas) && partition.stopError === undefined) shrink(partition.raft);
     }
   }
 }
 
 function takesTick(replicas: Replicas, partition: Partition): boolean {
-  if (partition.quiet.sleep !== undefined || partition.stopped !== undefined) return false;
+  if (partition.quiescence.sleep !== undefined || partition.stopError !== undefined) return false;
   // A replica that has promised a leader lease cannot win an election yet, so its timer waits.
   return !awaitsPromise(replicas, partition);
 }
@@ -106,16 +106,16 @@ function hasCallers({ proposals, reads, leadership, membership }: Partition): bo
 }
 
 function needsTimer(replicas: Replicas, partition: Partition): boolean {
-  const { raft, quiet, machine, ranging } = partition;
+  const { raft, quiescence, machine, keyRange } = partition;
   // A replica that has stopped while asleep (`ticks/sleeping.ts`) has yet to tell its peers.
-  if (partition.stopped !== undefined) return quiet.sleep !== undefined;
+  if (partition.stopError !== undefined) return quiescence.sleep !== undefined;
   if (hasReplica(partition) ? needsLagCheck(partition) : isLagging(partition)) return true;
-  const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
+  const isWaiting = quiescence.sleep !== undefined || (quiescence.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
   // A partition without a replica needs ticks until it has forgotten its leader, and until
   // `control/partitions/strays.ts` has found its data.
   if (hearsLeader(replicas, { raft })) return true;
-  return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isEmptied;
+  return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !keyRange.applied.isEmptied;
 }

@@ -22,7 +22,7 @@ export function tryStepForRead(
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });
   // Only a turn starts writes, applies entries and sends the commit indexes that were held back.
-  const heldCount = partition.pace?.held.length ?? 0;
+  const heldCount = partition.pace?.heldNotices.length ?? 0;
   if (writer.queue.length + turns.toApply.size + heldCount > 0) scheduleTurn(replicas);
   return true;
 }

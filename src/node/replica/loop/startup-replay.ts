@@ -75,7 +75,7 @@ export async function restoreAll(
   replicas.node.isReplaying = true;
   replicas.ranges.restoreNow = async (source) => {
     await restore(source);
-    if (source.stopped !== undefined) throw source.stopped;
+    if (source.stopError !== undefined) throw source.stopError;
   };
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
@@ -100,11 +100,11 @@ function stopForVersion(replicas: Replicas, partition: Partition, error: unknown
   if (missingVersionOf(error) !== undefined) return replicas.loop.stopPartition(partition, error);
   const space = spaceHere(replicas, partition.id);
   const source = [...replicas.partitions.values()].find(
-    ({ id, stopped }) =>
-      missingVersionOf(stopped) !== undefined && spaceHere(replicas, id) === space,
+    ({ id, stopError }) =>
+      missingVersionOf(stopError) !== undefined && spaceHere(replicas, id) === space,
   );
   if (source === undefined || !isBorrowed(partition.storage.durableBase)) throw error;
-  const failure = machineFailed(partition, 'gets its state from a split', source.stopped);
+  const failure = machineFailed(partition, 'gets its state from a split', source.stopError);
   replicas.loop.stopPartition(partition, failure);
 }
 
@@ -130,8 +130,8 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
 }
 
 async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {
-  const { isRestored, lastApplied } = partition.applying;
-  if (isRestored && partition.stopped === undefined)
+  const { isRestored, lastApplied } = partition.applyState;
+  if (isRestored && partition.stopError === undefined)
     replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
   else await untilRestored(replicas, partition);
   if (!isCrowded(replicas)) return;
@@ -146,7 +146,7 @@ function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
 /** Restores one partition at a time, which reads the store sequentially and limits the memory. */
 function untilRestored(replicas: Replicas, partition: Partition): Promise<void> {
   // The replica has stopped while other partitions were being restored.
-  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
+  if (partition.stopError !== undefined) return Promise.reject(reasonOf(partition.stopError));
   return new Promise((resolve, reject) => {
     const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
       if (partitionId === partition.id) settle(resolve);
@@ -161,7 +161,7 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     const checkBackgroundReplay = (): void => {
       timer = clock.setTimer(electionMs, () => {
         if (!mayReplayInBackground(replicas, partition)) return checkBackgroundReplay();
-        noteServedByPeer(replicas, partition, partition.applying.restoreThroughIndex);
+        noteServedByPeer(replicas, partition, partition.applyState.restoreThroughIndex);
         settle(resolve);
       });
     };
@@ -189,7 +189,7 @@ function mayReplayInBackground(replicas: Replicas, partition: Partition): boolea
   return (
     (isSwitching(replicas, partition) || isLocked(partition)) &&
     isAtVersion(partition, routedVersion(replicas, partition.id)) &&
-    cluster.map.changes.length + ranges.retired.size === 0 &&
+    cluster.map.changes.length + ranges.retiredPartitions.size === 0 &&
     ![...partitions.values()].some(({ storage }) => isBorrowed(storage.durableBase))
   );
 }

@@ -44,7 +44,7 @@ export interface LeaderAnswer {
   readonly index: LogIndex;
   /**
    * No change is pending, and a quorum has stored that these members are committed. False unless
-   * the request has `settles`.
+   * the request has `checksSettled`.
    */
   readonly isSettled: boolean;
   readonly rosterVersion: number;
@@ -53,14 +53,14 @@ export interface LeaderAnswer {
 /** What the leader is to do besides answering. */
 export interface MembersRequest {
   /** Determine `isSettled`, for which the leader must append an empty entry. */
-  readonly settles: boolean;
+  readonly checksSettled: boolean;
   /** Transfer the leadership to this voter. */
   readonly successor: NodeId | undefined;
 }
 
-export function encodeMembersRequest({ settles, successor }: MembersRequest): Uint8Array {
+export function encodeMembersRequest({ checksSettled, successor }: MembersRequest): Uint8Array {
   const writer = new ByteWriter();
-  writer.uint8(Number(settles));
+  writer.uint8(Number(checksSettled));
   writer.text(successor ?? '');
   return writer.finish();
 }
@@ -68,7 +68,7 @@ export function encodeMembersRequest({ settles, successor }: MembersRequest): Ui
 /** @throws MalformedBytesError */
 export function decodeMembersRequest(bytes: Uint8Array): MembersRequest {
   const reader = new ByteReader(bytes);
-  return { settles: reader.choice([false, true]), successor: reader.text() || undefined };
+  return { checksSettled: reader.choice([false, true]), successor: reader.text() || undefined };
 }
 
 /**
@@ -105,28 +105,29 @@ export function answerAsLeader(
 function performRequest(
   replicas: Replicas,
   partition: Partition,
-  { settles, successor }: MembersRequest,
+  { checksSettled, successor }: MembersRequest,
 ): void {
   const { raft, membership } = partition;
   const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
   if (transferee !== undefined) transferLeadership(raft, transferee);
-  if (!settles || settlingIndex(partition) !== undefined) return;
+  if (!checksSettled || settlingIndex(partition) !== undefined) return;
   // Followers store the commit index lazily. If the remaining voters restarted before they had
   // stored that the last change of members is committed, they would come back with the former
   // members, and wait for the votes of nodes that are gone. So append an empty entry: a replica
   // that acknowledges it has stored the commit index that came with it. Once that entry is
   // committed, the members are settled.
   if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
-  membership.settling = {
+  membership.settlingEntry = {
     term: raft.currentTerm,
     confIndex: raft.confIndex,
     index: raft.log.lastIndex,
   };
 }
 
-function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex | undefined {
-  const isCurrent = settling?.term === raft.currentTerm && settling.confIndex === raft.confIndex;
-  return isCurrent ? settling.index : undefined;
+function settlingIndex({ raft, membership: { settlingEntry } }: Partition): LogIndex | undefined {
+  const isCurrent =
+    settlingEntry?.term === raft.currentTerm && settlingEntry.confIndex === raft.confIndex;
+  return isCurrent ? settlingEntry.index : undefined;
 }
 
 /** The members as this leader knows them, without asking a quorum. */

@@ -44,15 +44,16 @@ const limitTexts: Readonly<Record<MemoryLimit, string>> = {
 
 /** @throws MEMORY_FULL */
 export function checkRoom(replicas: Replicas, partition: Partition, write: Write): void {
-  const { memory } = replicas;
-  for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
-  const { admittedBytes, status } = memory;
+  const { memoryWatch } = replicas;
+  for (const { byteLength } of write.payloads) memoryWatch.admittedBytes += entryBytes + byteLength;
+  const { admittedBytes, status } = memoryWatch;
   if (
     admittedBytes >= measureAfterBytes &&
     admittedBytes >= freeMemoryShare * freeMemoryBytesOf(status)
   )
     measureMemory(replicas);
-  const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
+  const mayBeShort =
+    memoryWatch.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;
   const refusal = memoryRefusalOf(replicas, partition);
   if (refusal === undefined || isDuplicate(partition, write)) return;
@@ -78,7 +79,7 @@ export function memoryRefusalOf(
   replicas: Replicas,
   partition: Partition,
 ): (() => KommanderError) | undefined {
-  const { shortages, status } = replicas.memory;
+  const { shortages, status } = replicas.memoryWatch;
   if (shortages.size > 0)
     for (const [nodeId, shortage] of shortages)
       if (needsMemoryAt(replicas, nodeId, shortage, partition))

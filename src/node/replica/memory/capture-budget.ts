@@ -21,14 +21,14 @@ export async function captureState(
   machine: StateMachine,
   purpose: CapturePurpose,
 ): Promise<() => void> {
-  const { memory } = replicas;
+  const { memoryWatch } = replicas;
   // Half of the free memory is reserved while the machine copies; the other half is for captures
   // that begin meanwhile. Afterwards only the size that the machine last reported stays counted.
   const budgetBytes = Math.floor(freeBytes(replicas) / 2);
   const yieldToEventLoop = periodicYielder(replicas);
   let heldBytes = 0;
   if (budgetBytes <= 0) return () => {};
-  memory.capturedBytes += budgetBytes;
+  memoryWatch.capturedBytes += budgetBytes;
   try {
     for await (const bytes of machine.captureWithin?.(purpose, budgetBytes) ?? []) {
       heldBytes = bytes > 0 ? Math.min(Math.ceil(bytes), budgetBytes) : 0;
@@ -36,11 +36,11 @@ export async function captureState(
       await yieldToEventLoop();
     }
   } finally {
-    memory.capturedBytes -= budgetBytes;
+    memoryWatch.capturedBytes -= budgetBytes;
   }
-  memory.capturedBytes += heldBytes;
+  memoryWatch.capturedBytes += heldBytes;
   return () => {
-    memory.capturedBytes -= heldBytes;
+    memoryWatch.capturedBytes -= heldBytes;
   };
 }
 
@@ -48,15 +48,16 @@ export async function captureState(
  * The memory available for captures, which may fill each limit up to the share `capturing`. None
  * during a start: no caller waits then, and the states still need the memory.
  */
-function freeBytes({ memory, settings, node }: Replicas): number {
-  const { process, spareHeapBytes } = memory.status;
+function freeBytes({ memoryWatch, settings, node }: Replicas): number {
+  const { process, spareHeapBytes } = memoryWatch.status;
   if (node.isReplaying) return 0;
-  if (settings.memoryGauge === undefined) return Number.MAX_SAFE_INTEGER - memory.capturedBytes;
+  if (settings.memoryGauge === undefined)
+    return Number.MAX_SAFE_INTEGER - memoryWatch.capturedBytes;
   if (process === undefined) return 0;
   const { capturing } = memoryShares;
   const leftBytes = Math.min(
     capturing * process.heapLimitBytes - process.heapBytes,
     capturing * process.residentLimitBytes - process.residentBytes,
   );
-  return leftBytes - spareHeapBytes - memory.capturedBytes;
+  return leftBytes - spareHeapBytes - memoryWatch.capturedBytes;
 }

@@ -92,13 +92,13 @@ function checkFits(
   const { imminentHeapBytes } = memoryUseOf(partition.machine);
   const reading = readingOf(replicas.settings, imminentHeapBytes);
   if (reading === undefined) return undefined;
-  replicas.memory.firstReading ??= reading;
+  replicas.memoryWatch.firstReading ??= reading;
   const reason = exhaustedLimit(reading, imminentHeapBytes);
   if (reason === undefined) return reading;
   // The first reading shows what the process needs without any state. The growth since then is
   // extrapolated to the data that is not loaded yet. The total must stay below `share` of the
   // limit, because writes are refused from there on.
-  const emptyReading = replicas.memory.firstReading;
+  const emptyReading = replicas.memoryWatch.firstReading;
   const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'
       ? [emptyReading.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
@@ -141,10 +141,10 @@ function loadedShare(
       : (partOf(partition.storage.durableBase, machinePart)?.byteLength ?? 0);
   const restoredBytes = sum((partition) => {
     if (partition === restoring?.partition) return restoring.readBytes;
-    return !isReplaying || partition.applying.machineIndex > 0 ? snapshotBytes(partition) : 0;
+    return !isReplaying || partition.applyState.machineIndex > 0 ? snapshotBytes(partition) : 0;
   });
-  const unappliedCount = sum(({ applying }) =>
-    Math.max(0, applying.restoreThroughIndex - applying.lastApplied),
+  const unappliedCount = sum(({ applyState }) =>
+    Math.max(0, applyState.restoreThroughIndex - applyState.lastApplied),
   );
   const doneBytes = restoredBytes + appliedBytes;
   const allBytes = sum(snapshotBytes) + appliedBytes + unappliedCount * entryBytes;

@@ -33,7 +33,7 @@ export function refusalThreshold(
   figures: Figures,
   { limit, fullness }: { readonly limit: 'heap' | 'resident'; readonly fullness: number },
 ): number {
-  const { status, phase } = replicas.memory;
+  const { status, phase } = replicas.memoryWatch;
   const threshold = isGuardRequested(replicas)
     ? 1
     : toleratedThreshold(replicas, figures, limit, fullness);
@@ -67,10 +67,10 @@ function toleratedThreshold(
   limit: 'heap' | 'resident',
   fullness: number,
 ): number {
-  const { memory, node } = replicas;
+  const { memoryWatch, node } = replicas;
   const [, limitBytes = 0] = usesOf(figures)[limit] ?? [];
   const isSmall = figures.stateBytes + figures.spareHeapBytes < smallShare * limitBytes;
-  let level = memory.steadyLevels[limit];
+  let level = memoryWatch.steadyLevels[limit];
   // The level follows the fullness during the start, and while there is room. With small states it
   // also follows the fullness across 1. Once above 1, it rises further only if every machine
   // reports that its state cannot be what fills memory (`areStatesTiny`).
@@ -78,7 +78,7 @@ function toleratedThreshold(
     level = fullness;
   else if (isSmall && fullness > level && fullness >= 1 && (level < 1 || areStatesTiny(replicas)))
     level = fullness;
-  memory.steadyLevels[limit] = level;
+  memoryWatch.steadyLevels[limit] = level;
   if (isSmall) return Math.max(level + slack, toleratedFullness);
   return Math.max(1, Math.min(level + slack, toleratedFullness));
 }

@@ -52,7 +52,7 @@ export function handlePropose(
     request,
   });
   try {
-    if (partition.stopped !== undefined) throw partition.stopped;
+    if (partition.stopError !== undefined) throw partition.stopError;
     if (partition.raft.transferee !== undefined) {
       throw isDiskFull(replicas) ? diskFull(replicas, partition) : proposalDropped(partition);
     }
@@ -189,7 +189,7 @@ export function handleProposeResponse(
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
       refuseProposal(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
-    } else if (firstIndex <= partition.applying.lastApplied) {
+    } else if (firstIndex <= partition.applyState.lastApplied) {
       // The entries arrived from another leader before this response. They are applied, but their
       // results are gone.
       const error = outcomeUnknown(partition, 'its result is no longer available');

@@ -24,13 +24,13 @@ const portionShare = 1 / 12;
 const heldShareMax = 1 / 2;
 
 /** Whether answers must go through `answerInTurn`. They keep their order. */
-export function isPortioning({ answers }: Replicas, partition: Partition): boolean {
-  return answers.held.length > 0 || isFar(partition);
+export function isPortioning({ heldAnswers }: Replicas, partition: Partition): boolean {
+  return heldAnswers.held.length > 0 || isFar(partition);
 }
 
 /** The most writes that should share one answer, because an answer is not divided. */
 export function answerWritesMax(replicas: Replicas, partition: Partition): number {
-  return isPortioning(replicas, partition) ? replicas.answers.portionWrites : Infinity;
+  return isPortioning(replicas, partition) ? replicas.heldAnswers.portionWrites : Infinity;
 }
 
 /** Answers a caller now, or with a later portion. */
@@ -43,18 +43,19 @@ export function answerInTurn(
     readonly writeCount: number;
   },
 ): void {
-  const { answers } = replicas;
-  if (answers.portionAtMs === undefined) {
-    answers.roundTripMs = roundTripMsOf(partition);
-    answers.dueMs = beginPortion(replicas) + answers.roundTripMs * heldShareMax;
+  const { heldAnswers } = replicas;
+  if (heldAnswers.portionAtMs === undefined) {
+    heldAnswers.roundTripMs = roundTripMsOf(partition);
+    heldAnswers.dueMs = beginPortion(replicas) + heldAnswers.roundTripMs * heldShareMax;
   }
-  if (answers.leftWrites > 0 && answers.held.length === 0) answerCaller(answers, answer);
-  else answers.held.push(answer);
+  if (heldAnswers.leftWrites > 0 && heldAnswers.held.length === 0)
+    answerCaller(heldAnswers, answer);
+  else heldAnswers.held.push(answer);
 }
 
 /** Answers all callers that wait for their portion. */
-export function answerHeld({ answers }: Replicas): void {
-  for (const answer of answers.held.splice(0)) answerCaller(answers, answer);
+export function answerHeld({ heldAnswers }: Replicas): void {
+  for (const answer of heldAnswers.held.splice(0)) answerCaller(heldAnswers, answer);
 }
 
 function answerCaller(
@@ -67,22 +68,25 @@ function answerCaller(
 
 /** @returns when the portion began, on the monotonic clock */
 function beginPortion(replicas: Replicas): number {
-  const { answers } = replicas;
-  answers.leftWrites = answers.portionWrites;
-  answers.portionAtMs = nowMs(replicas);
+  const { heldAnswers } = replicas;
+  heldAnswers.leftWrites = heldAnswers.portionWrites;
+  heldAnswers.portionAtMs = nowMs(replicas);
   replicas.settings.clock.defer(() => endPortion(replicas));
-  return answers.portionAtMs;
+  return heldAnswers.portionAtMs;
 }
 
 /** The callers of the portion have run. Their time gives the size of the next one. */
 function endPortion(replicas: Replicas): void {
-  const { answers } = replicas;
-  const tookMs = nowMs(replicas) - (answers.portionAtMs ?? 0);
-  const factor = Math.min(2, Math.max(0.5, (answers.roundTripMs * portionShare) / tookMs));
-  if (answers.held.length > 0 || factor < 1)
-    answers.portionWrites = Math.max(portionWritesMin, Math.round(answers.portionWrites * factor));
-  if (answers.held.length === 0) {
-    answers.portionAtMs = undefined;
+  const { heldAnswers } = replicas;
+  const tookMs = nowMs(replicas) - (heldAnswers.portionAtMs ?? 0);
+  const factor = Math.min(2, Math.max(0.5, (heldAnswers.roundTripMs * portionShare) / tookMs));
+  if (heldAnswers.held.length > 0 || factor < 1)
+    heldAnswers.portionWrites = Math.max(
+      portionWritesMin,
+      Math.round(heldAnswers.portionWrites * factor),
+    );
+  if (heldAnswers.held.length === 0) {
+    heldAnswers.portionAtMs = undefined;
     return;
   }
   // The next portion waits for two rounds of the event loop: in the first, the node appends the new
@@ -91,13 +95,13 @@ function endPortion(replicas: Replicas): void {
 }
 
 function nextPortion(replicas: Replicas): void {
-  const { answers } = replicas;
-  if (beginPortion(replicas) >= answers.dueMs) return answerHeld(replicas);
+  const { heldAnswers } = replicas;
+  if (beginPortion(replicas) >= heldAnswers.dueMs) return answerHeld(replicas);
   let count = 0;
-  for (const answer of answers.held) {
-    if (answers.leftWrites <= 0) break;
-    answerCaller(answers, answer);
+  for (const answer of heldAnswers.held) {
+    if (heldAnswers.leftWrites <= 0) break;
+    answerCaller(heldAnswers, answer);
     count += 1;
   }
-  answers.held.splice(0, count);
+  heldAnswers.held.splice(0, count);
 }

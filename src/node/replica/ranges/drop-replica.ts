@@ -61,11 +61,12 @@ export function dismissCallers(replicas: Replicas, partition: Partition): void {
 export const continuousBackupOwner = 'continuous backup';
 
 /** Whether the replica has no unfinished applying, storing or snapshot, and no retention hold. */
-export function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
-  if (isApplierBusy(applying) || applying.units.length > 0 || storage.requests > 0) return false;
-  if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
+export function isAtRest({ raft, applyState, snapshots, storage, retention }: Partition): boolean {
+  if (isApplierBusy(applyState) || applyState.units.length > 0 || storage.requests > 0)
+    return false;
+  if (snapshots.pendingSnapshot !== undefined || snapshots.receive !== undefined) return false;
   const isHeld = [...retention.holds].some(({ owner }) => owner !== continuousBackupOwner);
-  return !isHeld && applying.lastApplied === raft.log.commitIndex;
+  return !isHeld && applyState.lastApplied === raft.log.commitIndex;
 }
 
 /**
@@ -74,10 +75,10 @@ export function isAtRest({ raft, applying, snapshots, storage, retention }: Part
  */
 export function emptyReplica(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
-  const { lastApplied: index } = partition.applying;
+  const { lastApplied: index } = partition.applyState;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
   leaveGroup(raft);
-  partition.ranging.applied = emptiedRange;
+  partition.keyRange.applied = emptiedRange;
   forgetLatestSnapshot(partition);
   dropHolds(replicas, partition);
   // The state machine is emptied when this base (the new start of the log) is durable.
@@ -95,22 +96,22 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
  * its state. Called at every tick.
  */
 export function dropRetired(replicas: Replicas): void {
-  for (const partition of replicas.ranges.retired) {
-    const { storage, applying, snapshots } = partition;
+  for (const partition of replicas.ranges.retiredPartitions) {
+    const { storage, applyState, snapshots } = partition;
     const isBusy =
-      storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
+      storage.requests > 0 || isApplierBusy(applyState) || snapshots.pendingSnapshot !== undefined;
     if (replicas.partitions.has(partition.id)) {
       // The source of a merge may finish storing its final state, which saves the target a snapshot
       // transfer.
       if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
       // The replica has stopped because this node lacks the code of its version. Only a node with
       // that code can tell whether another partition needs this state.
-      if (missingVersionOf(partition.stopped) !== undefined) continue;
+      if (missingVersionOf(partition.stopError) !== undefined) continue;
       // The target of a merge or split may need this replica until it has stored its own state.
       if (dependentTarget(replicas, partition) !== undefined) continue;
       if (isNeededBySplit(replicas, partition)) continue;
       if (needsFinalSnapshot(replicas, partition)) {
-        wantSnapshotFrom(replicas, partition, partition.ranging.sinceIndex);
+        wantSnapshotFrom(replicas, partition, partition.keyRange.sinceIndex);
         continue;
       }
       stopRetired(replicas, partition);
@@ -119,7 +120,7 @@ export function dropRetired(replicas: Replicas): void {
       if (!hasSealedBase(partition) || !isLogWantedByFeeds(replicas, partition))
         dropLog(replicas, partition);
     } else if (!isBusy) {
-      replicas.ranges.retired.delete(partition);
+      replicas.ranges.retiredPartitions.delete(partition);
       void dropState(replicas, partition);
     }
   }
@@ -144,15 +145,15 @@ function hasSealedBase({ storage }: Partition): boolean {
 }
 
 function needsFinalSnapshot(replicas: Replicas, partition: Partition): boolean {
-  if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
+  if (partition.keyRange.applied.sealedFor === undefined || partition.stopError !== undefined)
     return false;
   return !hasSealedBase(partition) && isLogWantedByFeeds(replicas, partition);
 }
 
 /** Whether feeds may still want the end of a merged partition. */
-function isLogWantedByFeeds(replicas: Replicas, { retention, feeding }: Partition): boolean {
+function isLogWantedByFeeds(replicas: Replicas, { retention, feedState }: Partition): boolean {
   return (
-    retention.holds.size > 0 || (feeding !== undefined && nowMs(replicas) < feeding.keptUntilMs)
+    retention.holds.size > 0 || (feedState !== undefined && nowMs(replicas) < feedState.keptUntilMs)
   );
 }
 
@@ -171,10 +172,10 @@ function dropLog(replicas: Replicas, partition: Partition): void {
 /** Never rejects. Snapshots that are left over are removed at the next start. */
 async function dropState(replicas: Replicas, partition: Partition): Promise<void> {
   const { snapshots } = partition;
-  await snapshots.receiving;
+  await snapshots.pendingReceive;
   if (replicas.node.state !== 'running') return;
   // Register a partly received snapshot, so that the sweep deletes it too.
-  if (snapshots.draft !== undefined) adoptSnapshot(partition, snapshots.draft);
+  if (snapshots.draftName !== undefined) adoptSnapshot(partition, snapshots.draftName);
   sweepSnapshots(replicas, partition);
   await emptyMachine(replicas, partition).catch((error: unknown) => {
     replicas.observe({
@@ -188,6 +189,7 @@ async function dropState(replicas: Replicas, partition: Partition): Promise<void
 /** Finds the partitions that have left the map, for `dropRetired`. */
 export function noteRetired(replicas: Replicas): void {
   for (const partition of replicas.partitions.values()) {
-    if (isRetired(replicas.cluster.map, partition.id)) replicas.ranges.retired.add(partition);
+    if (isRetired(replicas.cluster.map, partition.id))
+      replicas.ranges.retiredPartitions.add(partition);
   }
 }

@@ -29,15 +29,18 @@ export function leadAfterSplit(
 
 export function campaignEagerly(replicas: Replicas, partition: Partition): void {
   if (!mayLead(replicas)) return;
-  replicas.ranges.eager.set(partition, replicas.node.tickCount + replicas.settings.electionTicks);
+  replicas.ranges.immediateCampaigns.set(
+    partition,
+    replicas.node.tickCount + replicas.settings.electionTicks,
+  );
   tryCampaign(replicas, partition);
 }
 
 /** Called at every tick. */
 export function repeatCampaigns(replicas: Replicas): void {
-  for (const [partition, untilTick] of replicas.ranges.eager) {
+  for (const [partition, untilTick] of replicas.ranges.immediateCampaigns) {
     if (replicas.node.tickCount > untilTick || !tryCampaign(replicas, partition))
-      replicas.ranges.eager.delete(partition);
+      replicas.ranges.immediateCampaigns.delete(partition);
   }
 }
 

@@ -26,9 +26,9 @@ export function canCopyInMemory(...partitions: readonly (Partition | undefined)[
  * stores its state, so its source could neither compact its log nor catch up by a snapshot.
  */
 export function stopStrandedSources(replicas: Replicas): void {
-  for (const [{ id, stopped }, source] of replicas.ranges.splitSources) {
-    if (stopped !== undefined && source.stopped === undefined && replicas.partitions.has(id))
-      stopPartition(replicas, source, stopped);
+  for (const [{ id, stopError }, source] of replicas.ranges.splitSources) {
+    if (stopError !== undefined && source.stopError === undefined && replicas.partitions.has(id))
+      stopPartition(replicas, source, stopError);
   }
 }
 
@@ -41,7 +41,7 @@ export function durableSealedRange(replicas: Replicas, source: Partition): Range
   const { durableBase } = source.storage;
   if (durableBase?.range?.sealedFor !== undefined) return durableBase.range;
   // The range state as of the last applied entry, which may not be in a snapshot yet.
-  const { applied } = source.ranging;
+  const { applied } = source.keyRange;
   // To repeat the merge, a restart replays the source's log early, outside the usual order of
   // partitions. That is impossible if the source's own state depends on a third partition's log.
   if (applied.sealedFor === undefined || isBorrowed(durableBase)) return undefined;

@@ -41,9 +41,9 @@ export function screenAppend(
   from: NodeId,
   message: AppendEntries,
 ): AppendEntries | undefined {
-  const { ranging, raft } = partition;
+  const { keyRange, raft } = partition;
   if (message.term < raft.currentTerm) return message;
-  if (ranging.applied.isEmptied) {
+  if (keyRange.applied.isEmptied) {
     if (raft.progress.size === 0) askForSnapshot(replicas, partition, from);
     return undefined;
   }
@@ -52,7 +52,7 @@ export function screenAppend(
   // A rejection would make the leader send the state that this node is about to have. So hold the
   // append back for an election timeout, and beyond that while the split is being applied.
   if (parent !== undefined)
-    return tryHoldBack(replicas, partition, from, message) || parent.ranging.isChanging
+    return tryHoldBack(replicas, partition, from, message) || parent.keyRange.isChanging
       ? undefined
       : message;
   if (message.prevLogIndex === 0 && lacksFirstVersion(partition)) {
@@ -93,14 +93,14 @@ export function noteRangeStored(replicas: Replicas, partition: Partition): void 
  * Filters a held-back append once more, because the leader would repeat it only after a heartbeat.
  */
 function resumeHeld(replicas: Replicas, partition: Partition): void {
-  const { ranging } = partition;
-  const { held } = ranging;
-  if (held === undefined) return;
+  const { keyRange } = partition;
+  const { deferredAppend } = keyRange;
+  if (deferredAppend === undefined) return;
   guard(replicas, partition, () => {
-    const accepted = screenAppend(replicas, partition, held.from, held.message);
+    const accepted = screenAppend(replicas, partition, deferredAppend.from, deferredAppend.message);
     if (accepted !== undefined) stepPartition(replicas, partition, accepted);
   });
-  if (ranging.held === held) ranging.held = undefined;
+  if (keyRange.deferredAppend === deferredAppend) keyRange.deferredAppend = undefined;
   markDirty(replicas, partition);
 }
 
@@ -125,21 +125,23 @@ function firstMergeWithoutSource(
  */
 function tryHoldBack(
   replicas: Replicas,
-  { ranging, raft }: Partition,
+  { keyRange, raft }: Partition,
   from: NodeId,
   message: AppendEntries,
 ): boolean {
   const { lastIndex } = raft.log;
   const sinceTick =
-    ranging.held?.lastIndex === lastIndex ? ranging.held.sinceTick : replicas.node.tickCount;
-  ranging.held = { from, message, lastIndex, sinceTick };
+    keyRange.deferredAppend?.lastIndex === lastIndex
+      ? keyRange.deferredAppend.sinceTick
+      : replicas.node.tickCount;
+  keyRange.deferredAppend = { from, message, lastIndex, sinceTick };
   return replicas.node.tickCount - sinceTick < replicas.settings.electionTicks;
 }
 
 /** A request that fails is made again when the leader repeats its append. */
-function askForSnapshot(replicas: Replicas, { id, ranging }: Partition, leader: NodeId): void {
-  if (replicas.node.tickCount < ranging.askAtTick) return;
-  ranging.askAtTick = replicas.node.tickCount + Math.ceil(replicas.settings.electionTicks / 4);
+function askForSnapshot(replicas: Replicas, { id, keyRange }: Partition, leader: NodeId): void {
+  if (replicas.node.tickCount < keyRange.askAtTick) return;
+  keyRange.askAtTick = replicas.node.tickCount + Math.ceil(replicas.settings.electionTicks / 4);
   callPeer(replicas.peers, leader, {
     topic: snapshotTopic,
     request: id,
@@ -156,10 +158,10 @@ export const snapshotTopic: Topic<PartitionId, void, Replicas> = {
   response: nothing,
   answer(replicas, partitionId, from) {
     const partition = ledPartition(replicas, partitionId);
-    const { raft, ranging, snapshots } = partition;
+    const { raft, keyRange, snapshots } = partition;
     // The snapshot must be past the last merge, and past every entry that the replica can have from
     // before it was added.
-    const index = Math.max(ranging.sinceIndex, raft.confIndex);
+    const index = Math.max(keyRange.sinceIndex, raft.confIndex);
     if ((snapshots.latest?.index ?? 0) < index) return wantSnapshotFrom(replicas, partition, index);
     guard(replicas, partition, () => offerSnapshot(raft, replicas.peers.replicaIds.get(from) ?? 0));
     markDirty(replicas, partition);

@@ -33,14 +33,14 @@ export function takeDueRangeSnapshots(replicas: Replicas, isPeriodicTick: boolea
     ...merges
       .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
       .map((id) => partitions.get(id)),
-    ...[...ranges.retired].flatMap((source) => [
+    ...[...ranges.retiredPartitions].flatMap((source) => [
       partitions.get(source.id),
       dependentTarget(replicas, source),
     ]),
     ...ranges.splitSources.keys(),
   ];
   for (const partition of affectedPartitions.filter((each) => each !== undefined)) {
-    const { applied, sinceIndex } = partition.ranging;
+    const { applied, sinceIndex } = partition.keyRange;
     if (recoverableRangeVersion(replicas, partition) < applied.version)
       wantSnapshotFrom(replicas, partition, sinceIndex);
   }

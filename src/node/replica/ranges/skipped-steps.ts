@@ -11,12 +11,12 @@ import { noteRange } from '../state/ranges.ts';
 import { sealedFor } from './fence.ts';
 
 /** May be called even if the replica has begun the step. */
-export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {
+export function skipStep({ gaps, keyRange }: Partition, stored: Entry): void {
   const step = must(rangeStepIn(originalEntry(gaps, stored)), 'the entry is a step');
   noteRange(
-    ranging,
+    keyRange,
     { version: step.version, sealedFor: sealedFor(step), isEmptied: false },
     stored.index,
   );
-  ranging.isChanging = false;
+  keyRange.isChanging = false;
 }

@@ -18,8 +18,8 @@ export function inheritSpace(
 ): void {
   const space = spaceHere(replicas, sourceId);
   if (space === undefined || replicas.cluster.map.machines.length === 0) return;
-  replicas.ranges.spaces.set(targetId, space);
-  storeMeta(replicas, metaKeys.spaces, encodeSpaces(replicas.ranges.spaces));
+  replicas.ranges.hashSpaces.set(targetId, space);
+  storeMeta(replicas, metaKeys.spaces, encodeSpaces(replicas.ranges.hashSpaces));
 }
 
 /**
@@ -29,12 +29,12 @@ export function reviewSpaces(replicas: Replicas, former: PartitionMap): void {
   const { partitions, ranges, cluster } = replicas;
   if (cluster.map.machines.length === 0) return;
   const spaces = new Map<PartitionId, number>();
-  for (const { id } of [...partitions.values(), ...ranges.retired]) {
+  for (const { id } of [...partitions.values(), ...ranges.retiredPartitions]) {
     if (cluster.map.entries.has(id)) continue;
-    const space = spaceOf(former, id) ?? ranges.spaces.get(id);
+    const space = spaceOf(former, id) ?? ranges.hashSpaces.get(id);
     if (space !== undefined) spaces.set(id, space);
   }
-  if (spaces.size > 0 || ranges.spaces.size > 0)
+  if (spaces.size > 0 || ranges.hashSpaces.size > 0)
     storeMeta(replicas, metaKeys.spaces, encodeSpaces(spaces));
-  ranges.spaces = spaces;
+  ranges.hashSpaces = spaces;
 }

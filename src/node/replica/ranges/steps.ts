@@ -45,30 +45,30 @@ export async function tryApplyStep(
   stored: Entry,
 ): Promise<boolean> {
   const entry = originalEntry(partition.gaps, stored);
-  const { ranging, applying, machine } = partition;
+  const { keyRange, applyState, machine } = partition;
   const step = must(rangeStepIn(entry), 'the entry is a step');
   const { timestamp } = decodePayload(entry);
   const missingMethodNames = missingMethods(machine);
   if (missingMethodNames !== '')
     throw machineFailed(partition, `lacks ${missingMethodNames} for a split or merge`);
-  ranging.isChanging = true;
+  keyRange.isChanging = true;
   // The step is committed, so answer its proposer now: the next phase may begin while the replicas
   // apply it. `fence.ts` blocks writes until they have.
   settleApplied(replicas, partition, [stored], undefined);
   // Readers that were just answered, and a snapshot that still reads the state, must finish first.
   await nextTurn(replicas.settings.clock);
-  await partition.snapshots.taking;
+  await partition.snapshots.pendingSnapshot;
   // Listeners hear of the move before the new owner serves the keys.
   if (step.kind !== 'merge' && !isReopening(step))
     replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // A state machine with its own durable store (one that has `appliedIndex`) may have this step
   // already.
-  if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
+  if (step.kind !== 'seal' && applyState.machineIndex < entry.index) {
     // The machine's own store may make the step durable without advancing its `appliedIndex`, so
     // after a crash that index would not show the step. So the commit index is stored first, and a
     // restart applies the step again before anybody reads the state.
     if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
-    const isStopped = (): boolean => isNodeStopped(replicas) || partition.stopped !== undefined;
+    const isStopped = (): boolean => isNodeStopped(replicas) || partition.stopError !== undefined;
     const run = async (): Promise<boolean> => {
       if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
       if (isStopped()) return false;
@@ -87,21 +87,21 @@ export async function tryApplyStep(
   } else if (step.kind === 'merge') {
     // The machine's own store has the merge, but the session table is not in that store.
     await takeSource(replicas, partition, { step, index: entry.index, timestamp });
-  } else if (step.kind === 'seal' && canCopyInMemory(partition) && applying.isRestored) {
+  } else if (step.kind === 'seal' && canCopyInMemory(partition) && applyState.isRestored) {
     // With the commit index stored, the log stands in for a snapshot of the final state.
     await enqueueCommit(replicas, partition);
   }
   if (step.kind === 'split') splitSessionTable(replicas, partition, partition, { entry, step });
   noteRange(
-    ranging,
+    keyRange,
     { version: step.version, sealedFor: sealedFor(step), isEmptied: false },
     stored.index,
   );
-  ranging.isChanging = false;
+  keyRange.isChanging = false;
   if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // Take no snapshot during the replay at a start: a machine with its own store may already lack
   // the keys of a later split. `takeDueRangeSnapshots` takes the snapshot later.
-  if (applying.isRestored) storeStep(replicas, partition, step);
+  if (applyState.isRestored) storeStep(replicas, partition, step);
   return !isNodeStopped(replicas);
 }
 
@@ -137,5 +137,6 @@ function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): v
   if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)
     noteRangeStored(replicas, partition);
   else if (step.kind !== 'seal' && canCopyInMemory(partition)) scheduleRangeSnapshots(replicas);
-  else if (step.kind !== 'split') enqueueNext(partition, { kind: 'snapshot', why: 'checkpoint' });
+  else if (step.kind !== 'split')
+    enqueueNext(partition, { kind: 'snapshot', reason: 'checkpoint' });
 }

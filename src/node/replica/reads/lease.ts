@@ -29,7 +29,7 @@ const renewalsPerLease = 3;
 export function tryLease(replicas: Replicas, partition: Partition): boolean {
   if (!mayHoldLease(partition.raft)) return false;
   const lease = presentLease(replicas, partition);
-  const usedMs = ageMs(replicas.settings.clock, lease.since);
+  const usedMs = ageMs(replicas.settings.clock, lease.grantedAfter);
   if (usedMs * renewalsPerLease >= lease.durationMs) renew(replicas, partition, lease);
   return usedMs < lease.durationMs;
 }
@@ -46,7 +46,7 @@ function presentLease(replicas: Replicas, { raft, reads }: Partition): Lease {
   reads.lease = {
     term,
     confState,
-    since: momentOf(replicas.settings.clock),
+    grantedAfter: momentOf(replicas.settings.clock),
     // Without promises the duration is 0, unless the leader alone is a quorum: then it is infinite.
     durationMs: quorumIndex(confState, (id) => (id === raft.id ? Infinity : 0)),
     askedAtMs: -Infinity,
@@ -66,9 +66,10 @@ function renew(replicas: Replicas, partition: Partition, lease: Lease): void {
   const countPromise = (voter: ReplicaId, promisedMs: number): void => {
     promised.set(voter, Math.min(promisedMs, promiseMsMax));
     const durationMs = quorumIndex(lease.confState, (id) => promised.get(id) ?? 0);
-    const isLater = since.monotonicMs + durationMs > lease.since.monotonicMs + lease.durationMs;
+    const isLater =
+      since.monotonicMs + durationMs > lease.grantedAfter.monotonicMs + lease.durationMs;
     if (durationMs === 0 || !isLater) return;
-    lease.since = since;
+    lease.grantedAfter = since;
     lease.durationMs = durationMs;
   };
   const limits = { deadlineMs: since.monotonicMs + promiseMs(replicas), signal: undefined };

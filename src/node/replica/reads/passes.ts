@@ -35,7 +35,7 @@ export function submitQuery(
   const probe = readProbe(replicas);
   const limits = (): QueryLimits => queryLimitsOf(replicas, read);
   const addToPass = (): void => {
-    if (partition.reads.readable.push({ caller, rangeVersion, probe, limits }) === 1)
+    if (partition.reads.readyQueries.push({ caller, rangeVersion, probe, limits }) === 1)
       queueMicrotask(() => runPass(replicas, partition));
   };
   const fail = (error: Error): void => {
@@ -55,7 +55,7 @@ export function submitQuery(
 }
 
 function runPass(replicas: Replicas, partition: Partition): void {
-  const queries = partition.reads.readable.splice(0);
+  const queries = partition.reads.readyQueries.splice(0);
   const instance = instanceOf(partition.machine);
   if (queries.length > 1 && instance?.direct !== undefined) {
     instance.direct.inOnePass(() => {
@@ -101,11 +101,11 @@ function awaitAnswer(
   { answer, limits }: { readonly answer: Promise<CallAnswer>; readonly limits: QueryLimits },
 ): void {
   const { caller } = query;
-  const { applied } = partition.ranging;
+  const { applied } = partition.keyRange;
   const fail = (error?: Error): void => caller.fail(error);
   const wait = new Wait<() => void>((give) => give(), fail, limits);
   const settle = (give: () => void): void => {
-    if (partition.ranging.applied !== applied || hasMoved(replicas, partition, query))
+    if (partition.keyRange.applied !== applied || hasMoved(replicas, partition, query))
       wait.fail(partitionMoved(partition.id));
     else wait.succeed(isInDoubt(partition) ? fail : give);
   };
@@ -120,7 +120,7 @@ function hasMoved(replicas: Replicas, partition: Partition, query: ReadableQuery
 }
 
 function giveAnswer(
-  { id: partitionId, versioning }: Partition,
+  { id: partitionId, versionState }: Partition,
   caller: QueryCaller,
   answer: CallAnswer,
 ): void {
@@ -129,7 +129,7 @@ function giveAnswer(
   // The answer has only a version: the service's version does not support the query. If the
   // partition has no version yet (0), or runs builds, `fail()` resends the query by the encoded
   // path, which waits for the first version, or retries with another build.
-  if (answer[0] === 0 || versioning?.facts._build !== undefined) return caller.fail();
+  if (answer[0] === 0 || versionState?.facts._build !== undefined) return caller.fail();
   const refusal = { command: caller.query.call.name, partitionId, version: answer[0] };
   caller.fail(versionFailure(refusal).toError(false));
 }
@@ -138,7 +138,7 @@ function giveError(partition: Partition, caller: QueryCaller, error: unknown): v
   // The query has hit a failure of this replica, which is no fault of its caller. So it is sent
   // again by the encoded path.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
-  if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
+  if (isClosed || partition.stopError !== undefined || isUnusable(partition)) caller.fail();
   else
     caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refusedByMachine('query', error));
 }

@@ -30,7 +30,7 @@ import { surveyMachine } from './survey.ts';
  */
 export const numbersTopic: Topic<number, number, Replicas> = {
   name: 'builds.stored',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: whole,
   response: whole,
@@ -94,8 +94,8 @@ export async function prepareNumber(
   partition: Partition,
   version: number,
 ): Promise<() => Promise<void>> {
-  const { versioning } = partition;
-  const id = versioning && codeIdAt(versioning.facts, version);
+  const { versionState } = partition;
+  const id = versionState && codeIdAt(versionState.facts, version);
   const proposal = await proposalFor(replicas, partition, version);
   return async () => {
     if (proposal !== undefined) await commitNumber(replicas, partition, proposal);
@@ -110,7 +110,7 @@ export async function prepareNumber(
       ...connectedIds(replicas.peers).filter((each) => replicaNodeIds.includes(each)),
     ]);
     await Promise.all([...nodesToAsk].flatMap((each) => askForNumbers(replicas, each) ?? []));
-    const facts = versioning?.facts;
+    const facts = versionState?.facts;
     const isNumbered = facts?._build !== undefined && version <= facts._build.lastNumber;
     if (!isNumbered || codeIdAt(facts, version) !== id || !hasNumbers(replicas, nodeId))
       throw partitionBusy(partition.id, `version ${version} has not got its number yet`);
@@ -126,7 +126,7 @@ async function proposalFor(
   partition: Partition,
   version: number,
 ): Promise<BuildProposal | undefined> {
-  const { proposal, adoption } = partition.versioning?.facts._build ?? {};
+  const { proposal, adoption } = partition.versionState?.facts._build ?? {};
   if (version === adoption?.version.number)
     return isFeatureAvailable(replicas.peers, 'builds') ? adoption : undefined;
   if (version !== proposal?.version.number) return undefined;

@@ -29,11 +29,11 @@ import { noteStepFailed } from './steps.ts';
 export function reviewBuilds(replicas: Replicas, former: PartitionMap): void {
   if (isDeepStrictEqual(former.builds, replicas.cluster.map.builds)) return;
   for (const partition of replicas.partitions.values()) {
-    const { versioning } = partition;
+    const { versionState } = partition;
     // A machine in another thread may not have reported yet whether it has builds.
-    if (versioning !== undefined && versioning.facts._build === undefined) continue;
+    if (versionState !== undefined && versionState.facts._build === undefined) continue;
     reviewVersion(replicas, partition);
-    if (versioning !== undefined) replicas.serviceSteps.changed.add(partition);
+    if (versionState !== undefined) replicas.serviceSteps.changedPartitions.add(partition);
   }
 }
 
@@ -43,7 +43,7 @@ export function tickBuilds(replicas: Replicas): void {
   if (node.tickCount % settings.electionTicks !== 0) return;
   const bySpace = new Map<number, [Partition, ...Partition[]]>();
   for (const partition of partitions.values()) {
-    if (partition.versioning?.facts._build === undefined) continue;
+    if (partition.versionState?.facts._build === undefined) continue;
     const { space } = buildNewsOf(replicas, partition);
     if (bySpace.get(space)?.push(partition) === undefined) bySpace.set(space, [partition]);
   }
@@ -55,19 +55,19 @@ function maintainBuilds(
   space: number,
   spacePartitions: readonly [Partition, ...Partition[]],
 ): void {
-  const { ofBuilds } = replicas.serviceSteps;
+  const { buildStates } = replicas.serviceSteps;
   const [first] = spacePartitions;
-  const facts = first.versioning?.facts._build;
+  const facts = first.versionState?.facts._build;
   const { build, isRefused, lastNumber = 0 } = facts ?? {};
   const problem = buildProblemOf(facts);
-  const before = ofBuilds.get(space);
+  const before = buildStates.get(space);
   // The oldest version in which a replica here would start after a restart; 0 if that is unknown.
   // When it rises, the service is told, and may delete older builds.
   const neededVersion = spacePartitions.reduce(
     (least, each) => Math.min(least, storedVersionOf(replicas, each) ?? least),
     lastNumber,
   );
-  ofBuilds.set(space, { neededVersion, problem });
+  buildStates.set(space, { neededVersion, problem });
   if (problem !== undefined && problem !== before?.problem) {
     const fields = { machine: machineNameOf(replicas, first), build, reason: `it ${problem}` };
     replicas.observe({ level: 'error', name: 'build-refused', fields });
@@ -78,7 +78,7 @@ function maintainBuilds(
     for (const each of spacePartitions) reviewVersion(replicas, each);
   if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);
   // While the map has no history, `adoption` is the request that records the first build.
-  const onFirstBuild = spacePartitions.find(({ versioning: { facts } = {} }) => {
+  const onFirstBuild = spacePartitions.find(({ versionState: { facts } = {} }) => {
     return facts !== undefined && facts.version === facts._build?.adoption?.version.number;
   });
   if (onFirstBuild !== undefined && hasReplica(onFirstBuild))
@@ -91,7 +91,7 @@ function maintainBuilds(
  * version control, every new build would claim to be the first.
  */
 function recordFirstBuild(replicas: Replicas, partition: Partition): void {
-  const adoption = partition.versioning?.facts._build?.adoption;
+  const adoption = partition.versionState?.facts._build?.adoption;
   if (adoption === undefined || replicas.cluster.genesis.isReadOnly) return;
   if (!isFeatureAvailable(replicas.peers, 'builds')) return;
   void commitNumber(replicas, partition, adoption).catch((error: unknown) =>
@@ -110,7 +110,7 @@ export async function checkBuilds(replicas: Replicas): Promise<void> {
   for (const partition of replicas.partitions.values()) {
     const { space, history } = buildNewsOf(replicas, partition);
     if (history === undefined || partition.id === 0 || seen.has(space)) continue;
-    const facts = partition.versioning?.facts ?? (await partition.machine?.agenda?.());
+    const facts = partition.versionState?.facts ?? (await partition.machine?.agenda?.());
     if (facts !== undefined) seen.add(space);
     if (facts?._build?.isRefused !== true) continue;
     const name = machineNameOf(replicas, partition);

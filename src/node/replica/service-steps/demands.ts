@@ -25,7 +25,7 @@ interface Demand {
 
 export const demandTopic: Topic<Demand, void, Replicas> = {
   name: 'versions.demand',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: record<Demand>({ partitionId: whole, version: whole }),
   response: nothing,
@@ -34,7 +34,8 @@ export const demandTopic: Topic<Demand, void, Replicas> = {
 
 export function isGated({ partitions }: Replicas, { partitionId, version }: Demand): boolean {
   return (
-    partitions.get(partitionId)?.versioning?.facts.isBuiltIn === true && version > ungatedVersionMax
+    partitions.get(partitionId)?.versionState?.facts.isBuiltIn === true &&
+    version > ungatedVersionMax
   );
 }
 
@@ -65,14 +66,14 @@ export function demandVersion(replicas: Replicas, demand: Demand): void {
 }
 
 function noteDemand({ partitions, node, settings }: Replicas, demand: Demand): void {
-  const versioning = partitions.get(demand.partitionId)?.versioning;
+  const versioning = partitions.get(demand.partitionId)?.versionState;
   const untilTick = node.tickCount + 2 * settings.electionTicks;
   if (versioning !== undefined) versioning.demand = { version: demand.version, untilTick };
 }
 
 /** The latest version to which the leader may switch the partition now. */
-export function wantedVersionOf({ node }: Replicas, { versioning }: Partition): number {
-  if (!versioning?.facts.isBuiltIn) return Infinity;
-  const { version = 0, untilTick = 0 } = versioning.demand ?? {};
+export function wantedVersionOf({ node }: Replicas, { versionState }: Partition): number {
+  if (!versionState?.facts.isBuiltIn) return Infinity;
+  const { version = 0, untilTick = 0 } = versionState.demand ?? {};
   return Math.max(ungatedVersionMax, node.tickCount < untilTick ? version : 0);
 }

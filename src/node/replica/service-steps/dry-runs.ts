@@ -44,7 +44,7 @@ const failureLengthMax = 500;
 /** Answers whether the migration has passed. A caller that times out asks again. */
 export const dryRunTopic: Topic<DryRunRequest, boolean, Replicas> = {
   name: 'versions.try',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: record<DryRunRequest>({ partitionId: whole, version: whole }),
   response: flag,
@@ -53,7 +53,7 @@ export const dryRunTopic: Topic<DryRunRequest, boolean, Replicas> = {
     if (partition === undefined) return false;
     const isTried = (): boolean => validDryRun(replicas, partition)?.version === version;
     if (!isTried()) await tryMigration(replicas, partition, version);
-    return isTried() && partition.versioning?.dryRun?.failure === undefined;
+    return isTried() && partition.versionState?.dryRun?.failure === undefined;
   },
 };
 
@@ -68,15 +68,15 @@ export function validDryRun(replicas: Replicas, partition: Partition): DryRun | 
   if (dryRun === undefined) return undefined;
   if (dryRun.failure !== undefined) return isLongAgo(replicas, dryRun) ? undefined : dryRun;
   // A split or merge has changed the partition's keys since.
-  if (dryRun.index < partition.ranging.sinceIndex) return undefined;
+  if (dryRun.index < partition.keyRange.sinceIndex) return undefined;
   const allDryRunsMs = serviceSteps.dryRunsMs + partitions.size * settings.tickMs;
   const staleAtMs = dryRun.endedMs + 2 * settings.electionMs + passedFactor * allDryRunsMs;
   return nowMs(replicas) < staleAtMs ? dryRun : undefined;
 }
 
 /** The most recent dry run, unless its version number now stands for different code. */
-export function lastDryRunOf({ versioning }: Partition): DryRun | undefined {
-  const { dryRun, facts } = versioning ?? {};
+export function lastDryRunOf({ versionState }: Partition): DryRun | undefined {
+  const { dryRun, facts } = versionState ?? {};
   return dryRun && facts && dryRun.id === codeIdAt(facts, dryRun.version) ? dryRun : undefined;
 }
 
@@ -97,27 +97,27 @@ export function tryMigration(
   onTurn?: () => void,
 ): Promise<void> {
   const { serviceSteps } = replicas;
-  const { versioning } = partition;
-  if (versioning === undefined) return Promise.resolve();
-  if (versioning.trying !== undefined) return versioning.trying;
+  const { versionState } = partition;
+  if (versionState === undefined) return Promise.resolve();
+  if (versionState.pendingDryRun !== undefined) return versionState.pendingDryRun;
   const dryRun = (): Promise<void> => {
     onTurn?.();
-    return tryFromPause(replicas, partition, versioning, version);
+    return tryFromPause(replicas, partition, versionState, version);
   };
   // Dry runs take turns: on this node behind `lastDryRun`, and among the nodes in
   // `runExclusiveDryRun`. But that of a built-in machine, or one without a migration, disturbs
   // nobody, and must not wait for the long one of another service.
-  const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
+  const isLight = versionState.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
     ? dryRun()
     : serviceSteps.lastDryRun.then(() =>
         runExclusiveDryRun(replicas, { partition, version }, dryRun),
       );
-  versioning.trying = trying.then(() => {
-    versioning.trying = undefined;
+  versionState.pendingDryRun = trying.then(() => {
+    versionState.pendingDryRun = undefined;
   });
-  if (!isLight) serviceSteps.lastDryRun = versioning.trying;
-  return versioning.trying;
+  if (!isLight) serviceSteps.lastDryRun = versionState.pendingDryRun;
+  return versionState.pendingDryRun;
 }
 
 /**
@@ -135,7 +135,7 @@ function tryFromPause(
   const { promise, resolve } = Promise.withResolvers<void>();
   const id = codeIdAt(versioning.facts, version);
   const triedIndex = (): LogIndex =>
-    Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
+    Math.max(partition.applyState.lastApplied, partition.keyRange.sinceIndex);
   const recordDryRun = (result: Pick<DryRun, 'failure' | 'index' | 'durationMs'>): void => {
     const dryRun = { ...result, version, id, endedMs: nowMs(replicas) };
     replicas.serviceSteps.dryRunsMs +=
@@ -143,13 +143,13 @@ function tryFromPause(
     versioning.dryRun = dryRun;
   };
   // Such a replica has no state to try, and will apply the switch later, or get a snapshot.
-  if (partition.stopped !== undefined || partition.ranging.applied.isEmptied) {
+  if (partition.stopError !== undefined || partition.keyRange.applied.isEmptied) {
     recordDryRun({ failure: undefined, index: triedIndex(), durationMs: 0 });
     return Promise.resolve();
   }
-  const miss = (): void => {
+  const onMissed = (): void => {
     timer.cancel();
-    cancelPause(partition.applying, pause);
+    cancelPause(partition.applyState, pause);
     resolve();
   };
   const attempt = async (): Promise<void> => {
@@ -159,22 +159,22 @@ function tryFromPause(
       recordDryRun({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
     // The machine may have found that it can start no process, which makes its migrations
     // `blocking`. So its facts are read again.
-    if (replicas.node.state === 'running' && partition.stopped === undefined)
+    if (replicas.node.state === 'running' && partition.stopError === undefined)
       reviewVersion(replicas, partition);
   };
   const run = async (): Promise<void> => {
     timer.cancel();
     if (migrationKindOf(partition, version) !== 'blocking')
       return void attempt().then(resolve, resolve);
-    await partition.snapshots.taking;
+    await partition.snapshots.pendingSnapshot;
     await attempt().finally(resolve);
   };
-  const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
+  const timer = clock.setTimer(pauseElectionsMax * electionMs, onMissed);
   const { commitIndex, lastIndex } = partition.raft.log;
   // The leader's final dry run, during which it appends nothing, must see its whole log.
   const pause: Pause = {
     index: blocksWritesForDryRun(partition) ? lastIndex : commitIndex,
-    miss,
+    onMissed,
     run,
   };
   addPause(replicas, partition, pause);
@@ -207,9 +207,11 @@ async function verdictOf(
   const { id: partitionId, machine } = partition;
   // This switch has stopped replicas although it had passed its dry run. Another dry run would
   // prove nothing, and might hang as the switch did.
-  if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
+  if (
+    replicas.skips.byPartition.get(partitionId)?.entries.some((each) => each.switchTo === version)
+  )
     return {
-      failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versioning?.facts._build ? 'as another build' : 'with a further version'}`,
+      failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versionState?.facts._build ? 'as another build' : 'with a further version'}`,
     };
   const passed = { failure: undefined };
   try {
@@ -228,7 +230,7 @@ async function verdictOf(
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
       return passed;
     }
-    const advice = partition.versioning?.facts._build ? adviceForBuilds : adviceWithoutBuilds;
+    const advice = partition.versionState?.facts._build ? adviceForBuilds : adviceWithoutBuilds;
     replicas.observe({ level: 'error', name: 'migration-failed', fields: { ...fields, advice } });
     return { failure: messageOf(error).slice(0, failureLengthMax).toWellFormed() };
   }

@@ -28,13 +28,13 @@ import { reviewSwitch, tickSwitches } from './version-switch.ts';
  */
 export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
   if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
-  serviceSteps.changed.add(partition);
-  if (partition.versioning?.facts.hasName === true) owner.onServiceApplied(partition);
+  serviceSteps.changedPartitions.add(partition);
+  if (partition.versionState?.facts.hasName === true) owner.onServiceApplied(partition);
 }
 
 /** Called at every tick. It wakes a sleeping partition only to append a step. */
 export function tickServiceSteps(replicas: Replicas): void {
-  const { changed, pending, busy } = replicas.serviceSteps;
+  const { changedPartitions, agendas, busyPartitions } = replicas.serviceSteps;
   if (replicas.node.state !== 'running') return;
   // First the other periodic work for services: their migrations, versions and builds.
   tickMigrations(replicas);
@@ -42,15 +42,15 @@ export function tickServiceSteps(replicas: Replicas): void {
   tickHolds(replicas);
   tickNumbers(replicas);
   tickBuilds(replicas);
-  if (changed.size + pending.size === 0) return;
+  if (changedPartitions.size + agendas.size === 0) return;
   const timeMs = timeMsOf(replicas);
-  for (const [partition, agenda] of pending) {
-    if (!mayAppendSteps(replicas, partition)) pending.delete(partition);
-    else if (isDue(agenda, timeMs)) changed.add(partition);
+  for (const [partition, agenda] of agendas) {
+    if (!mayAppendSteps(replicas, partition)) agendas.delete(partition);
+    else if (isDue(agenda, timeMs)) changedPartitions.add(partition);
   }
-  for (const partition of changed) {
-    if (!mayAppendSteps(replicas, partition)) changed.delete(partition);
-    else if (!busy.has(partition)) void fireDueTimers(replicas, partition);
+  for (const partition of changedPartitions) {
+    if (!mayAppendSteps(replicas, partition)) changedPartitions.delete(partition);
+    else if (!busyPartitions.has(partition)) void fireDueTimers(replicas, partition);
   }
 }
 
@@ -59,11 +59,11 @@ export function tickServiceSteps(replicas: Replicas): void {
  * the steps. It never rejects: the next tick tries again.
  */
 async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<void> {
-  const { changed, pending, busy } = replicas.serviceSteps;
-  busy.add(partition);
+  const { changedPartitions, agendas, busyPartitions } = replicas.serviceSteps;
+  busyPartitions.add(partition);
   try {
     while (mayAppendSteps(replicas, partition)) {
-      changed.delete(partition);
+      changedPartitions.delete(partition);
       const agenda = await partition.machine?.agenda?.();
       if (agenda === undefined) return;
       noteVersion(replicas, partition, agenda);
@@ -75,16 +75,16 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
-      if (agenda.dueMs === undefined) pending.delete(partition);
-      else pending.set(partition, agenda);
+      if (agenda.dueMs === undefined) agendas.delete(partition);
+      else agendas.set(partition, agenda);
       if (!isDue(agenda, timeMsOf(replicas))) return;
       await submitStep(replicas, partition, { kind: 'fire' });
     }
   } catch (error) {
-    changed.add(partition);
+    changedPartitions.add(partition);
     noteStepFailed(replicas, partition, error);
   } finally {
-    busy.delete(partition);
+    busyPartitions.delete(partition);
   }
 }
 
@@ -98,5 +98,5 @@ function isDue({ dueMs, correctedBeforeMs }: Agenda, timeMs: number): boolean {
 
 /** No later entry of this leader has an earlier time. */
 function timeMsOf({ time }: Replicas): number {
-  return timestampWallMs(time.hybrid.now());
+  return timestampWallMs(time.hybridClock.now());
 }

@@ -31,7 +31,7 @@ export interface DueDryRun {
 
 export interface FirstSwitch {
   readonly isAllowed: boolean;
-  readonly due: readonly DueDryRun[];
+  readonly dueDryRuns: readonly DueDryRun[];
   /** The failed dry runs, and the members without which a partition cannot be tried. */
   readonly obstacles: readonly VersionObstacle[];
 }
@@ -42,13 +42,13 @@ export interface FirstSwitch {
  * dry run.
  */
 export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
-  const due: DueDryRun[] = [];
+  const dueDryRuns: DueDryRun[] = [];
   const obstacles: VersionObstacle[] = [];
   let isSurveyComplete = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
   const highestVersion = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
   // If some partition has the version already, this switch is not the first.
-  if (highestVersion >= version) return { isAllowed: true, due: [], obstacles: [] };
+  if (highestVersion >= version) return { isAllowed: true, dueDryRuns: [], obstacles: [] };
   for (const [partitionId, plan] of plans) {
     // With builds (bundled code), a rollback is a switch to a new version too. A partition that has
     // missed the last switch is left out, so that it does not keep the others from a rollback. Only
@@ -74,11 +74,11 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
     for (const { nodeId, triedVersion, failure } of replicasWithCode) {
       if (triedVersion === version && failure === undefined) continue;
       const hasFailed = triedVersion === version && failure !== undefined;
-      due.push({ partitionId, nodeId, hasFailed });
+      dueDryRuns.push({ partitionId, nodeId, hasFailed });
       if (hasFailed) obstacles.push(failedDryRun({ partitionId, nodeId, version }, failure));
     }
   }
-  return { isAllowed: isSurveyComplete && due.length === 0, due, obstacles };
+  return { isAllowed: isSurveyComplete && dueDryRuns.length === 0, dueDryRuns, obstacles };
 }
 
 /**

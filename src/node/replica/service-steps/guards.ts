@@ -33,7 +33,7 @@ export async function codeRefusal(
 }
 
 function hasVersions({ partitions, peers }: Replicas, partitionId: PartitionId): boolean {
-  return peers.releases.hasServices && partitions.get(partitionId)?.versioning !== undefined;
+  return peers.releases.hasServices && partitions.get(partitionId)?.versionState !== undefined;
 }
 
 interface Need {

@@ -21,14 +21,14 @@ async function tryHeld(replicas: Replicas): Promise<void> {
   replicas.serviceSteps.isTryingHeld = true;
   for (const partition of [...replicas.partitions.values()])
     if (replicas.node.state === 'running' && isDue(replicas, partition))
-      await tryMigration(replicas, partition, partition.versioning?.facts.newestVersion ?? 0);
+      await tryMigration(replicas, partition, partition.versionState?.facts.newestVersion ?? 0);
   replicas.serviceSteps.isTryingHeld = false;
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
-  const { versioning, raft, applying, stopped } = partition;
-  if (versioning === undefined || stopped !== undefined || !hasReplica(partition)) return false;
-  const { facts } = versioning;
+  const { versionState, raft, applyState, stopError } = partition;
+  if (versionState === undefined || stopError !== undefined || !hasReplica(partition)) return false;
+  const { facts } = versionState;
   const dryRun = lastDryRunOf(partition);
   if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
   if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
@@ -41,5 +41,5 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   // has passed is repeated only if it is too quick to be noticed. The switch makes its own dry run
   // anyway.
   const isQuick = dryRun.durationMs <= replicas.settings.tickMs;
-  return dryRun.failure !== undefined || (isQuick && dryRun.index < applying.lastApplied);
+  return dryRun.failure !== undefined || (isQuick && dryRun.index < applyState.lastApplied);
 }

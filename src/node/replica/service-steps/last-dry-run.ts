@@ -20,7 +20,7 @@ export function needsLastDryRun(
   partition: Partition,
   version: number,
 ): boolean {
-  const { version: from = 0, isBuiltIn, _migrations } = partition.versioning?.facts ?? {};
+  const { version: from = 0, isBuiltIn, _migrations } = partition.versionState?.facts ?? {};
   const canFail = _migrations?.canFail?.slice(0, version - from).includes(true) === true;
   return canFail && !isBuiltIn && !mayFallSilent(replicas, partition, version);
 }
@@ -37,11 +37,11 @@ export async function passesLastDryRun(
   partition: Partition,
   version: number,
 ): Promise<boolean> {
-  const { versioning, raft } = partition;
-  if (versioning === undefined) return false;
+  const { versionState, raft } = partition;
+  if (versionState === undefined) return false;
   // The leader appends no write while `heldInTerm` is its present term.
   const hold = (): void => {
-    versioning.heldInTerm = raft.currentTerm;
+    versionState.heldInTerm = raft.currentTerm;
   };
   const hasPassedAtLogEnd = (): boolean => {
     const dryRun = lastDryRunOf(partition);
@@ -55,7 +55,7 @@ export async function passesLastDryRun(
 
 /** Lets the writes continue, if they were blocked. */
 export function releaseWrites(replicas: Replicas, partition: Partition): void {
-  if (partition.versioning?.heldInTerm === undefined) return;
-  partition.versioning.heldInTerm = undefined;
+  if (partition.versionState?.heldInTerm === undefined) return;
+  partition.versionState.heldInTerm = undefined;
   markDirty(replicas, partition);
 }

@@ -40,8 +40,8 @@ const silenceFactor = 10;
  * The most disruptive kind among the migrations from the replica's version to this one: `blocking`
  * (entries are not applied during its dry run), then `concurrent`, then `none`.
  */
-export function migrationKindOf({ versioning }: Partition, version: number): MigrationKind {
-  const { version: from = 0, _migrations } = versioning?.facts ?? {};
+export function migrationKindOf({ versionState }: Partition, version: number): MigrationKind {
+  const { version: from = 0, _migrations } = versionState?.facts ?? {};
   if (from === 0 || from >= version) return 'none';
   const kinds = _migrations?.kinds.slice(0, version - from) ?? ['blocking'];
   return (['blocking', 'concurrent'] as const).find((kind) => kinds.includes(kind)) ?? 'none';
@@ -59,8 +59,8 @@ export function mayFallSilent(replicas: Replicas, partition: Partition, version:
 function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number): number {
   const { electionMs, storeHome } = replicas.settings;
   if (migrationKindOf(partition, version) !== 'blocking' || isInOtherThread(partition)) return 0;
-  if (partition.versioning?.facts.isBuiltIn) return 0;
-  const longestMs = replicas.serviceSteps.durations.get(
+  if (partition.versionState?.facts.isBuiltIn) return 0;
+  const longestMs = replicas.serviceSteps.dryRunDurations.get(
     durationKeyOf(replicas, partition, version),
   );
   if (longestMs === undefined)
@@ -97,9 +97,9 @@ export async function runExclusiveDryRun(
   if (migration === undefined) return;
   if (migration.silentMsMax > 0)
     await handLeadershipOver(replicas, [...replicas.partitions.values()]);
-  const before = partition.versioning?.dryRun;
+  const before = partition.versionState?.dryRun;
   await dryRun();
-  const { dryRun: finishedDryRun } = partition.versioning ?? {};
+  const { dryRun: finishedDryRun } = partition.versionState ?? {};
   // A quick failure does not tell how long the whole migration takes.
   const showsDuration =
     finishedDryRun?.failure === undefined ||
@@ -142,7 +142,7 @@ async function tryTakeTurn(
 }
 
 function isPeerInDryRun({ serviceSteps }: Replicas): boolean {
-  return [...serviceSteps.ofPeers.values()].some(({ migrations }) =>
+  return [...serviceSteps.peerMigrations.values()].some(({ migrations }) =>
     migrations.some(({ stage }) => stage === 'trial'),
   );
 }
@@ -167,7 +167,7 @@ export function announcingSwitch(
   { partition, version }: { readonly partition: Partition; readonly version: number },
   apply: () => Promise<void> | undefined,
 ): Promise<void> | undefined {
-  if (version <= (partition.versioning?.facts.version ?? 0)) return apply();
+  if (version <= (partition.versionState?.facts.version ?? 0)) return apply();
   const silentMsMax = silentMsMaxOf(replicas, partition, version);
   const stage = 'switch';
   const migration = beginMigration(replicas, {
@@ -178,7 +178,7 @@ export function announcingSwitch(
   });
   const end = (): void => endMigration(replicas, migration);
   // The other replicas apply the switch too. Those of an earlier release do not report that.
-  if (migrationKindOf(partition, version) !== 'none' && !partition.versioning?.facts.isBuiltIn)
+  if (migrationKindOf(partition, version) !== 'none' && !partition.versionState?.facts.isBuiltIn)
     for (const replicaId of partition.raft.progress.keys())
       presumeBusy(replicas, replicas.peers.nodeIds.get(replicaId), migration);
   const { node, peers, settings } = replicas;

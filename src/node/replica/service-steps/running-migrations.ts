@@ -72,7 +72,7 @@ const reportCodec = record<MigrationReport>({
  */
 export const migrationsTopic: Topic<MigrationReport, MigrationReport, Replicas> = {
   name: 'versions.migrations',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: reportCodec,
   response: reportCodec,
@@ -97,9 +97,9 @@ export function beginMigration(
 
 /** Ends what `beginMigration` has noted. */
 export function endMigration(replicas: Replicas, migration: Migration): void {
-  const { migrations, informed } = replicas.serviceSteps;
+  const { migrations, informedPeers } = replicas.serviceSteps;
   migrations.delete(migration);
-  if (informed.size > 0) void reportMigrationsToPeers(replicas);
+  if (informedPeers.size > 0) void reportMigrationsToPeers(replicas);
 }
 
 /** Resolves when all peers have answered with their own reports, or after `timeoutMs`. */
@@ -110,12 +110,12 @@ export async function reportMigrationsToPeers(
   const { peers, serviceSteps } = replicas;
   const request = ownReport(replicas);
   const tell = async (peer: NodeId): Promise<void> => {
-    if (request.migrations.length > 0) serviceSteps.informed.add(peer);
+    if (request.migrations.length > 0) serviceSteps.informedPeers.add(peer);
     const call = { topic: migrationsTopic, request, limits: limitsIn(replicas, timeoutMs) };
     try {
       noteReport(replicas, peer, await callPeer(peers, peer, call));
       if (request.migrations.length + serviceSteps.migrations.size === 0)
-        serviceSteps.informed.delete(peer);
+        serviceSteps.informedPeers.delete(peer);
     } catch (error) {
       // A peer that still considers this node busy is told again.
       if (!isKommanderError(error)) throw error;
@@ -129,21 +129,22 @@ export async function reportMigrationsToPeers(
 /** Called at every tick. */
 export function tickMigrations(replicas: Replicas): void {
   const { serviceSteps, peers, node, settings } = replicas;
-  const { migrations, informed, ofPeers } = serviceSteps;
-  for (const [peer, peerReport] of ofPeers) {
-    if (hasContact(peers, peer)) peerReport.heardTicks += 1;
+  const { migrations, informedPeers, peerMigrations } = serviceSteps;
+  for (const [peer, peerReport] of peerMigrations) {
+    if (hasContact(peers, peer)) peerReport.contactTicks += 1;
     // A report that is not repeated expires: soon while the peer is in contact, and otherwise only
     // after the silence that it has announced.
     const heardMs = underWayLimits.heardElectionsMax * settings.electionMs;
     const silentMs = Math.max(0, ...peerReport.migrations.map(({ silentMsMax }) => silentMsMax));
     const isOver =
-      peerReport.heardTicks * settings.tickMs > heardMs ||
+      peerReport.contactTicks * settings.tickMs > heardMs ||
       (node.tickCount - peerReport.toldAtTick) * settings.tickMs > heardMs + silentMs;
-    if (isOver || !peers.table.has(peer) || refusesConnections(peers, peer)) ofPeers.delete(peer);
+    if (isOver || !peers.table.has(peer) || refusesConnections(peers, peer))
+      peerMigrations.delete(peer);
   }
-  if (migrations.size + informed.size === 0) return;
+  if (migrations.size + informedPeers.size === 0) return;
   if (node.tickCount % Math.ceil(settings.electionTicks / reviewsPerElection) !== 0) return;
-  for (const peer of informed) if (!peers.table.has(peer)) informed.delete(peer);
+  for (const peer of informedPeers) if (!peers.table.has(peer)) informedPeers.delete(peer);
   for (const migration of migrations) void reviewStep(replicas, migration);
   void reportMigrationsToPeers(replicas);
 }
@@ -183,7 +184,9 @@ export function runningMigrations(replicas: Replicas): RunningMigration[] {
     }));
   return [
     ...shown(settings.nodeId, serviceSteps.migrations),
-    ...[...serviceSteps.ofPeers].flatMap(([peer, { migrations }]) => shown(peer, migrations)),
+    ...[...serviceSteps.peerMigrations].flatMap(([peer, { migrations }]) =>
+      shown(peer, migrations),
+    ),
   ];
 }
 
@@ -191,7 +194,7 @@ export function runningMigrations(replicas: Replicas): RunningMigration[] {
  * The migration that keeps a peer from answering, worded to follow the peer's name in a sentence.
  */
 export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
-  const { migrations = [] } = replicas.serviceSteps.ofPeers.get(peer) ?? {};
+  const { migrations = [] } = replicas.serviceSteps.peerMigrations.get(peer) ?? {};
   const blocking = migrations.find(({ silentMsMax }) => silentMsMax > 0);
   if (blocking === undefined) return undefined;
   const { partitionId, version, stage, beganMs } = blocking;
@@ -205,8 +208,8 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
  * that long.
  */
 export function isDryRunLong({ serviceSteps }: Replicas): boolean {
-  const { migrations, ofPeers } = serviceSteps;
-  return [...migrations, ...[...ofPeers.values()].flatMap((each) => each.migrations)].some(
+  const { migrations, peerMigrations } = serviceSteps;
+  return [...migrations, ...[...peerMigrations.values()].flatMap((each) => each.migrations)].some(
     ({ stage, stayCount }) => stage === 'trial' && stayCount >= reviewsPerElection / 2,
   );
 }
@@ -217,10 +220,10 @@ export function noteDuration(
   subject: string,
   durationMs: number,
 ): void {
-  const { durations } = serviceSteps;
-  if (!durations.has(subject) && durations.size === underWayLimits.durationsMax)
-    durations.delete(durations.keys().next().value as string);
-  durations.set(subject, Math.max(durations.get(subject) ?? 0, Math.round(durationMs)));
+  const { dryRunDurations } = serviceSteps;
+  if (!dryRunDurations.has(subject) && dryRunDurations.size === underWayLimits.durationsMax)
+    dryRunDurations.delete(dryRunDurations.keys().next().value as string);
+  dryRunDurations.set(subject, Math.max(dryRunDurations.get(subject) ?? 0, Math.round(durationMs)));
 }
 
 /**
@@ -232,8 +235,13 @@ export function notePeerMigrations(
   peer: NodeId,
   migrations: readonly Migration[],
 ): void {
-  if (migrations.length === 0) serviceSteps.ofPeers.delete(peer);
-  else serviceSteps.ofPeers.set(peer, { migrations, toldAtTick: node.tickCount, heardTicks: 0 });
+  if (migrations.length === 0) serviceSteps.peerMigrations.delete(peer);
+  else
+    serviceSteps.peerMigrations.set(peer, {
+      migrations,
+      toldAtTick: node.tickCount,
+      contactTicks: 0,
+    });
 }
 
 function noteReport(
@@ -250,7 +258,7 @@ function noteReport(
 }
 
 function ownReport(replicas: Replicas): MigrationReport {
-  const { migrations, durations } = replicas.serviceSteps;
+  const { migrations, dryRunDurations } = replicas.serviceSteps;
   const rank = ({ stage }: Migration): number => Number(stage !== 'trial');
   return {
     migrations: [...migrations]
@@ -260,6 +268,6 @@ function ownReport(replicas: Replicas): MigrationReport {
         ...rest,
         elapsedMs: Math.round(nowMs(replicas) - beganMs),
       })),
-    durations: [...durations].map(([subject, durationMs]) => ({ subject, durationMs })),
+    durations: [...dryRunDurations].map(([subject, durationMs]) => ({ subject, durationMs })),
   };
 }

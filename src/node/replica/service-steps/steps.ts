@@ -27,7 +27,7 @@ export function submitStep(
     typeBytes(systemTypes.service),
     encode(serviceStepCodec, step),
   );
-  const rangeVersion = partition.ranging.applied.version;
+  const rangeVersion = partition.keyRange.applied.version;
   return waited<CommitResult>(limitsIn(replicas), (wait) => {
     const handling = {
       isBatch: false,
@@ -53,7 +53,7 @@ export function noteStepFailed(replicas: Replicas, { id }: Partition, error: unk
  * for a merge) takes none: its state continues in the target of the merge.
  */
 export function mayAppendSteps({ partitions, node }: Replicas, partition: Partition): boolean {
-  const { id, raft, stopped, ranging } = partition;
-  if (partitions.get(id) !== partition || ranging.applied.sealedFor !== undefined) return false;
-  return raft.role === Role.leader && stopped === undefined && node.state === 'running';
+  const { id, raft, stopError, keyRange } = partition;
+  if (partitions.get(id) !== partition || keyRange.applied.sealedFor !== undefined) return false;
+  return raft.role === Role.leader && stopError === undefined && node.state === 'running';
 }

@@ -50,7 +50,7 @@ interface SurveyRequest {
 
 export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
   name: 'versions',
-  room: 'upkeep',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: record<SurveyRequest>({
     partitionIds: list(whole, partitionsPerCallMax),
@@ -91,7 +91,7 @@ export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
 export const codeIdsTopic: Topic<readonly PartitionId[], readonly (readonly string[])[], Replicas> =
   {
     name: 'code-ids',
-    room: 'upkeep',
+    callLimit: 'upkeep',
     isReadOnly: true,
     request: list(whole, partitionsPerCallMax),
     response: list(list(text, codeIdsMax), partitionsPerCallMax),
@@ -99,14 +99,14 @@ export const codeIdsTopic: Topic<readonly PartitionId[], readonly (readonly stri
   };
 
 function codeIdsOf({ partitions }: Replicas, id: PartitionId): readonly string[] {
-  return partitions.get(id)?.versioning?.facts.codeIds ?? [];
+  return partitions.get(id)?.versionState?.facts.codeIds ?? [];
 }
 
 /** Asks which build (bundled code of a service) a member offers. Only for services with builds. */
 export const offersTopic: Topic<readonly PartitionId[], readonly (Offer | undefined)[], Replicas> =
   {
     name: 'builds.offers',
-    room: 'upkeep',
+    callLimit: 'upkeep',
     isReadOnly: true,
     request: list(whole, partitionsPerCallMax),
     response: list(
@@ -127,7 +127,7 @@ export const offersTopic: Topic<readonly PartitionId[], readonly (Offer | undefi
   };
 
 function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
-  const { _build, codeIds } = partitions.get(id)?.versioning?.facts ?? {};
+  const { _build, codeIds } = partitions.get(id)?.versionState?.facts ?? {};
   return _build && { ..._build, id: codeIds?.[0] ?? _build.build };
 }
 
@@ -137,17 +137,17 @@ function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
  * caller polls, but each of its surveys may wait for a silent member.
  */
 function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
-  if (partition.versioning === undefined) return;
-  partition.versioning.awaitedUntilTick = node.tickCount + 2 * settings.electionTicks;
-  if (serviceSteps.behind.has(partition)) serviceSteps.surveyAtTick = 0;
-  else serviceSteps.changed.add(partition);
+  if (partition.versionState === undefined) return;
+  partition.versionState.awaitedUntilTick = node.tickCount + 2 * settings.electionTicks;
+  if (serviceSteps.outdatedPartitions.has(partition)) serviceSteps.surveyAtTick = 0;
+  else serviceSteps.changedPartitions.add(partition);
 }
 
 /** Undefined until a machine in another thread has answered. */
 function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
-  const { id: partitionId, machine, versioning, raft } = partition;
-  if (versioning === undefined && machine?.agenda !== undefined) return undefined;
-  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.facts ?? {};
+  const { id: partitionId, machine, versionState, raft } = partition;
+  if (versionState === undefined && machine?.agenda !== undefined) return undefined;
+  const { version = 0, oldestVersion = 0, newestVersion = 0 } = versionState?.facts ?? {};
   const dryRun = lastDryRunOf(partition);
   // A failure counts until another dry run has passed.
   const isValid = dryRun?.failure !== undefined || validDryRun(replicas, partition) !== undefined;
@@ -162,7 +162,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
     partitionId,
     oldestVersion,
     newestVersion,
-    isBuiltIn: versioning?.facts.isBuiltIn === true,
+    isBuiltIn: versionState?.facts.isBuiltIn === true,
     heldVersion: heldVersionOf(replicas, partition),
     neededVersion: neededVersionOf(replicas, partition),
     replica: hasReplica(partition) ? replica : undefined,
@@ -221,7 +221,7 @@ function assuredVersions(
   partitionIds: readonly PartitionId[],
 ): Map<PartitionId, number> {
   const version = workflowsVersionIf((name) => isFeatureAvailable(peers, name));
-  const ids = partitionIds.filter((id) => partitions.get(id)?.versioning?.facts.isWorkflows);
+  const ids = partitionIds.filter((id) => partitions.get(id)?.versionState?.facts.isWorkflows);
   return new Map(ids.map((id) => [id, version]));
 }
 
@@ -243,7 +243,7 @@ export async function surveyMachine(
   const { map } = replicas.cluster;
   const name = machineNameOf(replicas, partition);
   const partitionIds = [...replicas.partitions.values()]
-    .filter((each) => each.versioning && map.entries.has(each.id))
+    .filter((each) => each.versionState && map.entries.has(each.id))
     .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
     .sort((one, other) => one - other);
   const versionSurvey = await surveyVersions(replicas, partitionIds);
@@ -279,7 +279,7 @@ function singleFlight<Found>(
  * with `codeIds`), so that their code ids can be compared.
  */
 function hasFrozen({ partitions }: Replicas, id: PartitionId, theirNewest: number): boolean {
-  const { codeIds = [], newestVersion = 0 } = partitions.get(id)?.versioning?.facts ?? {};
+  const { codeIds = [], newestVersion = 0 } = partitions.get(id)?.versionState?.facts ?? {};
   return codeIds.length > 0 && theirNewest > newestVersion - codeIds.length;
 }
 

@@ -92,7 +92,7 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   let graceUntilMs: number | undefined;
   await poll(replicas.peers, limits, async () => {
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
-    const ownFacts = replicas.partitions.get(partitionId)?.versioning?.facts;
+    const ownFacts = replicas.partitions.get(partitionId)?.versionState?.facts;
     if (ownFacts !== undefined && ownFacts.version > version) return true;
     if (isDryRunLong(replicas)) return true;
     const deadlineMs = nowMs(replicas) + electionMs / 4;
@@ -119,7 +119,7 @@ async function obstaclesInDryRun(
   const ownObstacles = plan.obstacles.filter(({ reason }) => reason === 'migration');
   const partition = replicas.partitions.get(partitionId);
   if (ownObstacles.length > 0 || plan.version === 0 || partition === undefined) return ownObstacles;
-  if (partition.versioning?.facts.isBuiltIn) return ownObstacles;
+  if (partition.versionState?.facts.isBuiltIn) return ownObstacles;
   const surveyResult = await withinLimits(
     replicas,
     limits,

@@ -39,12 +39,12 @@ import { surveyMachine, surveyVersions } from './survey.ts';
 /** Called when the machine of a led partition has reported its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
   const { serviceSteps } = replicas;
-  if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
-  const { oldestVersion, newestVersion, _build } = partition.versioning?.facts ?? {};
+  if (!isBehind(replicas, partition) || serviceSteps.outdatedPartitions.has(partition)) return;
+  const { oldestVersion, newestVersion, _build } = partition.versionState?.facts ?? {};
   // A machine with a single version leaves no choice.
   if (newestVersion !== undefined && oldestVersion === newestVersion && _build === undefined)
     return void begin(replicas, partition, newestVersion);
-  serviceSteps.behind.add(partition);
+  serviceSteps.outdatedPartitions.add(partition);
   serviceSteps.surveyAtTick = 0;
 }
 
@@ -55,15 +55,15 @@ export function reviewSwitch(replicas: Replicas, partition: Partition): void {
 export function tickSwitches(replicas: Replicas): void {
   const { serviceSteps, node, settings } = replicas;
   if (
-    serviceSteps.behind.size === 0 ||
+    serviceSteps.outdatedPartitions.size === 0 ||
     serviceSteps.isSurveying ||
     node.tickCount < serviceSteps.surveyAtTick
   )
     return;
-  for (const partition of serviceSteps.behind)
-    if (!isBehind(replicas, partition)) serviceSteps.behind.delete(partition);
+  for (const partition of serviceSteps.outdatedPartitions)
+    if (!isBehind(replicas, partition)) serviceSteps.outdatedPartitions.delete(partition);
   serviceSteps.surveyAtTick = node.tickCount + settings.electionTicks;
-  void surveyBehind(replicas, [...serviceSteps.behind]);
+  void surveyBehind(replicas, [...serviceSteps.outdatedPartitions]);
 }
 
 /**
@@ -71,15 +71,15 @@ export function tickSwitches(replicas: Replicas): void {
  * yet). Only a leader that has applied an entry of its own term knows the partition's version.
  */
 function isBehind(replicas: Replicas, partition: Partition): boolean {
-  const { raft, applying, versioning } = partition;
-  if (versioning === undefined || isSwitching(replicas, partition)) return false;
-  const { version, newestVersion, isOnDemand } = versioning.facts;
+  const { raft, applyState, versionState } = partition;
+  if (versionState === undefined || isSwitching(replicas, partition)) return false;
+  const { version, newestVersion, isOnDemand } = versionState.facts;
   if (version === newestVersion || !mayAppendSteps(replicas, partition)) return false;
   if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
   // Such a machine leaves its version only while a caller waits for that.
-  if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
+  if (isOnDemand && version > 0 && replicas.node.tickCount >= versionState.awaitedUntilTick)
     return false;
-  if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;
+  if (termAt(raft.log, applyState.lastApplied) !== raft.currentTerm) return false;
   if (version >= wantedVersionOf(replicas, partition)) return false;
   // The option `holdVersions` may pin the partition at a version.
   return version < (heldVersionOf(replicas, partition) ?? newestVersion);
@@ -106,7 +106,8 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
   for (const [name, machineGroups] of Map.groupBy(groups, ({ first }) =>
     machineNameOf(replicas, first),
   ))
-    if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, machineGroups);
+    if (!serviceSteps.switchingMachines.has(name))
+      void switchMachine(replicas, name, machineGroups);
 }
 
 /** Never rejects. The long migration of one machine does not hold up the others. */
@@ -115,9 +116,9 @@ async function switchMachine(
   name: string,
   groups: readonly SwitchGroup[],
 ): Promise<void> {
-  replicas.serviceSteps.switching.add(name);
+  replicas.serviceSteps.switchingMachines.add(name);
   for (const group of groups) await switchGroup(replicas, group);
-  replicas.serviceSteps.switching.delete(name);
+  replicas.serviceSteps.switchingMachines.delete(name);
 }
 
 /** The partitions of one machine that this node leads, and that can run the same later version. */
@@ -146,7 +147,7 @@ function groupsOf(
  * partitions, because that would rule out a rollback to the earlier code.
  */
 async function beginGroup(replicas: Replicas, group: SwitchGroup): Promise<void> {
-  const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
+  const { isBuiltIn, oldestVersion } = group.first.versionState?.facts ?? {};
   const version =
     isBuiltIn || oldestVersion === group.version
       ? group.version
@@ -156,22 +157,22 @@ async function beginGroup(replicas: Replicas, group: SwitchGroup): Promise<void>
 
 /** Never rejects: the next survey tries again. */
 async function begin(replicas: Replicas, partition: Partition, version: number): Promise<void> {
-  const { versioning } = partition;
-  if (versioning?.facts.version !== 0 || versioning.isBeginning) return;
+  const { versionState } = partition;
+  if (versionState?.facts.version !== 0 || versionState.isBeginning) return;
   if (!isBehind(replicas, partition)) return;
-  versioning.isBeginning = true;
+  versionState.isBeginning = true;
   try {
     checkUpgraded(replicas.peers, 'services');
-    if (versioning.facts._build) await (await prepareNumber(replicas, partition, version))();
+    if (versionState.facts._build) await (await prepareNumber(replicas, partition, version))();
     // A `journal` entry also begins the partition, with the later format of its journal of events.
     const isUpgraded =
-      versioning.facts.journal !== undefined && isFeatureAvailable(replicas.peers, 'journals');
+      versionState.facts.journal !== undefined && isFeatureAvailable(replicas.peers, 'journals');
     await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
   } catch (error) {
-    replicas.serviceSteps.behind.add(partition);
+    replicas.serviceSteps.outdatedPartitions.add(partition);
     noteStepFailed(replicas, partition, error);
   } finally {
-    versioning.isBeginning = false;
+    versionState.isBeginning = false;
   }
 }
 
@@ -180,7 +181,7 @@ async function switchGroup(replicas: Replicas, group: SwitchGroup): Promise<void
   const { first, partitions, version } = group;
   const failed = (partition: Partition) => (error: unknown) =>
     noteStepFailed(replicas, partition, error);
-  const { isBuiltIn } = first.versioning?.facts ?? {};
+  const { isBuiltIn } = first.versionState?.facts ?? {};
   if (!isBuiltIn && !(await passesMachineDryRuns(replicas, group).catch(failed(first)))) return;
   for (const partition of partitions)
     await trySwitch(replicas, partition, version).catch(failed(partition));
@@ -194,20 +195,20 @@ async function switchGroup(replicas: Replicas, group: SwitchGroup): Promise<void
  */
 async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Promise<boolean> {
   const { first, partitions, version } = group;
-  const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
+  const { isAllowed, dueDryRuns } = planFirstSwitch(await surveyMachine(replicas, first), version);
   if (isAllowed) return true;
   // `due` has the dry runs that have not passed yet. Those that have failed are asked for first.
-  const failed = due.filter(({ hasFailed }) => hasFailed);
+  const failed = dueDryRuns.filter(({ hasFailed }) => hasFailed);
   for (const { partitionId, nodeId } of failed) {
     if (await askForDryRun(replicas, nodeId, { partitionId, version })) continue;
     // While one dry run fails, the other partitions are tried once, so that the administrator
     // learns of all failures.
     for (const partition of partitions)
-      if (partition.versioning?.dryRun?.version !== version && isBehind(replicas, partition))
+      if (partition.versionState?.dryRun?.version !== version && isBehind(replicas, partition))
         await tryMigration(replicas, partition, version);
     return false;
   }
-  for (const [partitionId, dryRuns] of Map.groupBy(due, (each) => each.partitionId)) {
+  for (const [partitionId, dryRuns] of Map.groupBy(dueDryRuns, (each) => each.partitionId)) {
     const nodeIds = dryRuns.map(({ nodeId }) => nodeId);
     if (!partitions.some((each) => isBehind(replicas, each))) return false;
     if (!(await passesDryRunsOn(replicas, nodeIds, { partitionId, version }))) return false;
@@ -227,13 +228,13 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     const versionSurvey = await surveyVersions(replicas, [partitionId]);
     const plan = planSwitch(versionSurvey, partitionId, wantedVersionOf(replicas, partition));
     const isSwitchPossible = plan.version < version && plan.nextVersion === version;
-    return isSwitchPossible && isBehind(replicas, partition) ? plan.untried : undefined;
+    return isSwitchPossible && isBehind(replicas, partition) ? plan.awaitingDryRun : undefined;
   };
   // No switch while a replica may have diverged: it would rule out a return to the code with which
   // the replicas agreed.
   await checkNotDiverged(replicas, partition);
   const assignBuildNumber =
-    partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
+    partition.versionState?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
   if (
     untried === undefined ||
@@ -278,9 +279,9 @@ async function repeatDryRun(
   partition: Partition,
   version: number,
 ): Promise<boolean> {
-  const before = partition.versioning?.dryRun;
+  const before = partition.versionState?.dryRun;
   await tryMigration(replicas, partition, version);
-  return partition.versioning?.dryRun !== before;
+  return partition.versionState?.dryRun !== before;
 }
 
 /**
@@ -291,9 +292,9 @@ async function repeatDryRun(
  * it.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
-  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.dryRun ?? {};
+  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versionState?.dryRun ?? {};
   const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs + 2 * durationMs;
-  const isChanged = isOld && index < partition.applying.lastApplied;
+  const isChanged = isOld && index < partition.applyState.lastApplied;
   return isChanged && !mayFallSilent(replicas, partition, version);
 }
 
@@ -303,7 +304,7 @@ async function appendSwitch(
   partition: Partition,
   version: number,
 ): Promise<LogIndex> {
-  const before = partition.versioning?.switchIndex;
+  const before = partition.versionState?.switchIndex;
   try {
     return (await submitStep(replicas, partition, { kind: 'switch', version })).index;
   } catch (error) {
@@ -311,7 +312,7 @@ async function appendSwitch(
     // it has succeeded.
     const limits = limitsIn(replicas, Number.POSITIVE_INFINITY);
     await poll(replicas.peers, limits, () => !isSwitching(replicas, partition));
-    const index = partition.versioning?.switchIndex;
+    const index = partition.versionState?.switchIndex;
     if (index === undefined || index === before) throw error;
     return index;
   }

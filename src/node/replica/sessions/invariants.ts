@@ -59,15 +59,21 @@ function checkTickets({ open, decided }: SessionTable): void {
 }
 
 /**
- * Checks what the leader tracks for its unapplied entries: the sessions that they lock (`claimed`),
- * add (`arriving`), or open a ticket for (`opening`).
+ * Checks what the leader tracks for its unapplied entries: the sessions that they lock,
+ * add, or open a ticket for.
  */
-function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: SessionTable): void {
-  for (const session of [...arriving, ...opening.keys()])
-    assert(claimed.has(session), 'Invariant: a write that is not applied yet claims its session');
+function checkClaims({
+  writes,
+  lockedIds,
+  newSessions,
+  openingTicketBytes,
+  sessionCounts,
+}: SessionTable): void {
+  for (const session of [...newSessions, ...openingTicketBytes.keys()])
+    assert(lockedIds.has(session), 'Invariant: a write that is not applied yet claims its session');
   const counts = new Map<string, number>();
   const kept = Array.from(writes.values(), ({ id }) => id?.session ?? '');
-  for (const session of [...kept, ...arriving])
+  for (const session of [...kept, ...newSessions])
     counts.set(ownerOf(session), (counts.get(ownerOf(session)) ?? 0) + 1);
   const isCounted =
     counts.size === sessionCounts.size &&

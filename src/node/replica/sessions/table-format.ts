@@ -37,7 +37,7 @@ interface Head extends Pick<SessionTable, 'index' | 'forgottenStamp' | 'placehol
 interface Input {
   reader: ByteReader;
   /** Chunks that follow the bytes of `reader`. */
-  readonly pieces: Uint8Array[];
+  readonly chunks: Uint8Array[];
   /** The bytes of the part that come after those of `reader`. */
   laterBytes: number;
   /** The bytes decoded since the last pause. */
@@ -121,7 +121,7 @@ export function* decodeSessionTable(
   byteLength: number = first.byteLength,
 ): Decoding<void> {
   const laterBytes = byteLength - first.byteLength;
-  const input: Input = { reader: new ByteReader(first), pieces: [], laterBytes, sliceBytes: 0 };
+  const input: Input = { reader: new ByteReader(first), chunks: [], laterBytes, sliceBytes: 0 };
   const sessionTable = newSessionTable();
   const { ticketCount, ...head } = yield* nextValue(input, headCodec, sessionTable);
   Object.assign(sessionTable, head);
@@ -171,11 +171,11 @@ function* nextValue<Value>(
     // Each attempt has twice the bytes of the one before, so all attempts together cost at most
     // twice the last one.
     const wantedBytes = Math.min(Math.max(1, rest.byteLength), input.laterBytes);
-    while (input.pieces.reduce((sum, { length }) => sum + length, 0) < wantedBytes) {
+    while (input.chunks.reduce((sum, { length }) => sum + length, 0) < wantedBytes) {
       const hasPiece = yield* pause(input, sessionTable);
       if (!hasPiece) throw new MalformedBytesError('the part is shorter than its length');
     }
-    input.reader = new ByteReader(joined([rest, ...input.pieces.splice(0)]));
+    input.reader = new ByteReader(joined([rest, ...input.chunks.splice(0)]));
     input.laterBytes -= input.reader.remaining - rest.byteLength;
   }
 }
@@ -184,7 +184,7 @@ function* nextValue<Value>(
 function* pause(input: Input, sessionTable: SessionTable): Decoding<boolean> {
   input.sliceBytes = 0;
   const piece = yield sessionTable;
-  if (piece !== undefined) input.pieces.push(piece);
+  if (piece !== undefined) input.chunks.push(piece);
   return piece !== undefined;
 }
 

@@ -28,12 +28,12 @@ import { scheduleTurn } from '../turns.ts';
  */
 export function loadStops(replicas: Replicas, stored: readonly Stop[]): void {
   const { skips, settings } = replicas;
-  for (const stop of stored) skips.stops.set(stop.partitionId, stop);
+  for (const stop of stored) skips.failedEntries.set(stop.partitionId, stop);
   for (const note of readNotes(settings.evidenceDirectory)) {
     const { partitionId } = note;
     removeNote(settings.evidenceDirectory, partitionId);
     // A stop that the administrator has asked to skip must not be overwritten.
-    if (skips.stops.get(partitionId)?.isSkipWanted === true) continue;
+    if (skips.failedEntries.get(partitionId)?.isSkipWanted === true) continue;
     keepStop(replicas, note);
     const reason = `the last run ended while it applied an entry, and may have hung in ${stopText(note)}`;
     const fields = { partitionId, ...nameOf(note), reason };
@@ -60,27 +60,31 @@ export function stoppedAt(
 }
 
 /** Called when the replica has applied further entries. */
-export function forgetPassedStop(replicas: Replicas, { id, applying }: Partition): void {
-  const stop = replicas.skips.stops.get(id);
-  if (stop !== undefined && stop.index <= applying.machineIndex) forgetStop(replicas, id);
+export function forgetPassedStop(replicas: Replicas, { id, applyState }: Partition): void {
+  const stop = replicas.skips.failedEntries.get(id);
+  if (stop !== undefined && stop.index <= applyState.machineIndex) forgetStop(replicas, id);
 }
 
 export function forgetStop(replicas: Replicas, partitionId: PartitionId): void {
-  replicas.skips.stops.delete(partitionId);
+  replicas.skips.failedEntries.delete(partitionId);
   storeStops(replicas);
 }
 
 function keepStop(replicas: Replicas, stop: Stop): void {
-  const { stops } = replicas.skips;
+  const { failedEntries } = replicas.skips;
   // The oldest stop is evicted. Its replica records it again when it next fails at that entry.
-  if (stops.size >= skipsMax && !stops.has(stop.partitionId))
-    stops.delete(stops.keys().next().value ?? 0);
-  stops.set(stop.partitionId, stop);
+  if (failedEntries.size >= skipsMax && !failedEntries.has(stop.partitionId))
+    failedEntries.delete(failedEntries.keys().next().value ?? 0);
+  failedEntries.set(stop.partitionId, stop);
   storeStops(replicas);
 }
 
 function storeStops(replicas: Replicas): void {
-  storeMeta(replicas, metaKeys.stops, encode(stopsCodec, [...replicas.skips.stops.values()]));
+  storeMeta(
+    replicas,
+    metaKeys.stops,
+    encode(stopsCodec, [...replicas.skips.failedEntries.values()]),
+  );
   scheduleTurn(replicas);
 }
 

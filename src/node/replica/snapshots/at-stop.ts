@@ -29,20 +29,20 @@ export interface CheckpointProgress {
 
 /** Whether a start would replay commands that a snapshot would make unnecessary. */
 export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): boolean {
-  const { id, machine, applying, ranging, snapshots, storage } = partition;
+  const { id, machine, applyState, keyRange, snapshots, storage } = partition;
   if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
-  if (partition.stopped !== undefined || !hasReplica(partition)) return false;
+  if (partition.stopError !== undefined || !hasReplica(partition)) return false;
   // This replica's state differs from its peers'. A replay may fix that, whereas a snapshot would
   // preserve it.
   if (replicas.comparisons.replicas.get(id)?.difference !== undefined) return false;
   // Splits and merges take their own snapshots, in an order that they rely on. So take none during
   // one: not of a source that is frozen for a merge (`sealedFor`), of a split's target whose state
   // is still stored only in the source's log (`isBorrowed`), or of that source.
-  if (changeOf(replicas.cluster.map, id) !== undefined || ranging.applied.sealedFor !== undefined)
+  if (changeOf(replicas.cluster.map, id) !== undefined || keyRange.applied.sealedFor !== undefined)
     return false;
   if (isBorrowed(storage.durableBase) || isNeededBySplit(replicas, partition)) return false;
   const base = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
-  const isChanged = applying.machineIndex > (base?.machineIndex ?? 0);
+  const isChanged = applyState.machineIndex > (base?.machineIndex ?? 0);
   return isChanged && lastSnapshotBytes(partition) <= snapshotBytesMax;
 }
 
@@ -60,9 +60,9 @@ export function snapshotAtStop(
 ): Promise<string | undefined> {
   return new Promise((resolve) => {
     addPause(replicas, partition, {
-      index: Math.max(partition.raft.log.commitIndex, partition.applying.lastApplied),
+      index: Math.max(partition.raft.log.commitIndex, partition.applyState.lastApplied),
       // The replica has already applied past that index.
-      miss: () => resolve(undefined),
+      onMissed: () => resolve(undefined),
       async run() {
         resolve(await storeFinalSnapshot(replicas, partition));
         await drained;
@@ -75,8 +75,8 @@ async function storeFinalSnapshot(
   replicas: Replicas,
   partition: Partition,
 ): Promise<string | undefined> {
-  const { id: partitionId, snapshots, applying, gaps, raft } = partition;
-  await snapshots.taking;
+  const { id: partitionId, snapshots, applyState, gaps, raft } = partition;
+  await snapshots.pendingSnapshot;
   if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;
   try {
     // Pin the whole log, or storing the snapshot would compact it. `holdLog` takes the index as the
@@ -84,21 +84,21 @@ async function storeFinalSnapshot(
     const fromIndex = originalIndex(gaps, raft.log.compactedIndex) + 1;
     holdLog(replicas, partition, { fromIndex, owner: 'stop' });
     await takeDueSnapshot(replicas, partition, 'checkpoint');
-    await snapshots.taking;
+    await snapshots.pendingSnapshot;
   } catch (error) {
     // The log has every entry, so the shutdown continues.
     const level = isKommanderError(error) ? 'warn' : 'error';
     replicas.observe({ level, name: 'snapshot-not-stored', fields: { partitionId, error } });
   }
   const { latest } = snapshots;
-  return latest?.index === applying.lastApplied
+  return latest?.index === applyState.lastApplied
     ? descriptorOf(latest.data)?.stored?.name
     : undefined;
 }
 
 export function checkpointProgressOf(replicas: Replicas, partition: Partition): CheckpointProgress {
   const { index, entries, bytes } = partition.checkpoints;
-  return { index, entries, bytes, isDue: replicas.checkpoints.due.has(partition) };
+  return { index, entries, bytes, isDue: replicas.checkpoints.duePartitions.has(partition) };
 }
 
 /**

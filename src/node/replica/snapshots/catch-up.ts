@@ -59,14 +59,14 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
   const next = new Map<ReplicaId, CatchUp>();
   for (const [replicaId, progress] of raft.role === Role.leader ? raft.progress : []) {
     if (replicaId === raft.id) continue;
-    const heardAtTick = heardTickOf(
+    const lastSeenTick = heardTickOf(
       replicas,
       partition,
       replicaId,
-      former?.get(replicaId)?.heardAtTick,
+      former?.get(replicaId)?.lastSeenTick,
     );
     const index = neededIndex(progress);
-    if (heardAtTick === undefined || index < raft.log.compactedIndex) continue;
+    if (lastSeenTick === undefined || index < raft.log.compactedIndex) continue;
     if (index >= retention.allowedIndex && progress.snapshotIndex === undefined) continue;
     const keptBytes = bytesAfter(partition, index);
     const isReceiving = progress.snapshotIndex !== undefined;
@@ -75,7 +75,7 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
     // the disk.
     const freeBytes = replicas.wal.space?.()?.freeBytes ?? Infinity;
     const bytesMax = Math.min(backlogBytes + growthBytesMax(replicas, partition), freeBytes);
-    if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { heardAtTick, backlogBytes });
+    if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { lastSeenTick, backlogBytes });
     else if (former?.has(replicaId)) {
       const peer = replicas.peers.nodeIds.get(replicaId);
       const fields = { partitionId: partition.id, peer, keptBytes, bytesMax };

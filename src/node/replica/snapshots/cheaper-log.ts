@@ -60,7 +60,7 @@ export function adoptCheaperLog(replicas: Replicas, partition: Partition): void 
   const { trailingEntries, trailingBytes } = replicas.settings;
   // Bytes are counted from the start, so the entries before it have negative counts.
   const first = { index: compactedIndex, bytes: -stateBytes };
-  retention.marks.splice(0, retention.marks.length, first, { index: baseIndex, bytes: 0 });
+  retention.byteMarks.splice(0, retention.byteMarks.length, first, { index: baseIndex, bytes: 0 });
   const trailingIndex = Math.max(baseIndex - trailingEntries, indexAt(partition, -trailingBytes));
   retention.trailingIndex = Math.max(retention.trailingIndex, trailingIndex);
   allowUpTo(replicas, partition, compactedIndex);
@@ -71,16 +71,16 @@ export function adoptCheaperLog(replicas: Replicas, partition: Partition): void 
  * @returns the partitions that may compact more now
  */
 export function shedCheaperLogs(replicas: Replicas): readonly Partition[] {
-  const { keeping } = replicas.checkpoints;
+  const { retainingEntries } = replicas.checkpoints;
   let keptBytes = 0;
-  for (const partition of keeping) {
+  for (const partition of retainingEntries) {
     const isGone = replicas.partitions.get(partition.id) !== partition;
-    if (isGone || partition.stopped !== undefined) keeping.delete(partition);
+    if (isGone || partition.stopError !== undefined) retainingEntries.delete(partition);
     else keptBytes += partition.retention.cheaperBytes;
   }
   const share = keptBytes === 0 ? 1 : diskBudgetBytesOf(replicas) / keptBytes;
   if (share >= 1) return [];
-  const partitions = [...keeping];
+  const partitions = [...retainingEntries];
   for (const partition of partitions) {
     const { trailingIndex, cheaperBytes } = partition.retention;
     const bytes = bytesAt(partition, trailingIndex) - share * cheaperBytes;
@@ -98,8 +98,8 @@ function allowUpTo({ checkpoints }: Replicas, partition: Partition, index: LogIn
     retention.allowedIndex === trailingIndex
       ? 0
       : bytesAt(partition, trailingIndex) - bytesAt(partition, retention.allowedIndex);
-  if (retention.cheaperBytes > 0) checkpoints.keeping.add(partition);
-  else checkpoints.keeping.delete(partition);
+  if (retention.cheaperBytes > 0) checkpoints.retainingEntries.add(partition);
+  else checkpoints.retainingEntries.delete(partition);
 }
 
 /** About the bytes of a snapshot for a peer; 0 if no log is kept for that reason. */
@@ -113,7 +113,7 @@ function snapshotCostOf({ settings }: Replicas, partition: Partition): number {
 function diskBudgetBytesOf(replicas: Replicas): number {
   const { diskShare, freeShare, blindBytes } = cheaperLogLimits;
   // A quota does not show in the free space.
-  const hasFullStore = [...replicas.stores.troubled].some(
+  const hasFullStore = [...replicas.stores.troubledPartitions].some(
     ({ trouble }) => trouble?.kind === 'full',
   );
   if (isDiskFull(replicas) || hasFullStore) return 0;

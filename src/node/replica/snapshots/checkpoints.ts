@@ -43,7 +43,7 @@ export function countApplied(
 
 /** Makes a checkpoint due. The leader proposes it when the node runs fewer than `underWayMax`. */
 export function wantCheckpoint(replicas: Replicas, partition: Partition): void {
-  replicas.checkpoints.due.add(partition);
+  replicas.checkpoints.duePartitions.add(partition);
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
@@ -65,7 +65,7 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
  */
 export function beginCheckpoint(replicas: Replicas, partition: Partition): void {
   partition.checkpoints.isTaking = true;
-  replicas.checkpoints.underWay.add(partition);
+  replicas.checkpoints.inProgress.add(partition);
 }
 
 /**
@@ -77,31 +77,31 @@ export function noteCheckpoint(replicas: Replicas, partition: Partition, index: 
   checkpoints.entries = 0;
   checkpoints.bytes = 0;
   checkpoints.isTaking = false;
-  replicas.checkpoints.due.delete(partition);
-  if (!isSnapshotting(partition)) replicas.checkpoints.underWay.delete(partition);
+  replicas.checkpoints.duePartitions.delete(partition);
+  if (!isSnapshotting(partition)) replicas.checkpoints.inProgress.delete(partition);
 }
 
 /** Whether the state is being produced or written. */
 function isSnapshotting({ checkpoints, snapshots }: Partition): boolean {
-  return checkpoints.isTaking || snapshots.taking !== undefined;
+  return checkpoints.isTaking || snapshots.pendingSnapshot !== undefined;
 }
 
 /** Proposes the checkpoints that are due. Called at every tick. */
 export function proposeDueCheckpoints(replicas: Replicas): void {
-  const { due, underWay } = replicas.checkpoints;
-  for (const partition of underWay) {
+  const { duePartitions, inProgress } = replicas.checkpoints;
+  for (const partition of inProgress) {
     // After this replica stopped or lost the leadership, the outcome may never arrive, and must not
     // block other checkpoints.
     const isLost = partition.raft.role !== Role.leader || !partition.checkpoints.isProposed;
-    if (partition.stopped !== undefined || (isLost && !isSnapshotting(partition))) {
-      underWay.delete(partition);
+    if (partition.stopError !== undefined || (isLost && !isSnapshotting(partition))) {
+      inProgress.delete(partition);
     }
   }
   if (replicas.node.state !== 'running') return;
   // A failed attempt moves to the end of the queue. The copy keeps this loop from trying it twice.
-  for (const partition of [...due]) {
-    if (underWay.size >= underWayMax) return;
-    if (partition.stopped !== undefined) due.delete(partition);
+  for (const partition of [...duePartitions]) {
+    if (inProgress.size >= underWayMax) return;
+    if (partition.stopError !== undefined) duePartitions.delete(partition);
     else if (mayPropose(replicas, partition)) proposeCheckpoint(replicas, partition);
   }
 }
@@ -111,12 +111,12 @@ function mayPropose(replicas: Replicas, partition: Partition): boolean {
   if (raft.role !== Role.leader || raft.transferee !== undefined) return false;
   if (isSnapshotting(partition)) return false;
   return (
-    !replicas.checkpoints.underWay.has(partition) && nowMs(replicas) >= checkpoints.notBeforeMs
+    !replicas.checkpoints.inProgress.has(partition) && nowMs(replicas) >= checkpoints.notBeforeMs
   );
 }
 
 function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
-  const { underWay } = replicas.checkpoints;
+  const { inProgress } = replicas.checkpoints;
   const { entries, bytes } = partition.checkpoints;
   const partitionId = partition.id;
   const onApplied = ({ index }: CommitResult): void => {
@@ -128,14 +128,14 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
     partition.checkpoints.isProposed = false;
     // The entry was applied; only producing the state takes longer than the deadline.
     if (partition.checkpoints.isTaking) return;
-    underWay.delete(partition);
+    inProgress.delete(partition);
     postpone(replicas, partition);
     const fields = { partitionId, reason: error.message };
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
   };
   const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * replicas.settings.electionMs;
   const wait = new Wait(onApplied, onFailed, { deadlineMs, signal: undefined });
-  underWay.add(partition);
+  inProgress.add(partition);
   partition.checkpoints.isProposed = true;
   try {
     submitProposal(replicas, partition, checkpointProposal(wait));
@@ -147,7 +147,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
 
 /** Moves the partition to the end of the queue. */
 function postpone(replicas: Replicas, partition: Partition): void {
-  const { due } = replicas.checkpoints;
+  const { duePartitions } = replicas.checkpoints;
   partition.checkpoints.notBeforeMs = retryAtMs(replicas);
-  if (due.delete(partition)) due.add(partition);
+  if (duePartitions.delete(partition)) duePartitions.add(partition);
 }

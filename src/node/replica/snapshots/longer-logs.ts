@@ -34,15 +34,15 @@ export function seeksLongerLog(replicas: Replicas, partition: Partition): boolea
   // A member with an empty log is new, and need not get the earlier entries.
   if (fromIndex <= 1) return false;
   if (snapshots.search?.term !== raft.currentTerm || snapshots.search.fromIndex !== fromIndex) {
-    const search = { term: raft.currentTerm, fromIndex, isOver: false };
+    const search = { term: raft.currentTerm, fromIndex, isFinished: false };
     snapshots.search = search;
     handOver(replicas, partition, search)
       .catch((error: unknown) => stopPartition(replicas, partition, error))
       .finally(() => {
-        search.isOver = true;
+        search.isFinished = true;
       });
   }
-  return !snapshots.search.isOver;
+  return !snapshots.search.isFinished;
 }
 
 /**

@@ -23,14 +23,14 @@ export function weighApplied(
   { retention, raft }: Partition,
   { index, bytes }: Mark,
 ): void {
-  const { marks } = retention;
+  const { byteMarks } = retention;
   retention.appliedBytes += bytes;
-  const markedBytes = marks.at(-1)?.bytes ?? 0;
+  const markedBytes = byteMarks.at(-1)?.bytes ?? 0;
   if (retention.appliedBytes - markedBytes < trailingBytes / markLimits.fineCount) return;
-  marks.push({ index, bytes: retention.appliedBytes });
-  if (marks.length <= markLimits.countMax) return;
-  const isCompacted = (marks[1] as Mark).index <= raft.log.compactedIndex;
-  marks.splice(isCompacted ? 0 : closestMark(marks), 1);
+  byteMarks.push({ index, bytes: retention.appliedBytes });
+  if (byteMarks.length <= markLimits.countMax) return;
+  const isCompacted = (byteMarks[1] as Mark).index <= raft.log.compactedIndex;
+  byteMarks.splice(isCompacted ? 0 : closestMark(byteMarks), 1);
 }
 
 /** The position of the old mark whose removal leaves the smallest gap. */
@@ -45,10 +45,11 @@ function closestMark(marks: readonly Mark[]): number {
 
 /** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
 export function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIndex {
-  const { marks, appliedBytes } = retention;
+  const { byteMarks, appliedBytes } = retention;
   const isWithinLimit = ({ bytes }: Mark): boolean =>
     appliedBytes - bytes <= replicas.settings.trailingBytes;
-  return (marks.find(isWithinLimit) ?? must(marks.at(-1), 'there is always one mark')).index;
+  return (byteMarks.find(isWithinLimit) ?? must(byteMarks.at(-1), 'there is always one mark'))
+    .index;
 }
 
 /** About the bytes that had been applied at `index`. */
@@ -61,11 +62,11 @@ export function indexAt(partition: Partition, bytes: number): LogIndex {
   return Math.ceil(interpolated(partition, 'bytes', bytes));
 }
 
-function interpolated({ retention, applying }: Partition, by: keyof Mark, value: number): number {
+function interpolated({ retention, applyState }: Partition, by: keyof Mark, value: number): number {
   const other = by === 'index' ? 'bytes' : 'index';
-  const end = { index: applying.lastApplied, bytes: retention.appliedBytes };
+  const end = { index: applyState.lastApplied, bytes: retention.appliedBytes };
   let before: Mark | undefined;
-  for (const mark of [...retention.marks, end]) {
+  for (const mark of [...retention.byteMarks, end]) {
     if (mark[by] < value) before = mark;
     else if (before === undefined) return mark[other];
     else {

@@ -135,7 +135,7 @@ export function trySendPiece(
   const { idleBuffers, allowance } = replicas.snapshots;
   const position = { partitionId: partition.id, snapshot, offset };
   const item: FrameItem = { kind: 'snapshotPiece', ...position, bytes, checksum: crc32(bytes) };
-  const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
+  const frame = { timestamp: replicas.time.hybridClock.now(), items: [item] };
   const reuse = (): void => returnBuffer(idleBuffers, buffer);
   const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, reuse);
   if (isQueued) allowance.bytes -= bytes.byteLength;
@@ -146,7 +146,7 @@ export function trySendPiece(
 /** @returns whether the item was queued */
 export function transmit(replicas: Replicas, peer: NodeId, lane: Lane, item: FrameItem): boolean {
   return replicas.peers.transport.send(peer, lane, {
-    timestamp: replicas.time.hybrid.now(),
+    timestamp: replicas.time.hybridClock.now(),
     items: [item],
   });
 }

@@ -14,7 +14,7 @@ const refusingElections = 5;
 
 /** Called when a tick has measured the memory. */
 export function askForSizes(replicas: Replicas): void {
-  const { quotaBytes, stateBytes } = replicas.memory.status;
+  const { quotaBytes, stateBytes } = replicas.memoryWatch.status;
   if (quotaBytes === undefined) return;
   const isOverQuota = stateBytes >= quotaBytes;
   if (
@@ -26,10 +26,13 @@ export function askForSizes(replicas: Replicas): void {
     ? 1
     : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
   // A node over its quota looks at all partitions, because one whose deletes have ended may be
-  // asleep (idle, and no longer in `watched`).
-  for (const partition of isOverQuota ? replicas.partitions.values() : replicas.turns.watched) {
-    const { machine, applying, checkpoints } = partition;
-    const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;
-    if (isChanged && instanceOf(machine) !== undefined) replicas.checkpoints.due.add(partition);
+  // asleep (idle, and no longer in `tickedPartitions`).
+  for (const partition of isOverQuota
+    ? replicas.partitions.values()
+    : replicas.turns.tickedPartitions) {
+    const { machine, applyState, checkpoints } = partition;
+    const isChanged = applyState.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;
+    if (isChanged && instanceOf(machine) !== undefined)
+      replicas.checkpoints.duePartitions.add(partition);
   }
 }

@@ -40,8 +40,8 @@ export function noteReceiver(
     holdSnapshot(partition, storedName(snapshot?.data));
   }
   retention.receivers ??= new Map();
-  retention.receivers.set(peer, { index, heardAtTick: replicas.node.tickCount, snapshot });
-  replicas.checkpoints.receiving.add(partition);
+  retention.receivers.set(peer, { index, lastSeenTick: replicas.node.tickCount, snapshot });
+  replicas.checkpoints.withReceivers.add(partition);
 }
 
 /** The snapshot at `index`, if this node is the one that sends it to the peer. */
@@ -74,8 +74,8 @@ export function releaseSnapshot(replicas: Replicas, partition: Partition, peer: 
 export function reviewReceivers(replicas: Replicas, partition: Partition): void {
   const { retention } = partition;
   const freeBytes = isDiskFull(replicas) ? 0 : (replicas.wal.space?.()?.freeBytes ?? Infinity);
-  for (const [peer, { index, heardAtTick }] of retention.receivers ?? []) {
-    const elections = (replicas.node.tickCount - heardAtTick) / replicas.settings.electionTicks;
+  for (const [peer, { index, lastSeenTick }] of retention.receivers ?? []) {
+    const elections = (replicas.node.tickCount - lastSeenTick) / replicas.settings.electionTicks;
     if (elections >= reminderLimits.snapshotElections) releaseSnapshot(replicas, partition, peer);
     const isSilent = elections >= reminderLimits.logElections;
     // Without this receiver, the log could be compacted up to `allowedIndex`.

@@ -8,7 +8,7 @@
 // 3. Once the file is complete and synced, the core gets the announcement, and installs the
 //    snapshot in order with appends.
 //
-// An unfinished file (the `draft`) survives lost connections, leader changes and restarts: a later
+// An unfinished file (the `draftName`) survives lost connections, leader changes and restarts: a later
 // transfer of the same bytes resumes it. A new leader may announce a snapshot with other bytes.
 // Starting over at every change of leader might never end, so the replica may instead fetch the
 // remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`).
@@ -98,7 +98,7 @@ export function beginSnapshotReceive(
   // The same bytes are announced again, perhaps by a new leader: continue with that sender.
   if (
     currentReceive !== undefined &&
-    !currentReceive.isOver &&
+    !currentReceive.isFinished &&
     isSameSnapshot(currentReceive.identity, announced.identity)
   ) {
     currentReceive.from = from;
@@ -133,13 +133,13 @@ export function beginSnapshotReceive(
     silentTicks: 0,
     tickCount: 0,
     fetch: undefined,
-    isOver: false,
+    isFinished: false,
     wake: () => {},
   };
   partition.snapshots.receive = receive;
   replicas.snapshots.receives.set(receive, partition);
   // One file at a time: an earlier transfer may still be writing to the same file.
-  partition.snapshots.receiving = partition.snapshots.receiving.then(() =>
+  partition.snapshots.pendingReceive = partition.snapshots.pendingReceive.then(() =>
     receiveAll(replicas, partition, receive),
   );
 }
@@ -230,7 +230,7 @@ export function handleSnapshotPiece(
   item: SnapshotPieceItem,
 ): void {
   const receive = partition.snapshots.receive;
-  if (receive === undefined || receive.isOver || receive.writer === undefined) return;
+  if (receive === undefined || receive.isFinished || receive.writer === undefined) return;
   // The sender does not matter: the complete file is checked against the checksum that the leader
   // announced.
   if (!isSameSnapshot(receive.identity, item.snapshot)) return;
@@ -279,16 +279,16 @@ async function receiveAll(
   receive: SnapshotReceive,
 ): Promise<void> {
   try {
-    if (receive.isOver) return;
+    if (receive.isFinished) return;
     if (await isAlreadyReceived(replicas, partition, receive)) {
-      if (!receive.isOver) install(replicas, partition, receive, receive.identity);
+      if (!receive.isFinished) install(replicas, partition, receive, receive.identity);
       return;
     }
     const writer = await openFile(replicas, partition, receive);
     if (!(await tryWrite(replicas, partition, receive, writer))) return await writer.suspend();
     const facts = await writer.finish();
     // The core takes a snapshot only from its present leader, so wait until one is known.
-    while (!receive.isOver && currentAnnouncement(partition, receive) === undefined)
+    while (!receive.isFinished && currentAnnouncement(partition, receive) === undefined)
       await waitForWake(receive);
     install(replicas, partition, receive, facts);
   } catch (error) {
@@ -319,10 +319,10 @@ async function isAlreadyReceived(
   { name, identity }: SnapshotReceive,
 ): Promise<boolean> {
   const { snapshots } = replicas.wal;
-  const { draft } = partition.snapshots;
-  if (draft !== undefined && draft !== name) await snapshots.remove(draft);
-  partition.snapshots.draft = name;
-  if (draft !== name) return false;
+  const { draftName } = partition.snapshots;
+  if (draftName !== undefined && draftName !== name) await snapshots.remove(draftName);
+  partition.snapshots.draftName = name;
+  if (draftName !== name) return false;
   const stored = await snapshots.list();
   if (!stored.some((one) => one.name === name && one.isFinished)) return false;
   try {
@@ -368,7 +368,7 @@ async function tryWrite(
   receive: SnapshotReceive,
   writer: SnapshotWriter,
 ): Promise<boolean> {
-  while (!receive.isOver && !isNodeStopped(replicas)) {
+  while (!receive.isFinished && !isNodeStopped(replicas)) {
     if (writer.byteLength === receive.identity.byteLength) return true;
     const bytes = receive.queue.shift();
     if (bytes === undefined) {
@@ -399,8 +399,8 @@ function install(
   const { from } = receive;
   const message = currentAnnouncement(partition, receive) ?? receive.message;
   // The file stays on disk for the next start.
-  if (isNodeStopped(replicas) || partition.stopped !== undefined) return;
-  partition.snapshots.draft = undefined;
+  if (isNodeStopped(replicas) || partition.stopError !== undefined) return;
+  partition.snapshots.draftName = undefined;
   partition.snapshots.names.add(name);
   if (!isSameSnapshot(identity, { index: identity.index, byteLength, checksum })) {
     sweepSnapshots(replicas, partition);
@@ -416,7 +416,7 @@ function install(
   // The core has not taken the snapshot: it knows no leader, or the target of a split needs the
   // log. The file stays, because the same bytes may be announced again.
   partition.snapshots.names.delete(name);
-  partition.snapshots.draft = name;
+  partition.snapshots.draftName = name;
   dropPassedDraft(replicas, partition);
 }
 
@@ -425,7 +425,7 @@ export function endSnapshotReceive(partition: Partition): void {
   const receive = partition.snapshots.receive;
   if (receive === undefined) return;
   partition.snapshots.receive = undefined;
-  receive.isOver = true;
+  receive.isFinished = true;
   receive.wake();
 }
 
@@ -434,13 +434,13 @@ export function endSnapshotReceive(partition: Partition): void {
  * again.
  */
 export function dropPassedDraft(replicas: Replicas, partition: Partition): void {
-  const { draft: name, receive } = partition.snapshots;
+  const { draftName: name, receive } = partition.snapshots;
   const { baseIndex } = partition.storage;
   const position = name === undefined ? undefined : receivedPosition(name);
   if (name === undefined || position === undefined || position.index > baseIndex) return;
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
-  partition.snapshots.draft = undefined;
-  partition.snapshots.receiving = partition.snapshots.receiving
+  partition.snapshots.draftName = undefined;
+  partition.snapshots.pendingReceive = partition.snapshots.pendingReceive
     .then(() => awaitRemoval(replicas, replicas.wal.snapshots.remove(name)))
     .catch((error: unknown) => stopPartition(replicas, partition, error));
 }

@@ -146,14 +146,14 @@ export async function restoreBase(
 ): Promise<void> {
   const { machine } = partition;
   const snapshot = partition.snapshots.latest;
-  if (partition.ranging.applied.isEmptied) {
+  if (partition.keyRange.applied.isEmptied) {
     // The replica was removed from this node. A crash may have come before the machine's own store
     // was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
   // An administrator has skipped the split that should have given this partition its state.
-  const isGivenUp = isBorrowed(descriptor) && replicas.skips.givenUpIds.has(partition.id);
+  const isGivenUp = isBorrowed(descriptor) && replicas.skips.skippedTargetIds.has(partition.id);
   if (isGivenUp) closeForReads(partition);
   // If the source has replayed the split, the state is here already. Otherwise a borrowed state
   // cannot be recovered.
@@ -170,7 +170,7 @@ export async function restoreBase(
   try {
     if (machine !== undefined) durableIndex = await durableIndexOf(partition, machine);
   } catch (error) {
-    if (partition.stopped !== undefined && isUnusable(partition)) throw partition.stopped;
+    if (partition.stopError !== undefined && isUnusable(partition)) throw partition.stopError;
     if (!isUnusable(partition)) throw error;
     return noteMachineAt(partition, neededIndex);
   }

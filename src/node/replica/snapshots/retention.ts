@@ -86,21 +86,21 @@ export function allowCompaction(
  * snapshot. Called once per election timeout.
  */
 export function compactBehindFollowers(replicas: Replicas): void {
-  const { catchingUp, receiving } = replicas.checkpoints;
+  const { catchingUp, withReceivers } = replicas.checkpoints;
   for (const partition of shedCheaperLogs(replicas)) {
     reviewCatchUps(replicas, partition);
     // Unlike the cases below, compact even if the disk queue is full. On a full disk, that happens
     // only once.
     guard(replicas, partition, compactAsAllowed);
   }
-  for (const partition of receiving) {
+  for (const partition of withReceivers) {
     reviewReceivers(replicas, partition);
-    if (partition.retention.receivers === undefined) receiving.delete(partition);
+    if (partition.retention.receivers === undefined) withReceivers.delete(partition);
     if (replicas.partitions.get(partition.id) === partition)
       compactBetweenTurns(replicas, partition);
   }
   for (const partition of catchingUp) {
-    if (partition.stopped !== undefined || replicas.partitions.get(partition.id) !== partition) {
+    if (partition.stopError !== undefined || replicas.partitions.get(partition.id) !== partition) {
       catchingUp.delete(partition);
     } else if (!isQueueFull(replicas, partition)) {
       reviewCatchUps(replicas, partition);
@@ -282,7 +282,7 @@ function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undef
 export function dropHolds(replicas: Replicas, partition: Partition): void {
   const { retention } = partition;
   for (const peer of retention.receivers?.keys() ?? []) forgetReceiver(replicas, partition, peer);
-  replicas.checkpoints.keeping.delete(partition);
+  replicas.checkpoints.retainingEntries.delete(partition);
   for (const hold of retention.holds) retention.holds.delete(hold);
 }
 

@@ -30,7 +30,7 @@ const waitingMax = peerWindowBytes / pieceBytesMax;
 
 /** For `pump`, which calls `sendNext` as long as `hasNext` and the send rate allow. */
 const rules: TransferRules<SnapshotServe> = {
-  isWanted: ({ partition }) => partition.stopped === undefined,
+  isWanted: ({ partition }) => partition.stopError === undefined,
   hasNext: (_, { offsets }) => offsets.length > 0,
   sendNext,
   fail(replicas, serve) {
@@ -117,7 +117,7 @@ export function tickSnapshotServes(replicas: Replicas): void {
     // The rate limit may hold requested pieces up for longer than an election timeout.
     const elections = serve.offsets.length > 0 ? patienceLimits.electionsMax : 1;
     const isOver = serve.silentTicks > elections * replicas.settings.electionTicks;
-    if (isOver || serve.partition.stopped !== undefined)
+    if (isOver || serve.partition.stopError !== undefined)
       endTransfer(replicas, replicas.snapshots.serves, serve);
     else pump(replicas, serve, rules);
   }

@@ -26,7 +26,7 @@ const checksMax = 32;
 
 /** Pins a stored snapshot until `endSnapshotHold`, even if the base moves on. */
 export function holdSnapshot({ snapshots }: Partition, name: string | undefined): void {
-  if (name !== undefined) snapshots.holds.push(name);
+  if (name !== undefined) snapshots.pinnedNames.push(name);
 }
 
 export function endSnapshotHold(
@@ -34,8 +34,8 @@ export function endSnapshotHold(
   partition: Partition,
   name: string | undefined,
 ): void {
-  const at = name === undefined ? -1 : partition.snapshots.holds.indexOf(name);
-  if (at >= 0) partition.snapshots.holds.splice(at, 1);
+  const at = name === undefined ? -1 : partition.snapshots.pinnedNames.indexOf(name);
+  if (at >= 0) partition.snapshots.pinnedNames.splice(at, 1);
   sweepSnapshots(replicas, partition);
 }
 
@@ -119,10 +119,10 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
  * peers or installed.
  */
 export function isSnapshotNeeded(partition: Partition, name: string): boolean {
-  const { holds, latest: snapshot } = partition.snapshots;
+  const { pinnedNames, latest: snapshot } = partition.snapshots;
   const { baseNames } = partition.storage;
   const { raft } = partition;
-  if (baseNames.includes(name) || holds.includes(name)) return true;
+  if (baseNames.includes(name) || pinnedNames.includes(name)) return true;
   // The transfer of a snapshot that the core has offered begins only in the next turn.
   const offered = raft.messages.flatMap((each) =>
     each.type === 'installSnapshot' ? each.snapshot : [],
@@ -184,8 +184,8 @@ function canResume(replicas: Replicas, name: string): boolean {
   if (position === undefined || partition === undefined) return false;
   // One unfinished transfer per partition can be resumed.
   const isResumable =
-    partition.snapshots.draft === undefined && position.index > partition.storage.baseIndex;
-  if (isResumable) partition.snapshots.draft = name;
+    partition.snapshots.draftName === undefined && position.index > partition.storage.baseIndex;
+  if (isResumable) partition.snapshots.draftName = name;
   return isResumable;
 }
 

@@ -34,17 +34,17 @@ export interface WrittenSnapshot {
 
 interface Writing {
   readonly name: string;
-  readonly isOver: () => boolean;
+  readonly isCancelled: () => boolean;
 }
 
 /**
- * @returns undefined if `isOver` ended it
+ * @returns undefined if `isCancelled` ended it
  * @throws StateStreamError, DISK_FULL, WAL_FAILED
  */
 export async function writeState(
   replicas: Replicas,
   { sessionTable, stream, isInBackground }: SnapshotSource,
-  { name, isOver }: Writing,
+  { name, isCancelled }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
   const writer = await replicas.wal.snapshots.create(name);
   try {
@@ -60,7 +60,7 @@ export async function writeState(
       writer,
       periodicYielder(replicas, isInBackground ? turnMsMax : undefined),
     );
-    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
+    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isCancelled);
     if (byteLength !== undefined) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
       return { stored: { name, ...(await writer.finish()) }, parts };

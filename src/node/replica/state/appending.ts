@@ -6,5 +6,5 @@ export interface AppendPause<Partition> {
   /** Ends the pause; undefined while there is none. */
   timer: Timer | undefined;
   /** The partitions whose proposals wait for its end. */
-  readonly waiting: Set<Partition>;
+  readonly waitingPartitions: Set<Partition>;
 }

@@ -88,7 +88,7 @@ interface CrashReports {
 /** @owner replica/store-troubles */
 interface Stores {
   /** The partitions that have a `trouble`. */
-  readonly troubled: Set<Partition>;
+  readonly troubledPartitions: Set<Partition>;
   /** Set while the node starts. */
   failStart: ((error: Error) => void) | undefined;
 }
@@ -107,7 +107,7 @@ export interface Replicas extends Shared {
   /** The work that the main loop and the tick timer have to do. */
   readonly turns: Turns;
   /** Queued campaigns, and the node-to-node heartbeats that let idle partitions sleep. */
-  readonly quiet: NodeQuiet<Partition>;
+  readonly quiescence: NodeQuiet<Partition>;
   /** The commit indexes that busy leaders have not yet sent to their followers. */
   readonly pacing: Pacing<Partition>;
   /** The busy leaders that hold appends back from followers outside their quorum. */
@@ -115,7 +115,7 @@ export interface Replicas extends Shared {
   /** A short stop of all appends, which helps a backup to find a consistent cut. */
   readonly appendPause: AppendPause<Partition>;
   /** Answers to applied writes, which are held back and released in batches. */
-  readonly answers: Answers;
+  readonly heldAnswers: Answers;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
   readonly checkpoints: CheckpointSchedule;
@@ -127,7 +127,7 @@ export interface Replicas extends Shared {
   readonly comparisons: Comparisons;
   /** The hashed outcomes of commands, which peers compare to detect divergence. */
   readonly outcomes: NodeOutcomes<Partition>;
-  readonly memory: MemoryWatch;
+  readonly memoryWatch: MemoryWatch;
   readonly lag: NodeLag;
   /** When the node next looks for partitions with two voters. */
   readonly voterCheck: VoterCheck;
@@ -153,11 +153,11 @@ export function newReplicas(
     ...dependencies,
     partitions: new Map(),
     turns: newTurns(shared.settings.clock),
-    quiet: { campaigners: [], exchanges: new Map() },
+    quiescence: { campaigners: [], pulseExchanges: new Map() },
     pacing: newPacing(),
-    batches: { holders: new Set(), timer: undefined },
-    appendPause: { timer: undefined, waiting: new Set() },
-    answers: newAnswers(),
+    batches: { holdingPartitions: new Set(), timer: undefined },
+    appendPause: { timer: undefined, waitingPartitions: new Set() },
+    heldAnswers: newAnswers(),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),
     checkpoints: newCheckpointSchedule(),
@@ -166,15 +166,15 @@ export function newReplicas(
     serviceSteps: newServiceSteps(),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),
-    memory: newMemoryWatch(),
+    memoryWatch: newMemoryWatch(),
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
-    stall: { conditions: new Map(), unreached: undefined, offers: new Map() },
+    stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),
-    stores: { troubled: new Set(), failStart: undefined },
+    stores: { troubledPartitions: new Set(), failStart: undefined },
   };
 }
 

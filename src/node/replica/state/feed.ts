@@ -5,7 +5,7 @@ export interface Feeding {
    * Each function wakes one feed, on this node or on a peer, that waits for the next entry. There
    * are at most `queuedEntriesMax`.
    */
-  readonly sleepers: Set<() => void>;
+  readonly wakeCallbacks: Set<() => void>;
   /**
    * If the partition is merged into another, its log stays until this time on the monotonic clock.
    */
@@ -18,6 +18,6 @@ export interface Feeding {
 }
 
 /** Lets the waiting feeds look at the replica again, after the present turn. */
-export function wakeFeeds({ feeding }: { readonly feeding: Feeding | undefined }): void {
-  if (feeding !== undefined) for (const wake of feeding.sleepers) wake();
+export function wakeFeeds({ feedState }: { readonly feedState: Feeding | undefined }): void {
+  if (feedState !== undefined) for (const wake of feedState.wakeCallbacks) wake();
 }

@@ -10,7 +10,7 @@ export interface Lag {
    * The highest commit index that a leader has named, also in messages that this node could not
    * take.
    */
-  heardIndex: LogIndex;
+  leaderCommitIndex: LogIndex;
   /** What was known to be committed when the last survey began. */
   expectedIndex: LogIndex;
   /** `lastApplied` at that time. A lagging replica that is still there at the verdict is stuck. */
@@ -39,7 +39,7 @@ export interface Lag {
 
 export function newLag(): Lag {
   return {
-    heardIndex: 0,
+    leaderCommitIndex: 0,
     expectedIndex: 0,
     surveyedIndex: 0,
     shownIndex: 0,
@@ -59,9 +59,9 @@ export interface NodeLag {
   /** The tick of the next survey; infinite while peers are being asked. */
   dueTick: number;
   /** Gives the verdicts of the last survey, once its answers have come. */
-  judge: (() => void) | undefined;
+  applySurvey: (() => void) | undefined;
   /** A replica lags, and is stuck or has lagged for long. */
-  hasLastingLag: boolean;
+  hasPersistentLag: boolean;
   /**
    * This node has lasting lag or cannot store, while a peer has neither problem. So it is never
    * true on all nodes of a cluster.
@@ -77,8 +77,8 @@ export interface NodeLag {
 export function newNodeLag(): NodeLag {
   return {
     dueTick: 0,
-    judge: undefined,
-    hasLastingLag: false,
+    applySurvey: undefined,
+    hasPersistentLag: false,
     isOutdone: false,
     isApplicationSilent: false,
   };

@@ -11,15 +11,20 @@ export interface Leadership {
   /** Callers that wait for the given leader, or for any (undefined). */
   readonly waits: Waits<NodeId, NodeId | undefined>;
   /** The leader in the last `leaderChanged` event. */
-  reported: NodeId | undefined;
+  reportedLeader: NodeId | undefined;
   /** The peer that last answered as the leader. A node without a replica knows no more. */
-  found: NodeId | undefined;
+  discoveredLeader: NodeId | undefined;
   /** Undefined unless this replica leads, and has entries that are not committed. */
   commitWait: CommitWait | undefined;
 }
 
 export function newLeadership(): Leadership {
-  return { waits: new Waits(), reported: undefined, found: undefined, commitWait: undefined };
+  return {
+    waits: new Waits(),
+    reportedLeader: undefined,
+    discoveredLeader: undefined,
+    commitWait: undefined,
+  };
 }
 
 /** A leader's wait for the commit of its next entry. */
@@ -59,7 +64,7 @@ export interface Stall<Partition> {
   /** Empty while nothing stalls. */
   readonly conditions: Map<NodeId, KnownCondition>;
   /** The peers that this node's entries have last failed to reach. */
-  unreached: { readonly peers: readonly NodeId[]; readonly atMs: number } | undefined;
+  unreachedPeers: { readonly peers: readonly NodeId[]; readonly atMs: number } | undefined;
   /** How often each partition's leadership was offered since the disk became full. */
-  readonly offers: Map<Partition, number>;
+  readonly transferCounts: Map<Partition, number>;
 }

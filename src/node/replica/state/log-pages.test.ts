@@ -132,7 +132,7 @@ test('entries that were replaced are not served from a page, and those below sti
   const { pages, answer } = reader();
   pages.entries(1, 9, unlimited);
   await answer(entries(1, 9, 1));
-  pages.replaced(6);
+  pages.invalidateFrom(6);
   assert.deepEqual(pages.entries(1, 9, unlimited), entries(1, 6, 1));
   assert.equal(pages.entries(6, 9, unlimited), undefined);
   await answer(entries(6, 9, 2));
@@ -142,7 +142,7 @@ test('entries that were replaced are not served from a page, and those below sti
 test('a page whose entries are replaced during the read is discarded', async () => {
   const { pages, answer } = reader();
   pages.entries(1, 9, unlimited);
-  pages.replaced(6);
+  pages.invalidateFrom(6);
   await answer(entries(1, 9, 1));
   assert.equal(pages.entries(1, 9, unlimited), undefined);
 });
@@ -152,7 +152,7 @@ test('entries appended after all pages drop none of them', async () => {
   pages.entries(1, 9, unlimited);
   await answer(entries(1, 9));
   pages.entries(9, 12, unlimited);
-  pages.replaced(12);
+  pages.invalidateFrom(12);
   await answer(entries(9, 12));
   assert.equal(pages.entries(1, 9, unlimited)?.length, 8);
   assert.equal(pages.entries(9, 12, unlimited)?.length, 3);

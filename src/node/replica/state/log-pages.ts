@@ -29,7 +29,7 @@ export class LogPages {
   readonly #partitionId: PartitionId;
   #pages: readonly (readonly Entry[])[] = none;
   /** The pages that are being read. */
-  #loading: readonly ReadRange[] = none;
+  #loadingRanges: readonly ReadRange[] = none;
   /** Increases when entries are dropped, so that the result of an older read is discarded. */
   #generation = 0;
   #isUsed = false;
@@ -66,9 +66,9 @@ export class LogPages {
   }
 
   /** Drops the pages' entries from `fromIndex` on, because the log now has others there. */
-  replaced(fromIndex: LogIndex): void {
-    if (this.#loading.length === 0 && this.#pages.length === 0) return;
-    if (this.#loading.some(({ endIndex }) => endIndex > fromIndex)) this.#generation += 1;
+  invalidateFrom(fromIndex: LogIndex): void {
+    if (this.#loadingRanges.length === 0 && this.#pages.length === 0) return;
+    if (this.#loadingRanges.some(({ endIndex }) => endIndex > fromIndex)) this.#generation += 1;
     if (!this.#pages.some((page) => (page.at(-1)?.index ?? 0) >= fromIndex)) return;
     this.#pages = this.#pages
       .map((page) => page.filter((entry) => entry.index < fromIndex))
@@ -92,21 +92,21 @@ export class LogPages {
   }
 
   #load(fromIndex: LogIndex, endIndex: LogIndex): void {
-    const isLoading = this.#loading.some((range) => range.fromIndex === fromIndex);
-    if (isLoading || this.#loading.length >= pagesMax) return;
+    const isLoading = this.#loadingRanges.some((range) => range.fromIndex === fromIndex);
+    if (isLoading || this.#loadingRanges.length >= pagesMax) return;
     const partitionId = this.#partitionId;
     const range = { partitionId, fromIndex, endIndex, bytesMax: pageBytesMax };
-    this.#loading = [...this.#loading, range];
+    this.#loadingRanges = [...this.#loadingRanges, range];
     const generation = this.#generation;
     this.#source.wal.read(range).then(
       (entries) => {
-        this.#loading = this.#loading.filter((other) => other !== range);
+        this.#loadingRanges = this.#loadingRanges.filter((other) => other !== range);
         if (generation === this.#generation)
           this.#pages = [entries, ...this.#pages.slice(0, pagesMax - 1)];
         this.#source.loaded();
       },
       (error: unknown) => {
-        this.#loading = this.#loading.filter((other) => other !== range);
+        this.#loadingRanges = this.#loadingRanges.filter((other) => other !== range);
         // The entries were compacted or replaced during the read, so its failure does not matter.
         if (generation === this.#generation) this.#source.failed(error);
         else this.#source.loaded();

@@ -37,7 +37,7 @@ export interface Membership {
    * The empty entry that this leader has appended to learn when a quorum knows the members at
    * `confIndex`.
    */
-  settling:
+  settlingEntry:
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
   /**
@@ -52,7 +52,7 @@ export function newMembership(): Membership {
     waits: new Waits(),
     missedRemoval: undefined,
     readmissionCommitIndex: undefined,
-    settling: undefined,
+    settlingEntry: undefined,
     denials: new LazyMap(),
   };
 }

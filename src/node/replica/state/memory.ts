@@ -17,7 +17,7 @@ export interface Shortage {
   readonly partitionIds: ReadonlySet<PartitionId>;
   /** From this id on, that node may have got partitions since it listed them. */
   readonly firstNewId: PartitionId;
-  readonly heardAtTick: number;
+  readonly lastSeenTick: number;
 }
 
 export interface MemoryWatch {
@@ -28,7 +28,7 @@ export interface MemoryWatch {
    */
   firstReading: MemoryReading | undefined;
   /** What each machine has last said of its size. */
-  readonly uses: WeakMap<Partition, MemoryUse>;
+  readonly machineSizes: WeakMap<Partition, MemoryUse>;
   /** The next partition whose machine is asked for its size, in round-robin order. */
   readonly cursors: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
@@ -60,7 +60,7 @@ export function newMemoryWatch(): MemoryWatch {
       isRefusing: false,
     },
     firstReading: undefined,
-    uses: new WeakMap(),
+    machineSizes: new WeakMap(),
     cursors: {},
     shortages: new Map(),
     steadyLevels: {},

@@ -21,8 +21,8 @@ export interface Chunk {
   readonly fromIndex: LogIndex;
   count: number;
   readonly view: DataView;
-  /** The history of outcomes (`Outcomes.trail`) that has this chunk. */
-  readonly trail: Chunk[];
+  /** The history of outcomes (`Outcomes.history`) that has this chunk. */
+  readonly history: Chunk[];
 }
 
 /** How the outcome of a replica differs from that of a peer, from the mildest to the worst. */
@@ -87,12 +87,12 @@ export interface Doubt {
 /** @owner replica/divergence */
 export interface Outcomes {
   /** The latest outcomes, ascending. */
-  readonly trail: Chunk[];
+  readonly history: Chunk[];
   /** The last command that has an outcome, and the last success that a caller got from here. */
   lastIndex: LogIndex;
   toldIndex: LogIndex;
   /** The last command with a statement that could not be prepared. */
-  misfitIndex: LogIndex;
+  unpreparedIndex: LogIndex;
   /** By peer, the index through which its outcomes were compared with these. */
   readonly comparedIndexes: Map<NodeId, LogIndex>;
   /** By peer, the index through which it has fetched these outcomes. */
@@ -109,9 +109,9 @@ export interface Outcomes {
    * restart.
    */
   contradictedIndex: LogIndex | undefined;
-  doubt: Doubt | undefined;
+  suspectedDivergence: Doubt | undefined;
   /** A comparison of states has been requested, and has not ended. */
-  isAsking: boolean;
+  isComparisonPending: boolean;
   /** No comparison of states is asked for before this time on the monotonic clock. */
   askAtMs: number;
   /** The worst difference after which the states were found equal. */
@@ -123,9 +123,9 @@ export interface Outcomes {
 /** @owner replica/divergence */
 export interface OutcomeExchange<Partition> {
   /** The partitions about which the peer has yet to be asked. */
-  readonly due: Set<Partition>;
+  readonly duePartitions: Set<Partition>;
   /** The call that is under way. It never rejects. */
-  running: Promise<void> | undefined;
+  pendingCall: Promise<void> | undefined;
 }
 
 /** @owner replica/divergence */
@@ -134,11 +134,11 @@ export interface NodeOutcomes<Partition> {
   readonly chunks: Chunk[];
   byteCount: number;
   /** The partitions that have new outcomes since the last exchange. */
-  readonly changed: Set<Partition>;
+  readonly changedPartitions: Set<Partition>;
   readonly exchanges: Map<NodeId, OutcomeExchange<Partition>>;
   exchangeAtMs: number;
-  /** The partitions that have a `doubt`. */
-  readonly doubted: Set<Partition>;
+  /** The partitions that have a `suspectedDivergence`. */
+  readonly suspectedPartitions: Set<Partition>;
   /** The stored doubts are out of date. */
   isUnstored: boolean;
 }
@@ -147,27 +147,27 @@ export function newNodeOutcomes<Partition>(): NodeOutcomes<Partition> {
   return {
     chunks: [],
     byteCount: 0,
-    changed: new Set(),
+    changedPartitions: new Set(),
     exchanges: new Map(),
     exchangeAtMs: Number.NEGATIVE_INFINITY,
-    doubted: new Set(),
+    suspectedPartitions: new Set(),
     isUnstored: false,
   };
 }
 
 export function newOutcomes(): Outcomes {
   return {
-    trail: [],
+    history: [],
     lastIndex: 0,
     toldIndex: 0,
-    misfitIndex: 0,
+    unpreparedIndex: 0,
     comparedIndexes: new Map(),
     fetchedIndexes: new Map(),
     weights: new Map(),
     contradicted: new Set(),
     contradictedIndex: undefined,
-    doubt: undefined,
-    isAsking: false,
+    suspectedDivergence: undefined,
+    isComparisonPending: false,
     askAtMs: Number.NEGATIVE_INFINITY,
     harmless: undefined,
     isErratic: false,

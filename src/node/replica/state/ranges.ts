@@ -17,7 +17,7 @@ export interface Ranging {
   /** The state machine is giving or taking a range, and must not be read. */
   isChanging: boolean;
   /** Settles when the target of a merge has read this replica's state machine. Never rejects. */
-  copying: Promise<unknown> | undefined;
+  mergeCopy: Promise<unknown> | undefined;
   /**
    * As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`.
    * Up to there, its log may hold a split or merge, which would change the keys that it owns.
@@ -29,7 +29,7 @@ export interface Ranging {
    * source's state (`ranges/message-filter.ts`). With it are the end of the log at that time, and
    * the tick since which the replica has waited there.
    */
-  held:
+  deferredAppend:
     | {
         readonly from: NodeId;
         readonly message: AppendEntries;
@@ -46,10 +46,10 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
     applied,
     sinceIndex,
     isChanging: false,
-    copying: undefined,
+    mergeCopy: undefined,
     fenceTerm: 0,
     fenceIndex: 0,
-    held: undefined,
+    deferredAppend: undefined,
     askAtTick: 0,
   };
 }
@@ -63,16 +63,16 @@ export function noteRange(ranging: Ranging, applied: RangeState, sinceIndex: Log
 /** What a node keeps for the splits and merges of all its partitions. */
 export interface NodeRanges<Partition> {
   /** New partitions in which this node campaigns without waiting, and until which tick. */
-  readonly eager: Map<Partition, number>;
+  readonly immediateCampaigns: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
-  readonly retired: Set<Partition>;
+  readonly retiredPartitions: Set<Partition>;
   /**
    * For each target of a split that has yet to store its own snapshot, the source whose log stands
    * in for it (`ranges/in-memory.ts`).
    */
   readonly splitSources: Map<Partition, Partition>;
   /** The hash spaces of the partitions that the map does not list (`ranges/spaces.ts`). */
-  spaces: Map<PartitionId, number>;
+  hashSpaces: Map<PartitionId, number>;
   /** The tick at which splits and merges that were made in memory are stored as snapshots. */
   storeAtTick: number | undefined;
   /**
@@ -83,11 +83,13 @@ export interface NodeRanges<Partition> {
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 
-export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): NodeRanges<Partition> {
+export function newNodeRanges<Partition>(
+  hashSpaces: Map<PartitionId, number>,
+): NodeRanges<Partition> {
   return {
-    spaces,
-    eager: new Map(),
-    retired: new Set(),
+    hashSpaces,
+    immediateCampaigns: new Map(),
+    retiredPartitions: new Set(),
     splitSources: new Map(),
     storeAtTick: undefined,
     restoreNow: undefined,
@@ -98,6 +100,6 @@ export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): Node
  * Resets the range of a split's target after an administrator has skipped the split. After a
  * restart, that target has no state, and must not be read.
  */
-export function closeForReads({ ranging }: { readonly ranging: Ranging }): void {
-  noteRange(ranging, firstRangeState, ranging.sinceIndex);
+export function closeForReads({ keyRange }: { readonly keyRange: Ranging }): void {
+  noteRange(keyRange, firstRangeState, keyRange.sinceIndex);
 }

@@ -10,18 +10,18 @@ import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 
 export interface ServiceSteps<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
-  readonly changed: Set<Partition>;
+  readonly changedPartitions: Set<Partition>;
   /** The last result of `agenda()` for each led partition that has timers. */
-  readonly pending: Map<Partition, Agenda>;
+  readonly agendas: Map<Partition, Agenda>;
   /** Partitions whose machine is being asked, or whose service step is not applied yet. */
-  readonly busy: Set<Partition>;
+  readonly busyPartitions: Set<Partition>;
   /** Led partitions that have no version, or an earlier one than this node would run. */
-  readonly behind: Set<Partition>;
-  /** When the members are next asked about the partitions in `behind`. */
+  readonly outdatedPartitions: Set<Partition>;
+  /** When the members are next asked about the partitions in `outdatedPartitions`. */
   surveyAtTick: number;
   isSurveying: boolean;
   /** The machines whose partitions are being switched, which happens one after the other. */
-  readonly switching: Set<string>;
+  readonly switchingMachines: Set<string>;
   /** Whether a dry run is under way for a switch that the option `holdVersions` forbids. */
   isTryingHeld: boolean;
   /** The time that the most recent dry runs of all replicas on this node have cost together. */
@@ -37,11 +37,11 @@ export interface ServiceSteps<Partition> {
   /** The migrations whose machine is being asked for its current step. */
   readonly askedForStep: Set<Migration>;
   /** The peers that may believe that this node is running a migration. */
-  readonly informed: Set<NodeId>;
+  readonly informedPeers: Set<NodeId>;
   /** The last report of each peer that is running a migration. */
-  readonly ofPeers: Map<NodeId, PeerMigrations>;
+  readonly peerMigrations: Map<NodeId, PeerMigrations>;
   /** The longest dry run on any node, in milliseconds, by version and machine. */
-  readonly durations: Map<string, number>;
+  readonly dryRunDurations: Map<string, number>;
   /**
    * How many version numbers of builds (bundles of a service's code) each member has said to have
    * stored, under which replica id.
@@ -55,7 +55,7 @@ export interface ServiceSteps<Partition> {
    * For each service with builds, by its hash space: the oldest version that it was last told to
    * keep, and the last problem that was logged about its build.
    */
-  readonly ofBuilds: Map<
+  readonly buildStates: Map<
     number,
     { readonly neededVersion: number; readonly problem: string | undefined }
   >;
@@ -80,31 +80,31 @@ interface PeerMigrations {
   readonly migrations: readonly Migration[];
   readonly toldAtTick: number;
   /** The ticks since then at which this node had contact with the peer. */
-  heardTicks: number;
+  contactTicks: number;
 }
 
 export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
   return {
-    changed: new Set(),
-    pending: new Map(),
-    busy: new Set(),
-    behind: new Set(),
+    changedPartitions: new Set(),
+    agendas: new Map(),
+    busyPartitions: new Set(),
+    outdatedPartitions: new Set(),
     surveyAtTick: 0,
     isSurveying: false,
-    switching: new Set(),
+    switchingMachines: new Set(),
     isTryingHeld: false,
     dryRunsMs: 0,
     lastDryRun: Promise.resolve(),
     surveys: new Map(),
     migrations: new Set(),
     askedForStep: new Set(),
-    informed: new Set(),
-    ofPeers: new Map(),
-    durations: new Map(),
+    informedPeers: new Set(),
+    peerMigrations: new Map(),
+    dryRunDurations: new Map(),
     storedNumbers: new Map(),
     askingNumbers: new Map(),
     storingNumbers: undefined,
-    ofBuilds: new Map(),
+    buildStates: new Map(),
   };
 }
 
@@ -120,7 +120,7 @@ export interface Versioning {
   /** The most recent dry run that has ended. */
   dryRun: DryRun | undefined;
   /** The dry run that is under way. */
-  trying: Promise<void> | undefined;
+  pendingDryRun: Promise<void> | undefined;
   /**
    * The leader appends nothing between the start of its final dry run (`last-dry-run.ts`) and the
    * switch, so that the switch migrates the state that was tested. This is the term of that pause.

@@ -73,7 +73,7 @@ export interface SessionTable {
   /** The size of the results in all receipts, as far as it counts against their limit. */
   resultBytes: number;
   /**
-   * The number of sessions of each owner (`ownerOf`): those in `writes`, and those in `arriving`.
+   * The number of sessions of each owner (`ownerOf`): those in `writes`, and those in `newSessions`.
    */
   readonly sessionCounts: LazyMap<string, number>;
   /**
@@ -86,11 +86,11 @@ export interface SessionTable {
    * The sessions and tickets that are locked, because that leader has appended an entry for them
    * that is not applied yet.
    */
-  readonly claimed: Set<string>;
+  readonly lockedIds: Set<string>;
   /** The claimed sessions that had no receipt. */
-  readonly arriving: LazySet<string>;
+  readonly newSessions: LazySet<string>;
   /** The bytes of the tickets that the claimed entries open, by session. */
-  readonly opening: LazyMap<string, number>;
+  readonly openingTicketBytes: LazyMap<string, number>;
   /**
    * When this replica had reached which index, on its monotonic clock; oldest first, at most 20.
    * Expiry uses them to translate the age of receipts into a log index.
@@ -114,9 +114,9 @@ export function newSessionTable(): SessionTable {
     sessionCounts: new LazyMap(),
     fenceTerm: 0,
     fenceIndex: 0,
-    claimed: new Set(),
-    arriving: new LazySet(),
-    opening: new LazyMap(),
+    lockedIds: new Set(),
+    newSessions: new LazySet(),
+    openingTicketBytes: new LazyMap(),
     marks: [],
     expiredIndex: 0,
     isExpiring: false,
@@ -138,10 +138,10 @@ export function isSessionTableInUse(
  * placeholder.
  */
 export function deliveredIndex(partition: {
-  readonly applying: Applying;
+  readonly applyState: Applying;
   readonly sessionTable: SessionTable | undefined;
 }): LogIndex {
-  const { lastApplied } = partition.applying;
+  const { lastApplied } = partition.applyState;
   const placeholders = partition.sessionTable?.placeholders;
   return placeholders?.throughIndex === lastApplied ? placeholders.fromIndex - 1 : lastApplied;
 }
@@ -179,13 +179,13 @@ export function countSession(
 /** What a node keeps for the session tables of all its partitions. */
 export interface SessionWork {
   /** The partitions whose session table has something that will expire. */
-  readonly expiring: Set<PartitionId>;
+  readonly expiringPartitions: Set<PartitionId>;
   readonly sightings: WeakMap<Ticket, TicketSighting>;
 }
 
 export function newSessionWork(): SessionWork {
   return {
-    expiring: new Set(),
+    expiringPartitions: new Set(),
     sightings: new WeakMap(),
   };
 }

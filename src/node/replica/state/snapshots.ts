@@ -19,9 +19,9 @@ export interface Snapshots {
   /** Names of this partition's complete snapshots in the store. */
   readonly names: LazySet<string>;
   /** Names of snapshots that are pinned while being sent or restored, one element per user. */
-  readonly holds: string[];
+  readonly pinnedNames: string[];
   /** Settles when the snapshot in progress is stored or abandoned. */
-  taking: Promise<void> | undefined;
+  pendingSnapshot: Promise<void> | undefined;
   /** Set while the machine prepares a snapshot (`_prepareSnapshot`): why that snapshot is wanted. */
   preparingFor: 'peer' | 'checkpoint' | undefined;
   /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
@@ -37,9 +37,9 @@ export interface Snapshots {
   /** Earliest time to receive the next snapshot, on the monotonic clock; set after a disk error. */
   receiveNotBeforeMs: number;
   /** Name of the partly received or not yet installed snapshot in the store. */
-  draft: string | undefined;
+  draftName: string | undefined;
   /** Resolves when no received snapshot is being written. Never rejects. */
-  receiving: Promise<void>;
+  pendingReceive: Promise<void>;
   search: LogSearch | undefined;
 }
 
@@ -49,7 +49,7 @@ export interface Snapshots {
 export interface LogSearch {
   readonly term: Term;
   readonly fromIndex: LogIndex;
-  isOver: boolean;
+  isFinished: boolean;
 }
 
 const resolved = Promise.resolve();
@@ -58,16 +58,16 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
   return {
     latest,
     names: new LazySet(),
-    holds: [],
-    taking: undefined,
+    pinnedNames: [],
+    pendingSnapshot: undefined,
     preparingFor: undefined,
     isCheckpointDue: false,
     forPeerNotBeforeMs: 0,
     wait: undefined,
     receive: undefined,
     receiveNotBeforeMs: 0,
-    draft: undefined,
-    receiving: resolved,
+    draftName: undefined,
+    pendingReceive: resolved,
     search: undefined,
   };
 }
@@ -95,7 +95,7 @@ export interface SnapshotReceive {
   /** Set while this replica asks `from` for the pieces (`resumed-transfer.ts`). */
   fetch: Fetch | undefined;
   /** No more pieces are accepted. The file is closed after the current write. */
-  isOver: boolean;
+  isFinished: boolean;
   /** Wakes the writer when a piece arrives or the transfer ends. */
   wake: () => void;
 }
@@ -151,7 +151,7 @@ export interface Mark {
 
 /** A follower that is catching up from the log. */
 export interface CatchUp {
-  readonly heardAtTick: number;
+  readonly lastSeenTick: number;
   /**
    * The bytes of log that had gathered by the end of the follower's snapshot transfer; 0 without a
    * transfer.
@@ -162,7 +162,7 @@ export interface CatchUp {
 /** A peer that receives the snapshot at `index`. */
 export interface Receiver {
   readonly index: LogIndex;
-  readonly heardAtTick: number;
+  readonly lastSeenTick: number;
   /** Pinned, if this node has sent a part of it, until the peer has all of it. */
   snapshot: Snapshot | undefined;
 }
@@ -173,7 +173,7 @@ export interface Retention {
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
   /** Ascending (`marks.ts`). The bytes of entries from before the start count as negative. */
-  readonly marks: Mark[];
+  readonly byteMarks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
   readonly checkpointMarks: Mark[];
   /** The followers for which this leader keeps its log (`catch-up.ts`). */
@@ -200,7 +200,7 @@ export function newRetention(compactedIndex: LogIndex): Retention {
   return {
     holds: new LazySet(),
     appliedBytes: 0,
-    marks: [{ index: compactedIndex, bytes: 0 }],
+    byteMarks: [{ index: compactedIndex, bytes: 0 }],
     checkpointMarks: [],
     catchUps: undefined,
     receivers: undefined,

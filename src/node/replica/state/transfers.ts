@@ -63,15 +63,15 @@ export interface CheckpointSchedule {
    * Partitions that are due for a checkpoint, in the order in which they became due. Only their
    * leaders propose it.
    */
-  readonly due: Set<Partition>;
+  readonly duePartitions: Set<Partition>;
   /** Partitions whose checkpoint this node has proposed or is taking. */
-  readonly underWay: Set<Partition>;
+  readonly inProgress: Set<Partition>;
   /** Partitions whose last checkpoint has left entries for a follower. */
   readonly catchingUp: Set<Partition>;
   /** Partitions of which a peer receives a snapshot. */
-  readonly receiving: Set<Partition>;
+  readonly withReceivers: Set<Partition>;
   /** Partitions that keep entries because they are cheaper than a snapshot. */
-  readonly keeping: Set<Partition>;
+  readonly retainingEntries: Set<Partition>;
 }
 
 export interface NodeSnapshots {
@@ -86,7 +86,7 @@ export interface NodeSnapshots {
   /** Snapshots that this node is writing, and the resolvers of those that wait for a slot. */
   readonly writes: { count: number; readonly waiting: (() => void)[] };
   /** Snapshots in progress; closing the node waits for them. */
-  readonly work: Set<Promise<void>>;
+  readonly pendingWork: Set<Promise<void>>;
 }
 
 export function newNodeSnapshots(nowMs: number): NodeSnapshots {
@@ -97,16 +97,16 @@ export function newNodeSnapshots(nowMs: number): NodeSnapshots {
     idleBuffers: [],
     receives: new Map(),
     writes: { count: 0, waiting: [] },
-    work: new Set(),
+    pendingWork: new Set(),
   };
 }
 
 export function newCheckpointSchedule(): CheckpointSchedule {
   return {
-    due: new Set(),
-    underWay: new Set(),
+    duePartitions: new Set(),
+    inProgress: new Set(),
     catchingUp: new Set(),
-    receiving: new Set(),
-    keeping: new Set(),
+    withReceivers: new Set(),
+    retainingEntries: new Set(),
   };
 }

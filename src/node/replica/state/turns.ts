@@ -16,7 +16,7 @@ export interface Turns {
    * Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have
    * stopped or have no replica.
    */
-  readonly watched: Set<Partition>;
+  readonly tickedPartitions: Set<Partition>;
   /** A turn is running or about to begin, so new work needs no other one. */
   isScheduled: boolean;
   /** The next turn begins with `ReplicaOwner.onTurn`. */
@@ -41,7 +41,7 @@ interface Backlog {
   /** A leader has just told its followers that some of these entries are committed. */
   isAnnounced: boolean;
   /** Partitions that apply their entries after the running write. */
-  readonly held: Worklist;
+  readonly deferredPartitions: Worklist;
   /** The writer's `syncCount` during that write. */
   heldAtSync: number;
   /** `toApply` has partitions that were held, and must not be held again. */
@@ -56,12 +56,12 @@ export function newTurns(clock: Clock): Turns {
       entryCount: 0,
       turnCount: 0,
       isAnnounced: false,
-      held: new Worklist('held'),
+      deferredPartitions: new Worklist('held'),
       heldAtSync: 0,
       isReleased: false,
     },
     budget: new TimeBudget(clock),
-    watched: new Set(),
+    tickedPartitions: new Set(),
     isScheduled: false,
     isOwnerDue: false,
     isCallerExpected: false,
@@ -99,7 +99,7 @@ class Worklist {
   }
 
   /** Empties the list. @returns the partitions in the order in which they were added */
-  take(): readonly Partition[] {
+  drain(): readonly Partition[] {
     const partitions = this.#partitions;
     this.#partitions = [];
     this.size = 0;

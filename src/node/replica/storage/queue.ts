@@ -47,11 +47,11 @@ export function enqueueAppend(
 ): void {
   const { hardState, snapshot, entries, responses } = request;
   // Cached pages may contain entries of a superseded term from here on.
-  if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
+  if (entries[0] !== undefined) partition.pages.invalidateFrom(entries[0].index);
   noteTimestamps(replicas.time, entries);
   const wasLazy = partition.storage.lazyHardState !== undefined;
   const hardStateToWrite = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
-  if (hardStateToWrite !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
+  if (hardStateToWrite !== hardState && !wasLazy) replicas.writer.withLazyHardState.add(partition);
   if (hardStateToWrite === undefined && !request.mustSync && responses.length === 0) return;
   const write = partitionWrite(partition.id, {
     hardState: hardStateToWrite,
@@ -96,19 +96,19 @@ export function enqueueCommit(
       enqueue(replicas, { partition, write, onDurable });
     };
     if (behind === undefined) enqueueNow();
-    else replicas.writer.trailing.push(enqueueNow);
+    else replicas.writer.trailingRequests.push(enqueueNow);
     markDirty(replicas, behind ?? partition);
   });
 }
 
 /** Queues the requests that had to wait until the loop has taken the work of all dirty cores. */
-export function enqueueTrailing({ writer: { trailing } }: Replicas): void {
-  while (trailing.length > 0) trailing.shift()?.();
+export function enqueueTrailing({ writer: { trailingRequests } }: Replicas): void {
+  while (trailingRequests.length > 0) trailingRequests.shift()?.();
 }
 
 /** Has the loop return to the partition's queued proposals when the running write has ended. */
 export function proposeAfterWrite({ writer }: Replicas, partition: Partition): void {
-  writer.proposers.add(partition);
+  writer.waitingProposers.add(partition);
 }
 
 /** Stores metadata of the node with the next write, which the next turn starts. */
@@ -173,13 +173,14 @@ function promiseOf(
   hardState: HardState,
   mustKeepCommit: boolean,
 ): HardState | undefined {
-  const { promised } = partition.storage;
-  const isPromised = hardState.term === promised.term && hardState.votedFor === promised.votedFor;
+  const { lastHardState } = partition.storage;
+  const isPromised =
+    hardState.term === lastHardState.term && hardState.votedFor === lastHardState.votedFor;
   if (isPromised && !mustKeepCommit) {
     partition.storage.lazyHardState = hardState;
     return undefined;
   }
-  partition.storage.promised = hardState;
+  partition.storage.lastHardState = hardState;
   partition.storage.lazyHardState = undefined;
   return hardState;
 }

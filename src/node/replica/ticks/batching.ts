@@ -74,9 +74,9 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
     ++batching.appendCount >= batchAppendsMax ||
     atMs - batching.dueAtMs >= batchMsMax ||
     raft.log.lastIndex - batching.dueIndex >= batchEntriesMax;
-  if (batching.isOn && !isBatchDue) return;
+  if (batching.isActive && !isBatchDue) return;
   // A batch is due: `tryBatch` holds no entry up to `dueIndex`, so these now go to all followers.
-  batching.isOn = true;
+  batching.isActive = true;
   batching.dueIndex = raft.log.lastIndex;
   batching.dueAtMs = atMs;
   batching.dueCommitIndex = raft.log.commitIndex;
@@ -108,8 +108,8 @@ export function noteAwaitedBy(replicas: Replicas, partition: Partition, id: Repl
 
 /** Sends the held appends of a partition, and holds no more until it is busy again. */
 export function endBatching(replicas: Replicas, partition: Partition): void {
-  if (partition.batching?.isOn !== true) return;
-  partition.batching.isOn = false;
+  if (partition.batching?.isActive !== true) return;
+  partition.batching.isActive = false;
   sendAppends(replicas, partition, partition.batching);
 }
 
@@ -119,7 +119,7 @@ export function endBatching(replicas: Replicas, partition: Partition): void {
  */
 export function tryBatch(replicas: Replicas, partition: Partition, next: AppendEntries): boolean {
   const { batching, raft } = partition;
-  if (batching?.isOn !== true) return false;
+  if (batching?.isActive !== true) return false;
   const progress = raft.progress.get(next.to);
   if (raft.transferee !== undefined || progress === undefined) {
     endBatching(replicas, partition);
@@ -130,7 +130,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     batching.dueTookMs ??= nowMs(replicas) - batching.dueAtMs;
   // The first `neededCount` followers in `byMatch` are then the ones that make the quorum.
   sortFollowers(raft, batching, batching.byMatch, matchScoreOf);
-  if (batching.calling.has(next.to)) return false;
+  if (batching.callingFollowers.has(next.to)) return false;
   const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
   // Join the append to the one held for this follower. If that is impossible, send the held one.
   const held = batching.appends.get(next.to);
@@ -188,12 +188,12 @@ export function endAllBatching(replicas: Replicas): void {
   const { batches } = replicas;
   batches.timer?.cancel();
   batches.timer = undefined;
-  if (batches.holders.size === 0 || isNodeStopped(replicas)) return;
-  for (const partition of batches.holders) {
+  if (batches.holdingPartitions.size === 0 || isNodeStopped(replicas)) return;
+  for (const partition of batches.holdingPartitions) {
     endBatching(replicas, partition);
     sendHeartbeats(replicas, partition, partition.batching as Batching);
   }
-  batches.holders.clear();
+  batches.holdingPartitions.clear();
   replicas.peers.outbox.flush();
 }
 
@@ -205,7 +205,7 @@ function mayHold({ node, settings, wal }: Replicas, { raft }: Partition): boolea
 
 function scheduleHeldCheck(replicas: Replicas, partition: Partition): void {
   const { batches, settings } = replicas;
-  batches.holders.add(partition);
+  batches.holdingPartitions.add(partition);
   batches.timer ??= settings.clock.setTimer(checkMs, () => checkHeldMessages(replicas));
 }
 
@@ -217,7 +217,7 @@ function checkHeldMessages(replicas: Replicas): void {
   const { batches } = replicas;
   batches.timer = undefined;
   if (isNodeStopped(replicas)) return;
-  for (const partition of batches.holders) {
+  for (const partition of batches.holdingPartitions) {
     const { log, reads } = partition.raft;
     const batching = partition.batching as Batching;
     if (nowMs(replicas) - batching.appendedAtMs > gapMsMax) endBatching(replicas, partition);
@@ -230,8 +230,8 @@ function checkHeldMessages(replicas: Replicas): void {
     else if (oldest.round <= batching.checkedRound) sendHeartbeats(replicas, partition, batching);
     batching.checkedIndex = log.lastIndex;
     batching.checkedRound = reads.lastRound;
-    if (batching.isOn || batching.heartbeats.size > 0) scheduleHeldCheck(replicas, partition);
-    else batches.holders.delete(partition);
+    if (batching.isActive || batching.heartbeats.size > 0) scheduleHeldCheck(replicas, partition);
+    else batches.holdingPartitions.delete(partition);
   }
   replicas.peers.outbox.flush();
 }
@@ -247,8 +247,8 @@ function sendHeartbeats(replicas: Replicas, partition: Partition, { heartbeats }
 }
 
 function sendHeld(replicas: Replicas, partition: Partition, held: AppendEntries | Heartbeat): void {
-  const { raft, stopped } = partition;
-  if (stopped === undefined && raft.role === Role.leader && raft.currentTerm === held.term)
+  const { raft, stopError } = partition;
+  if (stopError === undefined && raft.role === Role.leader && raft.currentTerm === held.term)
     sendMessage(replicas, partition, held);
 }
 
@@ -301,10 +301,10 @@ function noteMembers({ id, confState }: RaftState, batching: Batching): void {
  * The score for `byMatch`. A follower with callers of its own gets every entry anyway, so it comes
  * first unless it is late.
  */
-function matchScoreOf(raft: RaftState, id: ReplicaId, { calling }: Batching): number {
+function matchScoreOf(raft: RaftState, id: ReplicaId, { callingFollowers }: Batching): number {
   const progress = raft.progress.get(id);
   if (progress?.state !== 'replicate') return 0;
-  const isPrompt = (calling.get(id)?.lateCount ?? Infinity) <= lateBatchesMax;
+  const isPrompt = (callingFollowers.get(id)?.lateCount ?? Infinity) <= lateBatchesMax;
   return isPrompt && !progress.isPaused ? Infinity : progress.matchIndex;
 }
 

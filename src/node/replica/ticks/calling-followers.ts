@@ -20,19 +20,25 @@ export const lateBatchesMax = 3;
  * Notes a call on a follower. The quorum relies on a newcomer once it has acknowledged a batch in
  * time.
  */
-export function noteCalling({ node }: Replicas, { calling }: Batching, id: ReplicaId): void {
-  const follower = calling.get(id);
+export function noteCalling(
+  { node }: Replicas,
+  { callingFollowers }: Batching,
+  id: ReplicaId,
+): void {
+  const follower = callingFollowers.get(id);
   if (follower !== undefined) follower.calledAtTick = node.tickCount;
-  else calling.set(id, { calledAtTick: node.tickCount, lateCount: Infinity, isTimed: false });
+  else
+    callingFollowers.set(id, { calledAtTick: node.tickCount, lateCount: Infinity, isTimed: false });
 }
 
 /** Called when a batch goes to all followers. Each counts as late until it has answered in time. */
 export function timeCallingFollowers({ node }: Replicas, batching: Batching): void {
   batching.dueTookMs = undefined;
-  for (const [id, follower] of batching.calling) {
+  for (const [id, follower] of batching.callingFollowers) {
     follower.lateCount += 1;
     follower.isTimed = true;
-    if (node.tickCount - follower.calledAtTick >= callingTicks) batching.calling.delete(id);
+    if (node.tickCount - follower.calledAtTick >= callingTicks)
+      batching.callingFollowers.delete(id);
   }
 }
 
@@ -42,7 +48,7 @@ export function noteAcknowledged(
   { batching }: Partition,
   { from, index, rejected }: AppendEntriesResponse,
 ): void {
-  const follower = batching?.calling.get(from);
+  const follower = batching?.callingFollowers.get(from);
   if (batching === undefined || !follower?.isTimed || rejected || index < batching.dueIndex) return;
   follower.isTimed = false;
   const { dueAtMs, dueTookMs = Infinity } = batching;
@@ -50,8 +56,8 @@ export function noteAcknowledged(
 }
 
 /** Called when the quorum is overdue: it relies on no calling follower until the next batch. */
-export function distrustCallingFollowers({ calling }: Batching): void {
-  for (const follower of calling.values()) {
+export function distrustCallingFollowers({ callingFollowers }: Batching): void {
+  for (const follower of callingFollowers.values()) {
     follower.lateCount = Infinity;
     follower.isTimed = false;
   }

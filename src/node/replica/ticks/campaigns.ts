@@ -29,9 +29,9 @@ export const lonelyCampaignsMax = 8;
  * until then.
  */
 export function queueCampaign(replicas: Replicas, partition: Partition): void {
-  if (partition.quiet.isQueued) return;
-  partition.quiet.isQueued = true;
-  replicas.quiet.campaigners.push(partition);
+  if (partition.quiescence.isQueued) return;
+  partition.quiescence.isQueued = true;
+  replicas.quiescence.campaigners.push(partition);
 }
 
 /**
@@ -39,15 +39,15 @@ export function queueCampaign(replicas: Replicas, partition: Partition): void {
  * those of the queue.
  */
 export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Partition> {
-  const exchanges = [...replicas.quiet.exchanges.values()];
+  const exchanges = [...replicas.quiescence.pulseExchanges.values()];
   const isIsolated = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
   const countMax = isIsolated && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
-  for (const waiting of [urgent, replicas.quiet.campaigners]) {
+  for (const waiting of [urgent, replicas.quiescence.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
       const doAllFit = next.size + waiting.length <= countMax;
       for (const partition of doAllFit ? waiting.splice(0) : [takeRandom(replicas, waiting)]) {
-        if (waiting !== urgent) partition.quiet.isQueued = false;
+        if (waiting !== urgent) partition.quiescence.isQueued = false;
         // Another replica may have campaigned meanwhile.
         if (isCampaignDue(partition.raft)) next.add(partition);
       }

@@ -94,7 +94,7 @@ export function noteForwarded(replicas: Replicas, partition: Partition, peer: No
 export function sendPaced(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   if (message.type === 'appendEntries') {
     const { pace } = partition;
-    if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
+    if (pace?.heldNotices.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
     // `tryBatch` sends the append itself, or holds it back for a later batch (`batching.ts`).
     if (tryBatch(replicas, partition, message) || tryHoldNotice(replicas, partition, message))
@@ -137,19 +137,19 @@ function tryHoldNotice(replicas: Replicas, partition: Partition, message: Append
   if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
     return false;
   if (raft.log.appliedIndex < pace.awaitedIndex || !isReplicating(partition, message)) return false;
-  pace.held.push(message);
-  if (!pace.isListed) replicas.pacing.holders.push(partition);
+  pace.heldNotices.push(message);
+  if (!pace.isListed) replicas.pacing.holdingPartitions.push(partition);
   pace.isListed = true;
   replicas.pacing.heldInTurn = replicas.turns.count;
   return true;
 }
 
 /** Drops the notice that is held for a follower, because a new append tells the commit index. */
-function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
-  for (let at = 0; at < held.length; at++) {
-    if (held[at]?.to !== to) continue;
-    held[at] = held[held.length - 1] as AppendEntries;
-    held.pop();
+function dropSuperseded({ heldNotices }: Pace, { to }: AppendEntries): void {
+  for (let at = 0; at < heldNotices.length; at++) {
+    if (heldNotices[at]?.to !== to) continue;
+    heldNotices[at] = heldNotices[heldNotices.length - 1] as AppendEntries;
+    heldNotices.pop();
   }
 }
 
@@ -171,7 +171,7 @@ function sparsePeriod({ settings }: Replicas): number {
 
 function thinsOutHeartbeats({ turns, settings }: Replicas): boolean {
   const hasEnoughHeartbeats = settings.electionTicks >= sparseHeartbeats * settings.heartbeatTicks;
-  return hasEnoughHeartbeats && turns.watched.size > denseAwakeMax;
+  return hasEnoughHeartbeats && turns.tickedPartitions.size > denseAwakeMax;
 }
 
 function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
@@ -185,14 +185,14 @@ function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: H
   if (!isBeatDue(replicas, partition)) return true;
   if (pace.beatAtTick !== replicas.node.tickCount) {
     pace.beatAtTick = replicas.node.tickCount;
-    pace.formerBeatIndex = pace.beatIndex;
+    pace.previousBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
   // If the follower has acknowledged an entry that was appended since the previous heartbeat was
   // due, it has heard from the leader, and needs no heartbeat now. So a follower goes without a
   // message for two periods at most.
   const progress = raft.progress.get(message.to);
-  return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
+  return progress?.isRecentlyActive === true && progress.matchIndex > pace.previousBeatIndex;
 }
 
 /** Partitions take turns, so that every tick has the same work. */
@@ -237,14 +237,15 @@ export function tryAnnounceCommit(
   const { raft } = partition;
   if (raft.role !== Role.leader || raft.progress.size === 1) return false;
   const isBusy = replicas.pacing.recentAppendCount >= busyAppendsMin;
-  if (isBusy && firstTerm === raft.currentTerm && replicas.ownStalls.scale === 1) return false;
+  if (isBusy && firstTerm === raft.currentTerm && replicas.ownStalls.timeoutFactor === 1)
+    return false;
   endBatching(replicas, partition);
   sendNotices(replicas, partition);
   return true;
 }
 
 function sendNotices(replicas: Replicas, partition: Partition): void {
-  const held = partition.pace?.held;
+  const held = partition.pace?.heldNotices;
   if (held === undefined || held.length === 0) return;
   for (const message of held.splice(0)) sendMessage(replicas, partition, message);
 }
@@ -255,7 +256,7 @@ function sendNotices(replicas: Replicas, partition: Partition): void {
  */
 export function sendNoticesIfIdle(replicas: Replicas): void {
   const { pacing } = replicas;
-  if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
+  if (pacing.holdingPartitions.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
   // The callers of these entries are answered only in the next turn.
   if (replicas.turns.toApply.size > 0) pacing.heldInTurn = replicas.turns.count + 1;
   if (pacing.heldInTurn >= replicas.turns.count) scheduleTurn(replicas);
@@ -269,16 +270,16 @@ function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
 /** Called at every tick. */
 export function sendOverdueNotices(replicas: Replicas): void {
   replicas.pacing.recentAppendCount >>= 1;
-  if (replicas.pacing.holders.length === 0) return;
+  if (replicas.pacing.holdingPartitions.length === 0) return;
   sendNoticesHeldFor(replicas, heldTicksMax);
   scheduleTurn(replicas);
 }
 
 function sendNoticesHeldFor(replicas: Replicas, ticks: number): void {
-  replicas.pacing.holders = replicas.pacing.holders.filter((partition) => {
+  replicas.pacing.holdingPartitions = replicas.pacing.holdingPartitions.filter((partition) => {
     const pace = partition.pace as Pace;
     if (replicas.node.tickCount - pace.heldAtTick >= ticks) sendNotices(replicas, partition);
-    pace.isListed = pace.held.length > 0;
+    pace.isListed = pace.heldNotices.length > 0;
     return pace.isListed;
   });
 }

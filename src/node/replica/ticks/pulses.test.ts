@@ -15,7 +15,7 @@ import { reviewSleep } from './sleeping.ts';
 /** Node "b", which follows "a" in partition 1. */
 async function follower() {
   const raft = stateOf(ledCluster(), 2);
-  const partition = { id: 1, raft, quiet: newQuiet(), membership: {} } as Partition;
+  const partition = { id: 1, raft, quiescence: newQuiet(), membership: {} } as Partition;
   const { host, sent } = await layersOf({
     nodeId: 'b',
     members: ['a', 'b'],
@@ -29,7 +29,7 @@ async function follower() {
   return {
     host,
     partition,
-    isAsleep: () => partition.quiet.sleep !== undefined,
+    isAsleep: () => partition.quiescence.sleep !== undefined,
     asleep: (number: number, partitionId = 1): Notice => ({
       number,
       partitionId,
@@ -91,7 +91,7 @@ test('a restart of the leader ends the sleep, and pulses from or for an earlier 
 test('a replica that stops in its sleep says so, until that is confirmed', async () => {
   const { host, partition, hear, asleep, told } = await follower();
   hear([asleep(1)]);
-  Object.assign(partition, { stopped: new Error('its log is damaged') });
+  Object.assign(partition, { stopError: new Error('its log is damaged') });
   reviewSleep(host.replicas, partition);
   assert.deepEqual([...told(), ...told()], [awake(1), awake(1)]);
   hear([], { receivedNumber: 1 });

@@ -42,17 +42,17 @@ export const noticesCodec: Codec<readonly Notice[]> = list(
  * partitions get it.
  */
 export function reviewExchanges(replicas: Replicas): void {
-  const { exchanges } = replicas.quiet;
+  const { pulseExchanges } = replicas.quiescence;
   const { nodeIds } = replicas.peers;
   for (const [replicaId, peer] of nodeIds) {
-    if (peer !== replicas.settings.nodeId && !exchanges.has(replicaId))
-      exchanges.set(replicaId, newExchange(peer, replicaId));
+    if (peer !== replicas.settings.nodeId && !pulseExchanges.has(replicaId))
+      pulseExchanges.set(replicaId, newExchange(peer, replicaId));
   }
-  for (const exchange of exchanges.values()) {
+  for (const exchange of pulseExchanges.values()) {
     if (nodeIds.has(exchange.replicaId)) {
       reviewExchange(replicas, exchange);
     } else {
-      exchanges.delete(exchange.replicaId);
+      pulseExchanges.delete(exchange.replicaId);
       wakeDependents(replicas, exchange);
     }
   }
@@ -62,7 +62,7 @@ export function reviewExchanges(replicas: Replicas): void {
 export function sendPulses(replicas: Replicas): void {
   const { heartbeatTicks, electionTicks } = replicas.settings;
   const pulseTicks = Math.max(heartbeatTicks, Math.floor(electionTicks / idlePulses));
-  for (const exchange of replicas.quiet.exchanges.values()) {
+  for (const exchange of replicas.quiescence.pulseExchanges.values()) {
     const notices: Notice[] = [];
     for (const notice of exchange.state === 'up' ? exchange.unconfirmed.values() : []) {
       if (notices.push(notice) === noticesMax) break;
@@ -74,7 +74,7 @@ export function sendPulses(replicas: Replicas): void {
 
 /** @throws MalformedBytesError */
 export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem): void {
-  const exchange = replicas.quiet.exchanges.get(replicas.peers.replicaIds.get(from) ?? 0);
+  const exchange = replicas.quiescence.pulseExchanges.get(replicas.peers.replicaIds.get(from) ?? 0);
   if (exchange === undefined) return;
   const notices = decode(noticesCodec, pulse.bytes);
   if (pulse.startedAt !== exchange.startedAt) {
@@ -151,8 +151,8 @@ function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
   const { replicaId } = exchange;
   const isSilent = !isHeard(replicas, exchange);
   for (const partition of replicas.partitions.values()) {
-    const { raft, quiet } = partition;
-    const leader = quiet.sleep?.leader;
+    const { raft, quiescence } = partition;
+    const leader = quiescence.sleep?.leader;
     if (leader === raft.id && raft.progress.has(replicaId)) {
       if (exchange.state === 'down')
         guard(replicas, partition, () => reportSilent(raft, replicaId));

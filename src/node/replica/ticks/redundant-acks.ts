@@ -9,12 +9,12 @@ import type { Partition } from '../state/partition.ts';
 /** The storage request of a `Ready`, without a response that would tell the leader nothing. */
 export function withoutRedundantAck(partition: Partition, request: StorageAppend): StorageAppend {
   const { responses, hardState, mustSync } = request;
-  const previousAck = partition.acknowledged;
+  const previousAck = partition.lastAck;
   let repeatedAt: number | undefined;
   for (let at = 0; at < responses.length; at++) {
     const response = responses[at];
     if (response?.type !== 'appendEntriesResponse' || response.rejected) continue;
-    partition.acknowledged = response;
+    partition.lastAck = response;
     if (response.term === previousAck?.term && response.index === previousAck.index)
       repeatedAt = at;
   }

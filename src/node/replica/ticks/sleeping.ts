@@ -24,24 +24,24 @@ import { guard, watch } from '../turns.ts';
  * @returns whether a leader has fallen asleep
  */
 export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
-  const { quiet, raft } = partition;
-  if (quiet.sleep !== undefined) {
-    if (!canKeepSleeping(replicas, partition, quiet.sleep)) wake(replicas, partition);
+  const { quiescence, raft } = partition;
+  if (quiescence.sleep !== undefined) {
+    if (!canKeepSleeping(replicas, partition, quiescence.sleep)) wake(replicas, partition);
     return false;
   }
   // Partition 0 sleeps only on a crowded node: one with more than 256 partitions.
   if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return false;
-  quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
-  quiet.idleIndex = raft.log.lastIndex;
+  quiescence.idleTicks = quiescence.idleIndex === raft.log.lastIndex ? quiescence.idleTicks + 1 : 0;
+  quiescence.idleIndex = raft.log.lastIndex;
   const { heartbeatTicks, electionTicks } = replicas.settings;
   const idleTicksMin =
     isCrowded(replicas) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
-  if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return false;
+  if (quiescence.idleTicks < idleTicksMin || hasReady(raft)) return false;
   const partners = followersToSleepWith(replicas, raft);
   if (partners === undefined) return false;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
   if (!matchesSleep(partition, sleep)) return false;
-  quiet.sleep = sleep;
+  quiescence.sleep = sleep;
   for (const exchange of partners) notify(exchange, partition.id, sleep);
   return true;
 }
@@ -56,11 +56,11 @@ function isSteady({ pace }: Partition): boolean {
 
 /** Gives a replica its ticks again. */
 export function wake(replicas: Replicas, partition: Partition): void {
-  const { quiet } = partition;
-  if (quiet.sleep === undefined) return;
-  for (const exchange of quiet.sleep.partners) notify(exchange, partition.id, undefined);
-  quiet.sleep = undefined;
-  quiet.idleTicks = 0;
+  const { quiescence } = partition;
+  if (quiescence.sleep === undefined) return;
+  for (const exchange of quiescence.sleep.partners) notify(exchange, partition.id, undefined);
+  quiescence.sleep = undefined;
+  quiescence.idleTicks = 0;
   watch(replicas, partition);
 }
 
@@ -68,12 +68,12 @@ export function wake(replicas: Replicas, partition: Partition): void {
  * Ends the sleep of one follower. The leader's next review lets the leader sleep on if the other
  * replicas are a quorum.
  */
-export function dismissFollower({ id, quiet }: Partition, exchange: PulseExchange): void {
-  if (quiet.sleep === undefined) return;
+export function dismissFollower({ id, quiescence }: Partition, exchange: PulseExchange): void {
+  if (quiescence.sleep === undefined) return;
   notify(exchange, id, undefined);
-  quiet.sleep = {
-    ...quiet.sleep,
-    partners: quiet.sleep.partners.filter((each) => each !== exchange),
+  quiescence.sleep = {
+    ...quiescence.sleep,
+    partners: quiescence.sleep.partners.filter((each) => each !== exchange),
   };
 }
 
@@ -86,7 +86,7 @@ export function noteCandidate(
   partition: Partition,
   candidate: ReplicaId,
 ): void {
-  const partners = partition.quiet.sleep?.partners ?? [];
+  const partners = partition.quiescence.sleep?.partners ?? [];
   if (partners.some(({ replicaId }) => replicaId === candidate)) wake(replicas, partition);
 }
 
@@ -104,7 +104,8 @@ export function handleNotice(
   if (partition !== undefined) {
     // If the notice is from this follower's leader, end the sleep here, so that `wake` sends no
     // notice back. The leader needs none, and would mistake it for the end of its next sleep.
-    if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
+    if (partition.quiescence.sleep?.leader === exchange.replicaId)
+      partition.quiescence.sleep = undefined;
     wake(replicas, partition);
     watch(replicas, partition);
   }
@@ -117,7 +118,7 @@ export function handleNotice(
   }
   // With its election timer stopped at 0, the follower helps nobody to depose the leader.
   guard(replicas, partition, () => restartElectionTimer(partition.raft));
-  partition.quiet.sleep = sleep;
+  partition.quiescence.sleep = sleep;
 }
 
 function canKeepSleeping(replicas: Replicas, partition: Partition, sleep: Sleep): boolean {
@@ -150,7 +151,7 @@ function followersToSleepWith(replicas: Replicas, raft: Raft): PulseExchange[] |
     if (id === raft.id) continue;
     // A replica without an exchange belongs to a removed or readmitted node, and the leader has yet
     // to replace it.
-    const exchange = replicas.quiet.exchanges.get(id);
+    const exchange = replicas.quiescence.pulseExchanges.get(id);
     if (exchange?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
     if (exchange?.state !== 'up' || !isRecentlyActive) return undefined;
     if (state !== 'replicate' || matchIndex < log.lastIndex) return undefined;

@@ -43,7 +43,7 @@ export function measureStalls(replicas: Replicas, latenessMs: number): void {
   if (stalls.untilTicks.size === 0) return;
   for (const [scale, untilTick] of stalls.untilTicks)
     if (untilTick < node.tickCount) stalls.untilTicks.delete(scale);
-  stalls.scale = Math.max(1, ...stalls.untilTicks.keys());
+  stalls.timeoutFactor = Math.max(1, ...stalls.untilTicks.keys());
 }
 
 /**
@@ -61,19 +61,22 @@ function noteStall({ ownStalls, settings, node }: Replicas, ticks: number): void
 /** This node's election timeout, as it will be if the running write ends now, without the bound. */
 export function ownTimeoutMs({ ownStalls, settings }: Replicas): number {
   const writeMs = ownStalls.writeTicks * settings.tickMs;
-  return Math.max(ownStalls.scale * settings.electionMs, 2 * writeMs);
+  return Math.max(ownStalls.timeoutFactor * settings.electionMs, 2 * writeMs);
 }
 
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
-  const { raft, backoff } = partition;
+  const { raft, electionBackoff } = partition;
   // Nodes often stall while they start. Keep the timeout until the replica has seen a leader or an
   // election: until then, a longer one would protect nothing.
-  backoff.isFresh &&= raft.leader === undefined && raft.currentTerm === backoff.term;
-  if (backoff.isFresh) return;
-  if (backoff.term !== raft.currentTerm || !backoff.hasCommitted) reviewTerm(replicas, partition);
-  if (backoff.failureCount > 0 && backoff.hasCommitted) forgetFailures(replicas, partition);
-  const scale = Math.max(replicas.ownStalls.scale, backoffScale(partition));
+  electionBackoff.isFresh &&=
+    raft.leader === undefined && raft.currentTerm === electionBackoff.term;
+  if (electionBackoff.isFresh) return;
+  if (electionBackoff.term !== raft.currentTerm || !electionBackoff.hasCommitted)
+    reviewTerm(replicas, partition);
+  if (electionBackoff.failureCount > 0 && electionBackoff.hasCommitted)
+    forgetFailures(replicas, partition);
+  const scale = Math.max(replicas.ownStalls.timeoutFactor, backoffScale(partition));
   assert(scale <= timeoutLimits.scaleMax, 'the election timeout is bounded');
   if (scale !== raft.electionScale)
     guard(replicas, partition, () => scaleElectionTimeout(raft, scale));
@@ -84,11 +87,12 @@ export function adaptTimeout(replicas: Replicas, partition: Partition): void {
  * replica that is merely cut off keeps its timeout.
  */
 function reviewTerm({ node }: Replicas, partition: Partition): void {
-  const { raft, backoff } = partition;
-  if (backoff.term !== raft.currentTerm && !backoff.hasCommitted) countFailures(partition, 1);
-  backoff.term = raft.currentTerm;
-  backoff.hasCommitted = termAt(raft.log, raft.log.commitIndex) === raft.currentTerm;
-  backoff.calmSinceTick = node.tickCount;
+  const { raft, electionBackoff } = partition;
+  if (electionBackoff.term !== raft.currentTerm && !electionBackoff.hasCommitted)
+    countFailures(partition, 1);
+  electionBackoff.term = raft.currentTerm;
+  electionBackoff.hasCommitted = termAt(raft.log, raft.log.commitIndex) === raft.currentTerm;
+  electionBackoff.calmSinceTick = node.tickCount;
 }
 
 /**
@@ -96,12 +100,12 @@ function reviewTerm({ node }: Replicas, partition: Partition): void {
  * have passed.
  */
 function forgetFailures({ node, settings }: Replicas, partition: Partition): void {
-  const { backoff } = partition;
-  while (backoff.failureCount > 0) {
+  const { electionBackoff } = partition;
+  while (electionBackoff.failureCount > 0) {
     const calmTicks = timeoutLimits.calmTimeouts * backoffScale(partition) * settings.electionTicks;
-    if (node.tickCount < backoff.calmSinceTick + calmTicks) return;
-    backoff.calmSinceTick += calmTicks;
-    backoff.failureCount -= 1;
+    if (node.tickCount < electionBackoff.calmSinceTick + calmTicks) return;
+    electionBackoff.calmSinceTick += calmTicks;
+    electionBackoff.failureCount -= 1;
   }
 }
 
@@ -111,16 +115,16 @@ function forgetFailures({ node, settings }: Replicas, partition: Partition): voi
  * campaigns after all others.
  */
 export function delayNextCampaign({ node }: Replicas, partition: Partition): void {
-  const { backoff } = partition;
-  countFailures(partition, backoff.failureCount === 0 ? 3 : 2);
-  backoff.calmSinceTick = node.tickCount;
+  const { electionBackoff } = partition;
+  countFailures(partition, electionBackoff.failureCount === 0 ? 3 : 2);
+  electionBackoff.calmSinceTick = node.tickCount;
 }
 
-function countFailures({ backoff }: Partition, count: number): void {
-  backoff.failureCount = Math.min(backoff.failureCount + count, failureCountMax);
+function countFailures({ electionBackoff }: Partition, count: number): void {
+  electionBackoff.failureCount = Math.min(electionBackoff.failureCount + count, failureCountMax);
 }
 
 /** The factor that the failures of this partition ask for. */
-export function backoffScale({ backoff }: Partition): number {
-  return 2 ** Math.max(0, backoff.failureCount - 1);
+export function backoffScale({ electionBackoff }: Partition): number {
+  return 2 ** Math.max(0, electionBackoff.failureCount - 1);
 }

@@ -18,9 +18,9 @@ export function enqueueApply(
   partition: Partition,
   request: StorageApply,
 ): void {
-  const { units } = partition.applying;
+  const { units } = partition.applyState;
   const { response } = request;
-  const hasSkips = replicas.skips.decided.size > 0;
+  const hasSkips = replicas.skips.byPartition.size > 0;
   const entries = hasSkips
     ? entriesAfterSkips(replicas, partition, request.entries)
     : request.entries;
@@ -49,27 +49,27 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
  * of the main loop.
  */
 export function enqueueUnit(replicas: Replicas, partition: Partition, unit: ApplyUnit): void {
-  partition.applying.units.push(unit);
+  partition.applyState.units.push(unit);
   replicas.turns.toApply.add(partition);
 }
 
 /** Queues a unit directly behind the running one. */
-export function enqueueNext({ applying }: Partition, unit: ApplyUnit): void {
-  assert(applying.stage === 'applying', 'only a running unit chooses the next one');
-  applying.units.unshift(unit);
+export function enqueueNext({ applyState }: Partition, unit: ApplyUnit): void {
+  assert(applyState.stage === 'applying', 'only a running unit chooses the next one');
+  applyState.units.unshift(unit);
 }
 
-export function takeUnit({ applying }: Partition): ApplyUnit | undefined {
-  return applying.units.shift();
+export function takeUnit({ applyState }: Partition): ApplyUnit | undefined {
+  return applyState.units.shift();
 }
 
 /** Returns the rest of a unit that was taken, from the position `from` on, to the front. */
-export function putBack({ applying }: Partition, entries: readonly Entry[], from: number): void {
-  applying.units.unshift({ kind: 'entries', entries, from });
+export function putBack({ applyState }: Partition, entries: readonly Entry[], from: number): void {
+  applyState.units.unshift({ kind: 'entries', entries, from });
 }
 
-export function dropUnits({ applying }: Partition): void {
-  applying.units.length = 0;
+export function dropUnits({ applyState }: Partition): void {
+  applyState.units.length = 0;
 }
 
 /**
@@ -78,7 +78,7 @@ export function dropUnits({ applying }: Partition): void {
  * `done` units between them stay.
  */
 export function withBacklog(
-  { applying: { units } }: Partition,
+  { applyState: { units } }: Partition,
   firstEntries: readonly Entry[],
 ): readonly Entry[] {
   if (units[0]?.kind !== 'done' || units[1]?.kind !== 'entries') return firstEntries;
@@ -100,6 +100,6 @@ export function withBacklog(
  * has found in its own store. It is the index as the application knows it, which in a restored
  * cluster may differ from that in the stored log (`gaps.ts`).
  */
-export function noteMachineAt({ applying }: Partition, index: LogIndex): void {
-  applying.machineIndex = index;
+export function noteMachineAt({ applyState }: Partition, index: LogIndex): void {
+  applyState.machineIndex = index;
 }

@@ -15,9 +15,9 @@ test('a held applier begins no unit and takes no second hold, and then goes on b
   const { promise, resolve } = Promise.withResolvers<void>();
   const held = pauseApplying(replicas, partition, 'openingStore', () => promise);
   enqueueUnit(replicas, partition, { kind: 'emptyMachine' });
-  replicas.turns.toApply.take();
+  replicas.turns.toApply.drain();
   runApplier(replicas, partition);
-  assert.equal(partition.applying.units.length, 1);
+  assert.equal(partition.applyState.units.length, 1);
   assert.throws(
     () => pauseApplying(replicas, partition, 'awaitingSplit', () => promise),
     /one thing at a time/,
@@ -25,7 +25,7 @@ test('a held applier begins no unit and takes no second hold, and then goes on b
   resolve();
   await held;
   assert.deepEqual(
-    [partition.applying.stage, replicas.turns.toApply.has(partition)],
+    [partition.applyState.stage, replicas.turns.toApply.has(partition)],
     ['ready', true],
   );
 });
@@ -33,10 +33,10 @@ test('a held applier begins no unit and takes no second hold, and then goes on b
 test('a failed restore stops the replica, whose state stays unreadable and does not delay closing', async () => {
   const { replicas } = (await layersOf()).host;
   const partition = partitionOf(replicas, 1);
-  const { applying } = partition;
-  enterStage(applying, 'applying');
-  enterStage(applying, 'restoring');
+  const { applyState } = partition;
+  enterStage(applyState, 'applying');
+  enterStage(applyState, 'restoring');
   await resumeAfter(replicas, partition, Promise.reject(new Error('no')));
-  assert.equal(partition.stopped?.code, 'REPLICA_STOPPED');
-  assert.deepEqual([isRestoring(applying), isApplierBusy(applying)], [true, false]);
+  assert.equal(partition.stopError?.code, 'REPLICA_STOPPED');
+  assert.deepEqual([isRestoring(applyState), isApplierBusy(applyState)], [true, false]);
 });

@@ -36,7 +36,7 @@ export function pauseApplying(
   reason: HoldReason,
   work: () => Promise<unknown>,
 ): Promise<void> {
-  enterStage(partition.applying, reason);
+  enterStage(partition.applyState, reason);
   return resumeAfter(replicas, partition, work());
 }
 
@@ -51,10 +51,10 @@ export function resumeAfter(
   partition: Partition,
   work: Promise<unknown>,
 ): Promise<void> {
-  const { applying } = partition;
+  const { applyState } = partition;
   // Only a failure leaves the applier in `restoring`.
   const leaveStage = (): void =>
-    enterStage(applying, applying.stage === 'restoring' ? 'halfRestored' : 'ready');
+    enterStage(applyState, applyState.stage === 'restoring' ? 'halfRestored' : 'ready');
   return work.then(
     () => {
       leaveStage();

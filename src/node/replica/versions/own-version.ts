@@ -1,6 +1,6 @@
 // Tracks which version of its service a replica's state has, and which versions this node has the
 // code of. The state machine knows both, but may run in another thread. So whenever they may have
-// changed, the replica calls the machine's `agenda()`, and caches the answer as `versioning.facts`.
+// changed, the replica calls the machine's `agenda()`, and caches the answer as `versionState.facts`.
 // Version 0 means that no entry has chosen a version yet. A *switch* is the entry at which the
 // state migrates to a later version. A *build* is a bundle of a service's code, to which the
 // cluster gives a version number.
@@ -79,16 +79,16 @@ export function codeIdAt(facts: Versioning['facts'], version: number): string | 
  * releases of Kommander lack, the node notes that too.
  */
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
-  const formerVersion = partition.versioning?.facts.version;
-  partition.versioning ??= {
+  const formerVersion = partition.versionState?.facts.version;
+  partition.versionState ??= {
     facts: agenda,
     switchIndex: 0,
     dryRun: undefined,
-    trying: undefined,
+    pendingDryRun: undefined,
     isBeginning: false,
     awaitedUntilTick: 0,
   };
-  partition.versioning.facts = agenda;
+  partition.versionState.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
@@ -103,8 +103,8 @@ function wakeWrites(replicas: Replicas, partition: Partition): void {
 }
 
 /** The replica has applied a switch, now or again after a restart. */
-export function noteSwitch({ versioning }: Partition, index: LogIndex): void {
-  if (versioning !== undefined) versioning.switchIndex = index;
+export function noteSwitch({ versionState }: Partition, index: LogIndex): void {
+  if (versionState !== undefined) versionState.switchIndex = index;
 }
 
 /**
@@ -115,12 +115,12 @@ export function noteSwitch({ versioning }: Partition, index: LogIndex): void {
  */
 export function awaitsVersion(
   replicas: Replicas,
-  { machine, versioning }: Partition,
+  { machine, versionState }: Partition,
   { systemType, request }: Proposal,
 ): boolean {
-  if ((versioning?.facts.version ?? 0) > 0 || machine?.agenda === undefined) return false;
+  if ((versionState?.facts.version ?? 0) > 0 || machine?.agenda === undefined) return false;
   if (systemType !== undefined && request === undefined) return false;
-  if (versioning !== undefined) checkUpgraded(replicas.peers, 'services', { upTo: 'hold' });
+  if (versionState !== undefined) checkUpgraded(replicas.peers, 'services', { upTo: 'hold' });
   return true;
 }
 
@@ -128,8 +128,8 @@ export function awaitsVersion(
  * Whether writes are blocked for the leader's final dry run of a migration. That ends with the
  * term, as another leader may append.
  */
-export function blocksWritesForDryRun({ versioning, raft }: Partition): boolean {
-  return versioning?.heldInTerm === raft.currentTerm;
+export function blocksWritesForDryRun({ versionState, raft }: Partition): boolean {
+  return versionState?.heldInTerm === raft.currentTerm;
 }
 
 /** The name of a partition's machine in `holdVersions` and in the status of an upgrade. */
@@ -146,7 +146,7 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
     holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
   // The versions of the built-in workflows come with features of the release, so this node's
   // `holdGeneration` pins them too.
-  const facts = partition.versioning?.facts;
+  const facts = partition.versionState?.facts;
   if (!facts?.isWorkflows) return configuredVersion;
   const allowed = workflowsVersionIf((name) =>
     featureObstacles(replicas.peers, name).every(
@@ -166,8 +166,8 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
 export function neededVersionOf(replicas: Replicas, partition: Partition): number | undefined {
   const stored = storedVersionOf(replicas, partition);
   if (stored === undefined) return undefined;
-  const needed = stored || (partition.versioning?.facts.oldestVersion ?? 0);
-  return Math.min(needed, missingVersionOf(partition.stopped) ?? needed);
+  const needed = stored || (partition.versionState?.facts.oldestVersion ?? 0);
+  return Math.min(needed, missingVersionOf(partition.stopError) ?? needed);
 }
 
 /**
@@ -176,18 +176,18 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
  * known, and the result is 0. Undefined if this node has no data of the partition.
  */
 export function storedVersionOf(replicas: Replicas, partition: Partition): number | undefined {
-  const { versioning, ranging, storage, raft } = partition;
-  if (!hasReplica(partition) && (raft.log.lastIndex === 0 || ranging.applied.isEmptied))
+  const { versionState, keyRange, storage, raft } = partition;
+  if (!hasReplica(partition) && (raft.log.lastIndex === 0 || keyRange.applied.isEmptied))
     return undefined;
-  const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
+  const changedIndex = Math.max(versionState?.switchIndex ?? 0, keyRange.sinceIndex);
   // After a split or merge, a restart may also need the data of another partition: while this one's
   // state is stored only in the source's log (`isBorrowed`), or while a partition that has left the
   // map still has data here (`retired`).
   const isStored =
     changedIndex <= storage.baseIndex &&
     !isBorrowed(storage.durableBase) &&
-    replicas.ranges.retired.size === 0;
-  return isStored ? (versioning?.facts.version ?? 0) : 0;
+    replicas.ranges.retiredPartitions.size === 0;
+  return isStored ? (versionState?.facts.version ?? 0) : 0;
 }
 
 /**
@@ -196,6 +196,6 @@ export function storedVersionOf(replicas: Replicas, partition: Partition): numbe
  */
 export function lacksFirstVersion(partition: Partition): boolean {
   if (partition.raft.log.lastIndex > 0 || hasReplica(partition)) return false;
-  const { oldestVersion = 1, _build } = partition.versioning?.facts ?? {};
+  const { oldestVersion = 1, _build } = partition.versionState?.facts ?? {};
   return oldestVersion > 1 || _build !== undefined;
 }

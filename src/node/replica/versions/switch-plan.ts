@@ -90,7 +90,7 @@ export interface SwitchPlan {
   /** Empty if and only if the partition has `newestVersion`, or may switch to it. */
   readonly obstacles: readonly VersionObstacle[];
   /** The replicas on which the migration to `nextVersion` has yet to pass its dry run. */
-  readonly untried: readonly NodeId[];
+  readonly awaitingDryRun: readonly NodeId[];
 }
 
 /** The latest version that a member allows, and why. 0 allows no switch at all. */
@@ -138,7 +138,7 @@ export function planSwitch(
     version === 0 ? firstVersion(parties, assuredVersion) : Math.max(version, target);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
-  const untried: NodeId[] = [];
+  const awaitingDryRun: NodeId[] = [];
   for (const [at, { nodeId, facts, hasReplica }] of parties.entries()) {
     const [limit = newestVersion, reason, message] = limits[at] ?? [];
     if (reason && message && Math.max(limit, version) < newestVersion)
@@ -147,7 +147,7 @@ export function planSwitch(
     const { triedVersion = 0, failure } = facts?.replica ?? {};
     const isSwitchPossible = nextVersion > version;
     if (isSwitchPossible && (triedVersion !== nextVersion || failure !== undefined))
-      untried.push(nodeId);
+      awaitingDryRun.push(nodeId);
     // A failure counts even if no switch is possible: a node that pins its version (`holdVersions`)
     // makes the dry run of a later one by itself.
     const isRelevantDryRun = isSwitchPossible
@@ -156,7 +156,13 @@ export function planSwitch(
     if (isRelevantDryRun && failure !== undefined)
       failures.push(failedDryRun({ partitionId, nodeId, version: triedVersion }, failure));
   }
-  return { version, newestVersion, nextVersion, obstacles: [...failures, ...obstacles], untried };
+  return {
+    version,
+    newestVersion,
+    nextVersion,
+    obstacles: [...failures, ...obstacles],
+    awaitingDryRun,
+  };
 }
 
 export function failedDryRun(

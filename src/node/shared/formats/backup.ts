@@ -295,7 +295,10 @@ export async function* framesOf(
       if (byteLength > (frameBytesMax[kind] ?? -1)) {
         throw corruptBackup(`the stream has an invalid frame (kind ${kind}, ${byteLength} bytes)`);
       }
-      yield { kind, bytes: byteLength === 0 ? new Uint8Array(0) : await source.need(byteLength) };
+      yield {
+        kind,
+        bytes: byteLength === 0 ? new Uint8Array(0) : await source.takeOrThrow(byteLength),
+      };
     }
   } finally {
     await source.close();
@@ -307,7 +310,7 @@ export interface ByteSource {
   /** Exactly `byteLength` ≥ 1 bytes; undefined at the end. @throws BACKUP_CORRUPT too few left */
   take(byteLength: number): Promise<Uint8Array | undefined>;
   /** As `take`, but throws at the end of the stream too. */
-  need(byteLength: number): Promise<Uint8Array>;
+  takeOrThrow(byteLength: number): Promise<Uint8Array>;
   /** Ends the stream. */
   close(): Promise<void>;
 }
@@ -339,7 +342,7 @@ export function byteSourceOf(stream: AsyncIterable<Uint8Array>): ByteSource {
 
   return {
     take,
-    async need(byteLength) {
+    async takeOrThrow(byteLength) {
       const bytes = await take(byteLength);
       if (bytes === undefined) throw corruptBackup('it is truncated');
       return bytes;

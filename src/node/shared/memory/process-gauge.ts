@@ -87,8 +87,8 @@ class ProcessGauge implements MemoryGauge {
   #lastCollection: Collection | undefined;
   /** The most that the heap has held since the last collection, garbage included. */
   #peakBytes = 0;
-  /** The temporary extra ("spare") heap that the last snapshot used. */
-  #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
+  /** The temporary extra heap that the last snapshot used. */
+  #snapshotHeap = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
   /** When a restore last ran with half of the heap in use, if that was recent. */
   #restoredAtMs: number | undefined;
   /** V8's abort on a nearly full heap is switched off (`tolerateFullHeap`). */
@@ -112,8 +112,8 @@ class ProcessGauge implements MemoryGauge {
     if (needs === undefined) return reading;
     const { spareHeapBytes: bytes, phase } = needs;
     const isInUse = phase === 'snapshotting';
-    if (isInUse || this.#spare.isInUse)
-      this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
+    if (isInUse || this.#snapshotHeap.isInUse)
+      this.#snapshotHeap = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
     this.#noteRestore(phase, withGarbage(reading));
     // During a snapshot, a collection would not show how much memory stays in use.
     if (isInUse) return reading;
@@ -240,8 +240,8 @@ class ProcessGauge implements MemoryGauge {
     const begunAtMs = this.#requestedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
     // A collection that overlapped a snapshot has counted the snapshot's temporary heap as live.
     // Subtract that, or every large checkpoint would look like a full node.
-    const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
-    const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
+    const isSpareHeld = this.#snapshotHeap.isInUse || begunAtMs < this.#snapshotHeap.endedAtMs;
+    const lastingBytes = Math.max(beforeBytes, usedBytes - this.#snapshotHeap.bytes);
     const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
     const grownBytes = Math.max(1, this.#peakBytes - beforeBytes);
     this.#lastCollection = {

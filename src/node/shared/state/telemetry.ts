@@ -23,7 +23,7 @@ export interface WriteTrace extends CallObserver {
 
 export interface Sampler {
   /** The shared probe of the calls that are neither timed nor traced. */
-  readonly counting: Probe;
+  readonly countingProbe: Probe;
   /** Calls that have begun since the last tick. */
   callCount: number;
 }

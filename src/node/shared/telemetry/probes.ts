@@ -29,14 +29,16 @@ export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
 
 export function writeProbe(shared: Shared): Probe {
   const { writes, traceWrite } = shared.telemetry;
-  const probe = sampleCall(writes) ? timed(shared, 'write', writes.counting) : writes.counting;
+  const probe = sampleCall(writes)
+    ? timed(shared, 'write', writes.countingProbe)
+    : writes.countingProbe;
   const trace = traceWrite?.();
   return trace === undefined ? probe : traced(probe, trace);
 }
 
 export function readProbe(shared: Shared): Probe {
   const { reads } = shared.telemetry;
-  return sampleCall(reads) ? timed(shared, 'read', reads.counting) : reads.counting;
+  return sampleCall(reads) ? timed(shared, 'read', reads.countingProbe) : reads.countingProbe;
 }
 
 /**
@@ -64,7 +66,7 @@ export function errorTypeOf(error: unknown): keyof CallCounts['failures'] {
 }
 
 function newSampler(counts: CallCounts): Sampler {
-  const counting: Probe = {
+  const countingProbe: Probe = {
     trace: undefined,
     succeed() {
       counts.count += 1;
@@ -75,7 +77,7 @@ function newSampler(counts: CallCounts): Sampler {
       counts.failures[type] = (counts.failures[type] ?? 0) + 1;
     },
   };
-  return { counting, callCount: 0 };
+  return { countingProbe, callCount: 0 };
 }
 
 /** @returns whether this call is timed */

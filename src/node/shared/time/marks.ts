@@ -33,17 +33,17 @@ export interface StoredTime {
   /**
    * The highest timestamp of an entry, as of the last write at which that was ahead of the time.
    */
-  readonly highest: Timestamp;
+  readonly highestTimestamp: Timestamp;
 }
 
 /** The fields of `Timekeeping` that marks need; `state.ts` describes them. */
 interface Marking {
   readonly clock: Clock;
-  readonly hybrid: HybridClock;
-  readonly highest: Timestamp;
+  readonly hybridClock: HybridClock;
+  readonly highestTimestamp: Timestamp;
   leadingMark: LeadingMark | undefined;
-  hasSecondTime: boolean;
-  readonly start: { readonly floor: Timestamp; readonly use: string } | undefined;
+  hasSetBackKey: boolean;
+  readonly start: { readonly floor: Timestamp; readonly usage: string } | undefined;
 }
 
 /**
@@ -64,10 +64,11 @@ export function storedTime(
 ): StoredTime {
   const mark = decodeNumber(meta.get(metaKeys.clockFloor));
   const setBack = meta.get(metaKeys.clockSetBack);
-  const highest = decodeNumber(meta.get(metaKeys.clockHighest));
+  const highestTimestamp = decodeNumber(meta.get(metaKeys.clockHighest));
   // Snapshots may be from before the timestamps were set back.
-  if (setBack !== undefined) return { floor: decodeNumber(setBack), leadingMark: mark, highest };
-  return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined, highest };
+  if (setBack !== undefined)
+    return { floor: decodeNumber(setBack), leadingMark: mark, highestTimestamp };
+  return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined, highestTimestamp };
 }
 
 /** Where the marks continue after a start; undefined if they can follow the clock. */
@@ -78,20 +79,21 @@ export function startingMark(clock: Clock, { leadingMark }: StoredTime): Leading
 
 /** Takes the next mark, and adds it to the metadata of a write. */
 export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefined>): Timestamp {
-  const now = time.hybrid.now();
+  const now = time.hybridClock.now();
   const mark = time.leadingMark === undefined ? now : Math.max(now, nextLeadingMark(time));
   meta.set(metaKeys.clockFloor, encodeNumber(mark));
-  if (time.highest > now) meta.set(metaKeys.clockHighest, encodeNumber(time.highest));
+  if (time.highestTimestamp > now)
+    meta.set(metaKeys.clockHighest, encodeNumber(time.highestTimestamp));
   if (mark === now) time.leadingMark = undefined;
   const { start } = time;
   // `start` is present until a peer has confirmed the clock. Until then, store the clock's time as
   // the floor only if an entry has been stamped with it.
-  const floor = start === undefined || start.use === 'stamped' ? now : Math.min(start.floor, now);
+  const floor = start === undefined || start.usage === 'stamped' ? now : Math.min(start.floor, now);
   // `clockSetBack` is stored while it is below the mark, and deleted afterwards.
   if (floor < mark) {
     meta.set(metaKeys.clockSetBack, encodeNumber(floor));
-    time.hasSecondTime = true;
-  } else if (time.hasSecondTime) meta.set(metaKeys.clockSetBack, undefined);
+    time.hasSetBackKey = true;
+  } else if (time.hasSetBackKey) meta.set(metaKeys.clockSetBack, undefined);
   return mark;
 }
 
@@ -100,12 +102,12 @@ export function noteMarkStored(
   time: Marking,
   meta: ReadonlyMap<string, Uint8Array | undefined>,
 ): void {
-  time.hasSecondTime = meta.get(metaKeys.clockSetBack) !== undefined;
+  time.hasSetBackKey = meta.get(metaKeys.clockSetBack) !== undefined;
 }
 
 /** Keeps the marks from going back. Call it before timestamps are set back. */
 export function keepMarksRising(time: Marking): void {
-  const mark = Math.max(time.hybrid.now(), nextLeadingMark(time));
+  const mark = Math.max(time.hybridClock.now(), nextLeadingMark(time));
   time.leadingMark = { mark, sinceMs: time.clock.monotonicMs() };
 }
 

@@ -13,12 +13,12 @@ import type { Timekeeping } from './state.ts';
 
 /** The first of `count` consecutive timestamps. */
 export function risingTimestamp(time: Timekeeping, count = 1): Timestamp {
-  const now = time.hybrid.now(count);
-  const first = Math.max(now, time.highest + 1);
+  const now = time.hybridClock.now(count);
+  const first = Math.max(now, time.highestTimestamp + 1);
   // After a start, the clock may be hours off. So its time is kept as the highest only once a peer
   // has confirmed that time, or an entry has been stamped with it.
-  const isTrusted = time.start === undefined || time.start.use === 'stamped';
-  if (isTrusted || first > now) time.highest = first + count - 1;
+  const isTrusted = time.start === undefined || time.start.usage === 'stamped';
+  if (isTrusted || first > now) time.highestTimestamp = first + count - 1;
   return first;
 }
 
@@ -27,14 +27,14 @@ export function risingTimestamp(time: Timekeeping, count = 1): Timestamp {
  * partition's next leader.
  */
 export function noteTimestamps(time: Timekeeping, entries: readonly Entry[]): void {
-  let { highest } = time;
+  let { highestTimestamp } = time;
   try {
     for (const entry of entries)
       if (entry.kind === EntryKind.normal && entry.start < entry.end)
-        highest = Math.max(highest, payloadTimestamp(entry));
+        highestTimestamp = Math.max(highestTimestamp, payloadTimestamp(entry));
   } catch (error) {
     // A malformed entry is reported when it is applied.
     if (!(error instanceof MalformedBytesError)) throw error;
   }
-  if (isPlausible(timestampWallMs(highest))) time.highest = highest;
+  if (isPlausible(timestampWallMs(highestTimestamp))) time.highestTimestamp = highestTimestamp;
 }

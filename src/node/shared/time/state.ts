@@ -19,14 +19,14 @@ export const driftMsMax = 60_000;
 export interface Timekeeping {
   readonly clock: Clock;
   /** The node's time of day, which does not follow jumps of the host's wall clock. */
-  readonly steady: SteadyClock;
-  /** The hybrid logical clock that issues timestamps, based on `steady`. */
-  readonly hybrid: NodeHybridClock;
+  readonly steadyClock: SteadyClock;
+  /** The hybrid logical clock that issues timestamps, based on `steadyClock`. */
+  readonly hybridClock: NodeHybridClock;
   /**
    * The highest timestamp of any entry that this node knows, or that it has issued
    * (`monotonic-timestamps.ts`).
    */
-  highest: Timestamp;
+  highestTimestamp: Timestamp;
   /**
    * Present while the clock is behind the last stored mark, as after it was set back. New marks
    * then count up from this value instead of following the clock.
@@ -36,7 +36,7 @@ export interface Timekeeping {
    * Whether the store may have the key `clockSetBack`: a timestamp below the mark, from which the
    * next start resumes. It must be deleted once the clock has caught up.
    */
-  hasSecondTime: boolean;
+  hasSetBackKey: boolean;
   /** Present until another node has agreed with the time with which this one started. */
   start: UnconfirmedStart | undefined;
   /** The last jump of this host's wall clock. `atMs` is on the monotonic clock. */
@@ -46,7 +46,7 @@ export interface Timekeeping {
 }
 
 /**
- * The state of a node whose clock no peer has confirmed since its start. `check` and `use` each
+ * The state of a node whose clock no peer has confirmed since its start. `check` and `usage` each
  * move through their values in the listed order, never back.
  */
 interface UnconfirmedStart {
@@ -63,7 +63,7 @@ interface UnconfirmedStart {
    * - `held`: entries wait for the comparison, until `heldUntilMs` at most.
    * - `stamped`: an entry has got a timestamp.
    */
-  use: 'unused' | 'held' | 'stamped';
+  usage: 'unused' | 'held' | 'stamped';
   /** The earliest time in a message that disagreed, in milliseconds since 1970. */
   disputedMs: number | undefined;
   /** When entries stop waiting for the comparison of clocks, on the monotonic clock. */
@@ -82,15 +82,15 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
   });
   return Object.assign(jumps, {
     clock,
-    steady,
-    hybrid: hybridClock({ clock: steady, driftMsMax, floor }),
-    highest: Math.max(floor, stored.highest),
+    steadyClock: steady,
+    hybridClock: hybridClock({ clock: steady, driftMsMax, floor }),
+    highestTimestamp: Math.max(floor, stored.highestTimestamp),
     leadingMark: startingMark(clock, stored),
-    hasSecondTime: stored.leadingMark !== undefined,
+    hasSetBackKey: stored.leadingMark !== undefined,
     start: {
       floor,
       check: 'undisputed',
-      use: 'unused',
+      usage: 'unused',
       disputedMs: undefined,
       heldUntilMs: undefined,
     } as const,

@@ -26,7 +26,7 @@ const holdElections = 2;
 /** Merges a peer's timestamp into this node's clock, unless it is too far ahead. */
 export function mergeTimestamp({ time, observe }: Timed, from: NodeId, timestamp: Timestamp): void {
   try {
-    time.hybrid.observe(timestamp);
+    time.hybridClock.observe(timestamp);
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     observe({ level: 'warn', name: 'clock-drift', fields: { from, error } });
@@ -39,13 +39,13 @@ export function mergeTimestamp({ time, observe }: Timed, from: NodeId, timestamp
  * clock may be hours off.
  */
 export function mayStamp({ time: { start, clock }, settings }: Timed): boolean {
-  if (start === undefined || start.use === 'stamped') return true;
+  if (start === undefined || start.usage === 'stamped') return true;
   if (start.check === 'disputed') {
-    start.use = 'held';
+    start.usage = 'held';
     start.heldUntilMs ??= clock.monotonicMs() + holdElections * settings.electionMs;
     if (clock.monotonicMs() < start.heldUntilMs) return false;
   }
-  start.use = 'stamped';
+  start.usage = 'stamped';
   return true;
 }
 
@@ -72,17 +72,19 @@ export function confirmStart(time: Timekeeping): void {
  * more than a minute.
  */
 export function moveTime({ time, observe }: Timed, toMs: number): void {
-  const { steady, hybrid, start } = time;
-  const byMs = Math.round(toMs - steady.wallMs());
-  steady.set(toMs);
+  const { steadyClock, hybridClock, start } = time;
+  const byMs = Math.round(toMs - steadyClock.wallMs());
+  steadyClock.set(toMs);
   time.stepCount += 1;
-  const isTooFar = timestampWallMs(hybrid.now()) - toMs > driftMsMax;
-  const isUnused = start !== undefined && start.use !== 'stamped' && byMs < 0;
+  const isTooFar = timestampWallMs(hybridClock.now()) - toMs > driftMsMax;
+  const isUnused = start !== undefined && start.usage !== 'stamped' && byMs < 0;
   if (isTooFar || isUnused) {
     // The high-water mark of the time that is stored with each write must never go back.
     keepMarksRising(time);
     // If the timestamps of earlier starts (`start.floor`) are not too far ahead, stay above them.
-    hybrid.setBack(isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0);
+    hybrid.setBack(
+      isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0,
+    );
   }
   observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
 }

@@ -32,7 +32,7 @@ export interface SweepContext {
 
 interface Sweep extends SweepContext {
   /** These partitions have failed, and are left to the next sweep. */
-  readonly failed: Set<PartitionId>;
+  readonly failedPartitions: Set<PartitionId>;
   leaseCount: number;
 }
 
@@ -47,7 +47,7 @@ export function startSweeping(context: SweepContext): void {
   // Each open call adds a listener to the signal, which Node.js would report as a leak.
   setMaxListeners(0, signal);
   const run = async (): Promise<void> => {
-    const state: Sweep = { ...context, failed: new Set(), leaseCount: 0 };
+    const state: Sweep = { ...context, failedPartitions: new Set(), leaseCount: 0 };
     await sweep(state).catch((error: unknown) => noteFailure(state, undefined, error));
     if (!signal.aborted) timer = clock.setTimer(sweepMs + msPerLease * state.leaseCount, onTimer);
   };
@@ -61,12 +61,12 @@ export function startSweeping(context: SweepContext): void {
  * queries.
  */
 async function sweep(state: Sweep): Promise<void> {
-  const { node, machines, failed, signal } = state;
+  const { node, machines, failedPartitions, signal } = state;
   const page: Attachment[] = [];
   for (const partitionId of node.partitionIds()) {
     const machine = machines.get(partitionId);
     if (!machine?.attachedLeases(undefined, 1).length || !node.isLeader(partitionId)) continue;
-    for (let after: string | undefined; !failed.has(partitionId) && !signal.aborted; ) {
+    for (let after: string | undefined; !failedPartitions.has(partitionId) && !signal.aborted; ) {
       const leases = machine.attachedLeases(after, answeredKeysMax - page.length);
       for (const lease of leases) page.push({ partitionId, lease });
       if (page.length < answeredKeysMax) break;
@@ -78,7 +78,7 @@ async function sweep(state: Sweep): Promise<void> {
 }
 
 async function sweepPage(state: Sweep, page: readonly Attachment[]): Promise<void> {
-  const { node, clock, failed, signal } = state;
+  const { node, clock, failedPartitions, signal } = state;
   state.leaseCount += page.length;
   // A lease's home is the partition that its id is routed to, which knows whether it has ended.
   const byHome = Map.groupBy(page, ({ lease }) => node.partitionOf(lease));
@@ -87,12 +87,14 @@ async function sweepPage(state: Sweep, page: readonly Attachment[]): Promise<voi
     const request = encode(requestCodec, { kind: 'leases', leases });
     const { answer } = await node.query(homeId, request, { signal, timeoutMs: answerMsMax });
     const states = decode(leasesCodec, answer);
-    const missing = attachments.filter((each, at) => !states[at] && !failed.has(each.partitionId));
+    const missing = attachments.filter(
+      (each, at) => !states[at] && !failedPartitions.has(each.partitionId),
+    );
     await Promise.all(missing.map((each) => release(state, each)));
   };
   await Promise.all(
     [...byHome]
-      .filter(([homeId]) => !failed.has(homeId))
+      .filter(([homeId]) => !failedPartitions.has(homeId))
       .map(([id, attachments]) =>
         ask(id, attachments).catch((error: unknown) => noteFailure(state, id, error)),
       ),
@@ -116,7 +118,7 @@ async function release(state: Sweep, attachment: Attachment): Promise<void> {
 }
 
 function noteFailure(state: Sweep, partitionId: PartitionId | undefined, error: unknown): void {
-  if (partitionId !== undefined) state.failed.add(partitionId);
+  if (partitionId !== undefined) state.failedPartitions.add(partitionId);
   const level = isKommanderError(error) ? 'debug' : 'error';
   state.observer({ level, name: 'lease-sweep-failed', fields: { partitionId, error } });
 }

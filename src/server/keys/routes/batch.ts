@@ -51,10 +51,14 @@ async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<
   countAs(batch.context, part, group.writes.length);
   const outcome = await writeGroup(batch.store, batch.context.caller, group);
   if ('partition' in outcome) batch.partitionIds.add(outcome.partition);
-  return { at: part.at, ...outcome };
+  return { at: part.position, ...outcome };
 }
 
-async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<OperationOutcome> {
+async function runOne(
+  batch: Batch,
+  fields: Fields,
+  { position }: BatchPart,
+): Promise<OperationOutcome> {
   const operation = parseOperation(fields);
   const { op, key } = operation;
   batch.context.caller.check(op === 'get' ? 'read' : 'write', operation);
@@ -62,7 +66,9 @@ async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<
     ? lookUp(batch.store, batch.reads, operation)
     : write(batch, operation));
   batch.partitionIds.add(done.partitionId);
-  return 'stored' in done ? readOutcome(batch, key, done, at) : writeOutcome(key, done, at);
+  return 'stored' in done
+    ? readOutcome(batch, key, done, position)
+    : writeOutcome(key, done, position);
 }
 
 function write({ store, context }: Batch, operation: Operation): Promise<RoutedCommit> {

@@ -28,21 +28,21 @@ const writeNames = ['if-index', 'forward', 'idempotency-age-ms'] as const;
 const putNames = [...writeNames, 'ttl-ms', 'lease'] as const;
 
 export async function putValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
-  const { key, ifIndex, lifetime, terms } = parseWrite(store, context, putNames);
+  const { key, ifIndex, lifetime, settings } = parseWrite(store, context, putNames);
   const value = await context.readBody(keyValueLimits.valueBytesMax, 'value');
-  return await writeCommand(store, { operation: 'put', key, value, ifIndex, lifetime }, terms);
+  return await writeCommand(store, { operation: 'put', key, value, ifIndex, lifetime }, settings);
 }
 
 export async function deleteValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
-  const { key, ifIndex, terms } = parseWrite(store, context, writeNames);
-  return await writeCommand(store, { operation: 'delete', key, ifIndex }, terms);
+  const { key, ifIndex, settings } = parseWrite(store, context, writeNames);
+  return await writeCommand(store, { operation: 'delete', key, ifIndex }, settings);
 }
 
 function parseWrite(
   store: ServedKeys,
   context: HttpContext,
   names: readonly (typeof putNames)[number][],
-): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly terms: WriteSettings } {
+): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly settings: WriteSettings } {
   const { key, parameters } = parseKeyed(context, names);
   context.caller.check('write', { key });
   const idempotency = parseIdempotency(context.headers, parameters['idempotency-age-ms'], store);
@@ -51,12 +51,12 @@ function parseWrite(
     signal: context.signal,
     ...scopedOptions(context.caller, key, idempotency),
   };
-  const terms = { preconditions: parsePreconditions(context.headers), options };
+  const settings = { preconditions: parsePreconditions(context.headers), options };
   return {
     key,
     ifIndex: parseIfIndex(parameters['if-index']),
     lifetime: parseLifetime(parameters),
-    terms,
+    settings,
   };
 }
 

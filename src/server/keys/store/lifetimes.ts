@@ -155,7 +155,7 @@ export class Lifetimes {
   /** Empty if there are no records, so that such a partition has the digest of earlier releases. */
   digest(): Uint8Array | Promise<Uint8Array> {
     const { timeMs, leadMs } = this.time;
-    return this.records.whenWhole(({ totals }) =>
+    return this.records.whenComplete(({ totals }) =>
       totals.keyCount === 0
         ? noBytes
         : Buffer.concat([digestOf(totals), utf8Bytes(`${timeMs} ${leadMs}`)]),

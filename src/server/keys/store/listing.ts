@@ -19,7 +19,7 @@ interface Listing {
   readonly read: ReadOptions & { readonly signal: AbortSignal };
   found: FoundKey[];
   /** Enough keys were found before this key, so later keys are not needed. */
-  before: string | undefined;
+  upperBound: string | undefined;
 }
 
 /** The selected keys, ascending. @throws PARTITION_MOVED, and as a read */
@@ -28,7 +28,7 @@ export async function listAllKeys(
   selection: Listing['selection'],
   read: Listing['read'],
 ): Promise<readonly FoundKey[]> {
-  const listing: Listing = { node, selection, read, found: [], before: undefined };
+  const listing: Listing = { node, selection, read, found: [], upperBound: undefined };
   await visitRanges(node, read.signal, (partitionId) => addKeys(listing, partitionId));
   keepFirst(listing);
   return listing.found;
@@ -38,7 +38,7 @@ async function addKeys(listing: Listing, partitionId: PartitionId): Promise<void
   const { node, selection, read } = listing;
   let { after } = selection;
   for (let limit = selection.limit; limit > 0; limit -= answeredKeysMax) {
-    const { before } = listing;
+    const { upperBound: before } = listing;
     const request = encode(requestCodec, { kind: 'keys', ...selection, after, before, limit });
     const { answer } = await node.query(partitionId, request, read);
     const keys = decode(keysCodec, answer);
@@ -54,5 +54,5 @@ function keepFirst(listing: Listing): void {
   const { limit } = listing.selection;
   const distinct = [...new Map(listing.found.map((each) => [each.key, each])).values()];
   listing.found = distinct.sort((one, other) => (one.key < other.key ? -1 : 1)).slice(0, limit);
-  listing.before = listing.found[limit - 1]?.key;
+  listing.upperBound = listing.found[limit - 1]?.key;
 }

@@ -109,7 +109,7 @@ interface WatchHooks {
    * Called once for every change. For an entry that changes nothing, `change` is undefined. The
    * changes of one entry have the same version. The value is a view of the entry.
    */
-  note(version: number, change: Change | undefined): void;
+  recordChange(version: number, change: Change | undefined): void;
   answer(request: Uint8Array): Uint8Array;
 }
 
@@ -145,10 +145,10 @@ export class KeyValueMachine implements StateMachine {
   #machineVersion = 1;
   #writeCount = 0;
   #sample: { readonly keys: string[]; readonly count: number } | undefined;
-  readonly #watching: WatchHooks | undefined;
+  readonly #watchHooks: WatchHooks | undefined;
 
   constructor(watching?: WatchHooks) {
-    this.#watching = watching;
+    this.#watchHooks = watching;
   }
 
   get versionFloor(): number {
@@ -232,7 +232,7 @@ export class KeyValueMachine implements StateMachine {
     // Writes are blocked until the digest is ready, so do not wait for a long move.
     if (this.#tables.some(({ move }) => (move?.restKeyCount ?? 0) > awaitedKeysMax))
       return undefined;
-    const keys = this.#keys.whenWhole(({ totals }) => digestOf(totals));
+    const keys = this.#keys.whenComplete(({ totals }) => digestOf(totals));
     const lifetimes = this.#lifetimes.digest();
     if (keys instanceof Uint8Array && lifetimes instanceof Uint8Array)
       return Buffer.concat([keys, lifetimes]);
@@ -246,7 +246,7 @@ export class KeyValueMachine implements StateMachine {
    */
   query(request: Uint8Array): Uint8Array | Promise<Uint8Array> {
     if (this.#restoring !== undefined) return this.#restoring.then(() => this.query(request));
-    if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
+    if (request[0] === watchFormat && this.#watchHooks) return this.#watchHooks.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
     const parsed = decode(requestCodec, request);
     if (parsed.kind === 'value') return encodeShared(valueCodec, this.get(parsed.key));
@@ -511,7 +511,7 @@ export class KeyValueMachine implements StateMachine {
   /** Applies an entry's writes with one version. Each must change a different key. */
   #applyWrites(entry: CommittedEntry, writes: readonly KeyWrite[]): void {
     assert(writes.length <= entryChangesMax, 'a page of a watch holds the changes of an entry');
-    if (writes.length === 0) return this.#watching?.note(entry.index, undefined);
+    if (writes.length === 0) return this.#watchHooks?.recordChange(entry.index, undefined);
     const index = this.#takeVersion(entry);
     for (const write of writes) this.#change(entry, index, write);
   }
@@ -528,7 +528,12 @@ export class KeyValueMachine implements StateMachine {
 
   #change({ term, timestamp }: CommittedEntry, index: number, write: KeyWrite): void {
     const { key, value, lifetime, isExpiry } = write;
-    this.#watching?.note(index, { key, version: index, value, ...(isExpiry && { isExpiry }) });
+    this.#watchHooks?.recordChange(index, {
+      key,
+      version: index,
+      value,
+      ...(isExpiry && { isExpiry }),
+    });
     this.#lifetimes.setKey(key, lifetime, timestamp);
     if (value === undefined) this.#keys.writable().remove(key);
     else this.#keys.writable().put(key, { value, index, term });

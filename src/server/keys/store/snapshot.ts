@@ -78,7 +78,7 @@ async function* moveSnapshot(
 ): AsyncIterable<Uint8Array> {
   const reached = Promise.all(
     tables.map(async (each) =>
-      each instanceof TableMove ? await each.whenReached(viewOf) : viewOf(each),
+      each instanceof TableMove ? await each.whenCaughtUp(viewOf) : viewOf(each),
     ),
   );
   try {
@@ -109,7 +109,7 @@ function* chunksOf(views: readonly TableView[], head: StateHead): Generator<Uint
   let checksum = crc32(first);
   yield first;
   for (const view of views) {
-    for (let chunk = view.nextPiece(); chunk; chunk = view.nextPiece()) {
+    for (let chunk = view.nextChunk(); chunk; chunk = view.nextChunk()) {
       // For an empty buffer, `crc32` may return 0 instead of the running checksum.
       if (chunk.byteLength > 0) checksum = crc32(chunk, checksum);
       yield chunk;

@@ -35,7 +35,7 @@ export function watchedMachines(historyBytesMax: number): WatchedMachines {
     stateMachine(partitionId) {
       const track = history.trackOf(partitionId);
       const machine: KeyValueMachine = new KeyValueMachine({
-        note: (version, change) => history.noteCommand(track, version, change),
+        recordChange: (version, change) => history.noteCommand(track, version, change),
         answer: (request) => answerOf(machine, track, request),
       });
       machines.set(partitionId, machine);

@@ -68,7 +68,7 @@ export class ChangeSource {
   readonly #keyRouting: KeyRouting;
   readonly #pending = new Map<string, Promise<ChangesPage>>();
   /** The log subscriptions that wait for an entry after `index`. */
-  readonly #alarms = new Map<PartitionId, Owner & { readonly index: number }>();
+  readonly #logSubscriptions = new Map<PartitionId, Owner & { readonly index: number }>();
   #owners: readonly Owner[] | undefined;
   readonly #forgetOwners = (): void => {
     this.#owners = undefined;
@@ -221,10 +221,10 @@ export class ChangeSource {
   async #setAlarm(owner: Owner, index: number): Promise<void> {
     const { node, onChange, onFailure } = this.#options;
     const { partitionId, rangeVersion } = owner;
-    const earlier = this.#alarms.get(partitionId);
+    const earlier = this.#logSubscriptions.get(partitionId);
     if (earlier?.rangeVersion === rangeVersion && earlier.index <= index) return;
     const alarm = { ...owner, index };
-    this.#alarms.set(partitionId, alarm);
+    this.#logSubscriptions.set(partitionId, alarm);
     const { signal } = this.#closing;
     try {
       const options = { from: index + 1, steps: true, signal, timeoutMs: unavailableMsMax };
@@ -236,7 +236,8 @@ export class ChangeSource {
         isKommanderError(error, 'KEYS_MOVED') || isKommanderError(error, 'ENTRIES_COMPACTED');
       if (!meansChange && !signal.aborted) onFailure(error);
     }
-    if (this.#alarms.get(partitionId) === alarm) this.#alarms.delete(partitionId);
+    if (this.#logSubscriptions.get(partitionId) === alarm)
+      this.#logSubscriptions.delete(partitionId);
     onChange(owner);
   }
 

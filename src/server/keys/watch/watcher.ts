@@ -34,14 +34,14 @@ export interface Watcher {
    */
   readonly revision: Revision;
   /** The hash ranges that may have changes which the watcher has not fetched yet. */
-  readonly due: Ranges;
+  readonly dueRanges: Ranges;
   /** The initial listing of keys, if any, is complete. From now on events have ids (revisions). */
   isReady: boolean;
   /** A `progress` event, the keep-alive, is to be sent. */
   isProgressDue: boolean;
   /** Aborted with the reason why the watch ends. */
-  readonly ending: AbortController;
-  /** To be called after a change of `due`, `isProgressDue` or `ending`. */
+  readonly stopController: AbortController;
+  /** To be called after a change of `dueRanges`, `isProgressDue` or `stopController`. */
   wake: () => void;
 }
 
@@ -70,10 +70,14 @@ export async function* eventsOf(watcher: Watcher, isListing: boolean): AsyncGene
   if (isListing) yield* listEvents(watcher);
   watcher.isReady = true;
   yield controlEvent('ready', idOf(watcher));
-  addRange(watcher.due, { fromHash: 0, endHash: hashEnd });
+  addRange(watcher.dueRanges, { fromHash: 0, endHash: hashEnd });
   for (;;) {
-    yield* changeEvents(watcher, watcher.due);
-    if (watcher.due.size === 0 && !watcher.isProgressDue && !watcher.ending.signal.aborted) {
+    yield* changeEvents(watcher, watcher.dueRanges);
+    if (
+      watcher.dueRanges.size === 0 &&
+      !watcher.isProgressDue &&
+      !watcher.stopController.signal.aborted
+    ) {
       await new Promise<void>((resolve) => {
         watcher.wake = resolve;
       });
@@ -90,7 +94,7 @@ export function idOf({ isReady, revision, issuer }: Watcher): string | undefined
 function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): Promise<void> {
   return askEach(watcher.source.owners(), async ({ fromHash: firstHash, endHash }) => {
     for (let fromHash = firstHash; fromHash < endHash; ) {
-      watcher.ending.signal.throwIfAborted();
+      watcher.stopController.signal.throwIfAborted();
       fromHash = await visit({ fromHash, endHash });
     }
   });

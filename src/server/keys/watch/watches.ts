@@ -82,8 +82,8 @@ export class Watches {
     if (this.#watchers.size >= this.#watchesMax) this.#evictOne(address);
     this.#source ??= this.#start();
     const watcher: Watcher = {
-      ...{ source: this.#source, issuer, prefix, revision, due: new Map() },
-      ...{ isReady: false, isProgressDue: false, ending: new AbortController(), wake() {} },
+      ...{ source: this.#source, issuer, prefix, revision, dueRanges: new Map() },
+      ...{ isReady: false, isProgressDue: false, stopController: new AbortController(), wake() {} },
     };
     this.#watchers.set(watcher, address);
     return watcher;
@@ -121,7 +121,7 @@ export class Watches {
       clock: this.#clock,
       onChange: (range) => {
         for (const watcher of this.#watchers.keys()) {
-          addRange(watcher.due, range);
+          addRange(watcher.dueRanges, range);
           watcher.wake();
         }
       },
@@ -153,7 +153,7 @@ export class Watches {
         if (isWithheld || watcher.isProgressDue) await request.authorize();
         isWithheld = false;
         if (text !== '') yield Buffer.from(text);
-        watcher.ending.signal.throwIfAborted();
+        watcher.stopController.signal.throwIfAborted();
         if (!watcher.isProgressDue) continue;
         watcher.isProgressDue = false;
         yield Buffer.from(controlEvent('progress', idOf(watcher)));
@@ -169,6 +169,6 @@ export class Watches {
 }
 
 function end(watcher: Watcher, reason: unknown): void {
-  watcher.ending.abort(reason);
+  watcher.stopController.abort(reason);
   watcher.wake();
 }

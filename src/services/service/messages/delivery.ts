@@ -148,7 +148,7 @@ function failureWith(report: BatchReport): Failure {
 
 function unsentAnswers({ store }: Arrival, { service }: Batch): Set<string> {
   const answerIds = new Set<string>();
-  for (const { name, data } of store.journal.after(0, 'message')) {
+  for (const { name, data } of store.journal.recordsAfter(0, 'message')) {
     const { answers, key } = JSON.parse(data) as Message;
     if (name === service && answers !== undefined) answerIds.add(`${answers} ${key}`);
   }

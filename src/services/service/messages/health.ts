@@ -30,7 +30,7 @@ export function withMessageHealth(
   const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
   if (messageCount + failedCount === 0 && !isLooping) return health;
   const name = shownName(source, '');
-  const [oldest] = store.journal.after(0, 'message');
+  const [oldest] = store.journal.recordsAfter(0, 'message');
   const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
   const findings: MachineFinding[] = [...(health?.findings ?? [])];
   const isBlocking = isOutboxFull(store, version);

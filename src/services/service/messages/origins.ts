@@ -22,7 +22,7 @@ export interface Origin {
    * The entry of its call, or the encoded input of its message. It stays encoded, because the
    * command may change the decoded value.
    */
-  readonly given: Uint8Array | string;
+  readonly encodedInput: Uint8Array | string;
 }
 
 export const originLimits = {
@@ -45,17 +45,17 @@ export class Origins {
   }
 
   /** Called after the message was appended to the journal. */
-  note(
+  record(
     journal: JournalTable,
     { position, input }: Pick<Parsed, 'position' | 'input'>,
     origin: Origin,
   ): void {
-    const { given } = origin;
-    if (given.length > input.length + originLimits.surplusMax) return;
+    const { encodedInput } = origin;
+    if (encodedInput.length > input.length + originLimits.surplusMax) return;
     // An entry's bytes are a view into a larger buffer of the log. A copy lets that buffer be
     // freed.
-    const copy = typeof given === 'string' ? given : new Uint8Array(given);
-    this.#byPosition.set(position, { ...origin, given: copy });
+    const copy = typeof encodedInput === 'string' ? encodedInput : new Uint8Array(encodedInput);
+    this.#byPosition.set(position, { ...origin, encodedInput: copy });
     if (this.#byPosition.size >= this.#nextSweepSize) this.#sweep(journal);
   }
 
@@ -63,13 +63,15 @@ export class Origins {
    * After a merge or a restore, another message may have the same position, so the timestamp must
    * match too.
    */
-  of({ position, timestamp }: Parsed): Origin | undefined {
+  originOf({ position, timestamp }: Parsed): Origin | undefined {
     const origin = this.#byPosition.get(position);
     return origin?.timestamp === timestamp ? origin : undefined;
   }
 
   #sweep(journal: JournalTable): void {
-    const unsent = new Set(Array.from(journal.after(0, 'message'), ({ position }) => position));
+    const unsent = new Set(
+      Array.from(journal.recordsAfter(0, 'message'), ({ position }) => position),
+    );
     for (const position of this.#byPosition.keys())
       if (!unsent.has(position)) this.#byPosition.delete(position);
     this.#nextSweepSize = this.#byPosition.size + Math.max(originLimits.sweptCountMin, unsent.size);
@@ -77,8 +79,8 @@ export class Origins {
 }
 
 /** The parsed input that the sending command received. */
-export function inputOf({ given, version }: Origin): unknown {
-  return typeof given === 'string'
-    ? decodeValue(given)
-    : inputAt(decodeCall(given), version.number);
+export function inputOf({ encodedInput, version }: Origin): unknown {
+  return typeof encodedInput === 'string'
+    ? decodeValue(encodedInput)
+    : inputAt(decodeCall(encodedInput), version.number);
 }

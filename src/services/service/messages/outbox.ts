@@ -89,7 +89,7 @@ function pageAfter(source: OutboxSource, { after, watched }: OutboxRequest): Out
   const { store, versions } = source;
   const records: JournalRecord[] = [];
   let [length, isLast] = [0, true];
-  for (const record of store.journal.after(after, 'message')) {
+  for (const record of store.journal.recordsAfter(after, 'message')) {
     const isFull = records.length >= messageLimits.countMax || length >= pageLengthMax;
     isLast = !isFull || record.position === records.at(-1)?.position;
     if (!isLast) break;

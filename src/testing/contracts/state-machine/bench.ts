@@ -59,7 +59,7 @@ export interface MachineUnderTest {
 export interface Bench {
   readonly specimen: Specimen;
   /** A fresh machine under test, in its initial state. */
-  trial(): MachineUnderTest;
+  newMachine(): MachineUnderTest;
   /** The commands of this seed as committed entries, in fresh objects and buffers. */
   entries(placing?: EntryOptions): CommittedEntry[];
   /** Other valid commands, at later indexes of the log. */
@@ -84,15 +84,15 @@ export function benchOf<Machine extends StateMachine>(
   options: { readonly seed: number; readonly commandCount: number },
 ): Bench {
   const { seed, commandCount } = options;
-  const draw = (from: number, firstIndex: number, placing: EntryOptions): CommittedEntry[] =>
-    drawEntries(subject, { seed: from, commandCount, firstIndex, placing });
+  const draw = (from: number, firstIndex: number, entryOptions: EntryOptions): CommittedEntry[] =>
+    drawEntries(subject, { seed: from, commandCount, firstIndex, entryOptions });
   const state = async (machine: Machine): Promise<unknown> =>
     subject.state === undefined
       ? new Uint8Array(await snapshotOf(machine))
       : await subject.state(machine);
   return {
     specimen: { machine: () => subject.machine(), state },
-    trial() {
+    newMachine() {
       const machine = subject.machine();
       const results: unknown[] = [];
       return {
@@ -132,10 +132,10 @@ function drawEntries(
     readonly seed: number;
     readonly commandCount: number;
     readonly firstIndex: number;
-    readonly placing: EntryOptions;
+    readonly entryOptions: EntryOptions;
   },
 ): CommittedEntry[] {
-  const { seed, commandCount, firstIndex, placing } = options;
+  const { seed, commandCount, firstIndex, entryOptions } = options;
   const random = seededRandom(seed);
   let index = firstIndex - 1;
   let term = 1;
@@ -153,10 +153,10 @@ function drawEntries(
       timestamp: index * 4_096,
       type,
       data:
-        placing.kind === 'buffer'
+        entryOptions.kind === 'buffer'
           ? Buffer.from(buffer, start, data.byteLength)
           : new Uint8Array(buffer, start, data.byteLength),
-      restored: placing.restored ?? false,
+      restored: entryOptions.restored ?? false,
     };
   });
 }
@@ -166,7 +166,7 @@ export async function applied(
   bench: Bench,
   batches: readonly (readonly CommittedEntry[])[],
 ): Promise<MachineUnderTest> {
-  const trial = bench.trial();
+  const trial = bench.newMachine();
   for (const batch of batches) await trial.apply(batch);
   return trial;
 }

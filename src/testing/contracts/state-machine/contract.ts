@@ -73,7 +73,7 @@ export function stateMachineContract<Machine extends StateMachine>(
 
 function defineApply(rule: Rule): void {
   rule('the commands change the state', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     const first = await tested.state();
     await tested.apply(bench.entries());
     assert.notDeepStrictEqual(await tested.state(), first, 'otherwise no rule says anything');
@@ -115,7 +115,7 @@ function defineApply(rule: Rule): void {
   });
 
   rule('an empty batch changes nothing', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
     await tested.apply([]);
     await tested.apply(first);
@@ -135,7 +135,7 @@ function defineApply(rule: Rule): void {
     const how = kind === 'bytes' ? 'a plain view' : 'a Node.js buffer';
     rule(`what is kept of an entry's data is a copy, when it comes as ${how}`, async (bench) => {
       const untouched = await applied(bench, [bench.entries({ kind })]);
-      const tested = bench.trial();
+      const tested = bench.newMachine();
       const results: unknown[] = [];
       for (const page of randomBatchesOf(bench.entries({ kind }), bench.random())) {
         await tested.apply(page);
@@ -161,7 +161,7 @@ function defineApply(rule: Rule): void {
 function defineSnapshots(rule: Rule): void {
   rule('taking a snapshot does not disturb what is applied later', async (bench) => {
     const withoutSnapshots = await applied(bench, [bench.entries()]);
-    const withSnapshots = bench.trial();
+    const withSnapshots = bench.newMachine();
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await withSnapshots.apply(page);
       await snapshotOf(withSnapshots.machine);
@@ -170,7 +170,7 @@ function defineSnapshots(rule: Rule): void {
   });
 
   rule('a snapshot does not change when the machine goes on', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     const kept: { readonly bytes: Uint8Array; readonly copy: Uint8Array }[] = [];
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       const bytes = await snapshotOf(tested.machine);
@@ -181,12 +181,12 @@ function defineSnapshots(rule: Rule): void {
   });
 
   rule('a machine that was restored goes on as if it had never stopped', async (bench) => {
-    await checkRestorePoints(bench, () => bench.trial());
+    await checkRestorePoints(bench, () => bench.newMachine());
   });
 
   rule('restore replaces everything that was there', async (bench) => {
     await checkRestorePoints(bench, async () => {
-      const used = bench.trial();
+      const used = bench.newMachine();
       await used.apply(bench.otherEntries());
       used.results.length = 0;
       return used;
@@ -198,7 +198,7 @@ function defineSnapshots(rule: Rule): void {
     let tested = first;
     for (let generation = 0; generation < 2; generation++) {
       const data = await snapshotOf(tested.machine);
-      tested = bench.trial();
+      tested = bench.newMachine();
       await restoreOf(tested.machine, data);
       assert.deepStrictEqual(await tested.state(), await first.state());
     }
@@ -208,14 +208,14 @@ function defineSnapshots(rule: Rule): void {
     const first = await applied(bench, [bench.entries()]);
     const data = await snapshotOf(first.machine);
     for (const pieceBytes of [1 + bench.random().below(40), 4_096]) {
-      const tested = bench.trial();
+      const tested = bench.newMachine();
       await restoreOf(tested.machine, data, pieceBytes);
       assert.deepStrictEqual(await tested.state(), await first.state(), `pieces of ${pieceBytes}`);
     }
   });
 
   rule('a snapshot of concurrentSnapshots is not disturbed by what is applied', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
     await tested.apply(first);
     if (tested.machine.concurrentSnapshots !== true) return;
@@ -224,14 +224,14 @@ function defineSnapshots(rule: Rule): void {
       await tested.apply(rest.shift() ?? []);
     });
     for (const page of rest) await tested.apply(page);
-    const restored = bench.trial();
+    const restored = bench.newMachine();
     await restoreOf(restored.machine, bytes);
     assert.deepStrictEqual(await restored.state(), before);
     await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 
   rule('a snapshot that is not read to its end disturbs nothing', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await tested.apply(page);
       const source = await sourceOf(tested.machine);
@@ -247,7 +247,7 @@ function defineSnapshots(rule: Rule): void {
 
 function defineNoSnapshots(rule: Rule): void {
   rule('a machine without snapshots has neither snapshot nor restore', async (bench) => {
-    const { machine } = bench.trial();
+    const { machine } = bench.newMachine();
     assert.ok(machine.snapshot === undefined, 'it has no snapshot()');
     assert.ok(machine.restore === undefined, 'it has no restore()');
   });
@@ -256,7 +256,7 @@ function defineNoSnapshots(rule: Rule): void {
 /** Rules for machines with `accepts` or `query`, to which remote callers may send anything. */
 function defineClients(rule: Rule): void {
   rule('what the machine accepts of a client, apply takes', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     if (tested.machine.accepts === undefined) return;
     const random = bench.random();
     let acceptedCount = 0;
@@ -277,7 +277,7 @@ function defineClients(rule: Rule): void {
   });
 
   rule('neither accepts nor query changes anything', async (bench) => {
-    const tested = bench.trial();
+    const tested = bench.newMachine();
     const random = bench.random();
     for (const entry of bench.entries()) {
       const { machine } = tested;

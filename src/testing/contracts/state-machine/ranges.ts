@@ -30,7 +30,7 @@ export function defineRanges(rule: Rule): void {
       );
       const fullState = await source.state();
       await digestOf(machine);
-      const target = bench.trial();
+      const target = bench.newMachine();
       await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
       assert.deepStrictEqual(await source.state(), fullState, 'giving a range changes nothing');
       const transferred = await target.state();
@@ -58,7 +58,11 @@ export function defineRanges(rule: Rule): void {
 
   rule('copyRange, if there is one, ends as the way through a snapshot does', async (bench) => {
     const source = await applied(bench, [bench.entries()]);
-    const [fullState, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
+    const [fullState, copied, restored] = [
+      await source.state(),
+      bench.newMachine(),
+      bench.newMachine(),
+    ];
     if (copied.machine.copyRange === undefined) return;
     await copied.machine.copyRange(upper, source.machine);
     assert.deepStrictEqual(await source.state(), fullState, 'the source does not change');
@@ -83,7 +87,7 @@ async function checkDigest(
   which: string,
 ): Promise<void> {
   if (machine.stateDigest === undefined) return;
-  const restored = bench.trial().machine;
+  const restored = bench.newMachine().machine;
   await restoreOf(restored, await snapshotOf(machine));
   assert.equal(
     await digestOf(machine),

@@ -71,9 +71,9 @@ export interface TransportBench {
   /** Opens a transport that `make` made. */
   open(transport: Transport, options: BenchNodeOptions): Promise<BenchNode>;
   /** Two nodes that reach each other. */
-  connected(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
+  connectedPair(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
   /** Lets waiting callbacks run. */
-  turn(): Promise<void>;
+  nextTurn(): Promise<void>;
   /** Resolves when all lanes to `peer` drop frames; each learns of a loss by itself. */
   untilDropped(node: BenchNode, peer: NodeId): Promise<void>;
   close(): Promise<void>;
@@ -91,7 +91,7 @@ export function transportBench(subject: TransportSubject): TransportBench {
     },
     node: (options) => bench.open(bench.make(), options),
     open: (transport, options) => openBenchNode(subject, transport, options),
-    async connected(first, second) {
+    async connectedPair(first, second) {
       const a = await bench.node({ nodeId: first });
       const b = await bench.node({ nodeId: second });
       a.transport.setPeer(second, b.endpoint);
@@ -103,10 +103,10 @@ export function transportBench(subject: TransportSubject): TransportBench {
       b.reachability.splice(0, b.reachability.length - 1);
       return [a, b];
     },
-    turn: () => nextTurn(subject.clock),
+    nextTurn: () => nextTurn(subject.clock),
     async untilDropped(node, peer) {
       for (const lane of Object.values(Lane))
-        while (node.transport.send(peer, lane, numberedFrame(1))) await bench.turn();
+        while (node.transport.send(peer, lane, numberedFrame(1))) await bench.nextTurn();
     },
     async close() {
       await Promise.all(opened.map((transport) => transport.close()));

@@ -37,20 +37,20 @@ export function transportContract(
   );
 
   rule('frames arrive in order per lane, in both directions', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const directions = [
       [a, 'b'],
       [b, 'a'],
     ] as const;
     // The lane of snapshots may be connected only when it is first used.
     for (const [sender, peer] of directions)
-      while (!sender.transport.send(peer, Lane.snapshot, numberedFrame(0))) await bench.turn();
+      while (!sender.transport.send(peer, Lane.snapshot, numberedFrame(0))) await bench.nextTurn();
     for (let number = 1; number <= 200; number++) {
       for (const lane of Object.values(Lane)) {
         assert.equal(a.transport.send('b', lane, numberedFrame(number)), true);
         assert.equal(b.transport.send('a', lane, numberedFrame(number)), true);
       }
-      if (number % 50 === 0) await bench.turn();
+      if (number % 50 === 0) await bench.nextTurn();
     }
     const expected = Array.from({ length: 200 }, (_, i) => i + 1);
     for (const [receiver, sender] of directions) {
@@ -67,7 +67,7 @@ export function transportContract(
   });
 
   rule('every kind of item and every message type arrives as it was sent', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     for (const [i, item] of sampleItems.entries())
       assert.equal(a.transport.send('b', Lane.bulk, { timestamp: i, items: [item] }), true);
     const all: Frame = { timestamp: Number.MAX_SAFE_INTEGER, items: sampleItems };
@@ -89,7 +89,7 @@ export function transportContract(
   rule(
     'bytes arrive as they were sent, although they are changed once the transport says that it may be',
     async (bench) => {
-      const [a, b] = await bench.connected('a', 'b');
+      const [a, b] = await bench.connectedPair('a', 'b');
       // The chunks together exceed the outbox, so some buffers are reused while others are still
       // queued.
       const [pieceCount, pieceBytes] = [32, 262_144];
@@ -110,8 +110,8 @@ export function transportContract(
         };
         // A full outbox accepts the frame later.
         while (!a.transport.send('b', Lane.bulk, { timestamp: number, items }, sent))
-          await bench.turn();
-        await bench.turn();
+          await bench.nextTurn();
+        await bench.nextTurn();
       }
       await b.until(() => b.frames('a', Lane.bulk).length === pieceCount);
       for (const { timestamp, items } of b.frames('a', Lane.bulk)) {
@@ -127,7 +127,7 @@ export function transportContract(
   );
 
   rule('a control frame is not behind the bulk frames that were sent before it', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     let bulkCount = 0;
     while (bulkCount < 64 && a.transport.send('b', Lane.bulk, appendFrame(1, 1_000_000)))
       bulkCount += 1;
@@ -160,7 +160,7 @@ export function transportContract(
   });
 
   rule('a frame for an unknown or forgotten peer is dropped', async (bench) => {
-    const [a] = await bench.connected('a', 'b');
+    const [a] = await bench.connectedPair('a', 'b');
     assert.equal(a.transport.send('nobody', Lane.control, numberedFrame(1)), false);
     a.transport.setPeer('b', undefined);
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), false);
@@ -168,7 +168,7 @@ export function transportContract(
   });
 
   rule('a full outbox drops, and what it took arrives in order', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const payload = 200_000;
     let accepted = 0;
     while (a.transport.send('b', Lane.bulk, appendFrame(accepted + 1, payload))) {
@@ -183,12 +183,12 @@ export function transportContract(
       numbers,
       Array.from({ length: accepted }, (_, i) => i + 1),
     );
-    await bench.turn();
+    await bench.nextTurn();
     assert.equal(a.transport.send('b', Lane.bulk, appendFrame(1, payload)), true);
   });
 
   rule('an outbox is bounded in frames', async (bench) => {
-    const [a] = await bench.connected('a', 'b');
+    const [a] = await bench.connectedPair('a', 'b');
     let accepted = 0;
     while (accepted < 5_000_000 && a.transport.send('b', Lane.control, numberedFrame(1)))
       accepted += 1;
@@ -196,7 +196,7 @@ export function transportContract(
   });
 
   rule('an entry of 1 MiB arrives', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const sent = appendFrame(5, 1_048_576);
     assert.equal(a.transport.send('b', Lane.bulk, sent), true);
     await b.until(() => b.received.length === 1);
@@ -204,7 +204,7 @@ export function transportContract(
   });
 
   rule('an item above the frame limit is dropped and its neighbours are not', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const { frameBytesMax } = a.transport;
     if (frameBytesMax === undefined) return;
     const heartbeat = must(numberedFrame(3).items[0], 'a numbered frame has an item');
@@ -222,7 +222,7 @@ export function transportContract(
   });
 
   rule('what was received stays as it is', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     for (let i = 1; i <= 150; i++) {
       assert.equal(
         a.transport.send('b', Lane.bulk, appendFrame(i, 1 + ((i * 997) % 30_000))),
@@ -237,7 +237,7 @@ export function transportContract(
   });
 
   rule('the receiver owns its buffers', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const sent = appendFrame(1, 64);
     const before = plainFrame(sent);
     assert.equal(a.transport.send('b', Lane.bulk, sent), true);
@@ -249,7 +249,7 @@ export function transportContract(
   });
 
   rule('a peer that restarts is unreachable, then reachable again', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     await b.transport.close();
     await a.until(() => a.reachability.at(-1)?.isReachable === false);
     await bench.untilDropped(a, 'b');
@@ -270,13 +270,13 @@ export function transportContract(
     const a = await bench.node({ nodeId: 'a' });
     a.transport.setPeer('b', probe.endpoint);
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), false);
-    await bench.turn();
+    await bench.nextTurn();
     await bench.node({ nodeId: 'b', incarnation: 2, listen: probe.endpoint });
     await a.until(() => a.reachability.at(-1)?.isReachable === true);
   });
 
   rule('a peer that moves is reached at its new endpoint', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     await b.transport.close();
     await a.until(() => a.reachability.at(-1)?.isReachable === false);
     const moved = await bench.node({ nodeId: 'b', incarnation: 2 });
@@ -289,7 +289,7 @@ export function transportContract(
   rule(
     'a second process with the identity of a connected peer is refused, and both say so',
     async (bench) => {
-      const [a, b] = await bench.connected('a', 'b');
+      const [a, b] = await bench.connectedPair('a', 'b');
       const copy = await bench.node({ nodeId: 'b', incarnation: 2 });
       copy.transport.setPeer('a', a.endpoint);
       await copy.until(() => copy.refusedBy.length > 0);
@@ -310,7 +310,7 @@ export function transportContract(
   });
 
   rule('close is idempotent, and a closed transport neither sends nor receives', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     await Promise.all([a.transport.close(), a.transport.close()]);
     await a.transport.close();
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), false);
@@ -321,12 +321,12 @@ export function transportContract(
   });
 
   rule('nothing arrives after close, also when the sender closed just before', async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), true);
     await Promise.all([a.transport.close(), b.transport.close()]);
     const receivedCount = b.received.length;
-    await bench.turn();
-    await bench.turn();
+    await bench.nextTurn();
+    await bench.nextTurn();
     assert.equal(b.received.length, receivedCount);
   });
 

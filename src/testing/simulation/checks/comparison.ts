@@ -23,7 +23,7 @@ export function keepVerifying(world: World): void {
   const random = randomStreamOf(settings.seed, 'verify');
   const gapMs = oneOf(random, [500, 2_000, 8_000]);
   function verify(): void {
-    if (world.isOver) return;
+    if (world.isFinished) return;
     time.setTimer(1 + random.below(gapMs), verify);
     const processes = openProcesses(world).filter((nodeProcess) => isCompared(world, nodeProcess));
     if (processes.length === 0) return;

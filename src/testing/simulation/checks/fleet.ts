@@ -62,8 +62,8 @@ const idRule = 'A replica id is never used again';
 function checkDisk({ disks }: Fleet, host: Host, layers: Layers): void {
   host.replicaId = ownReplicaId(layers.peers);
   const known = disks.get(host.replicaId);
-  if (known === undefined) disks.set(host.replicaId, host.durable);
-  else if (known !== host.durable)
+  if (known === undefined) disks.set(host.replicaId, host.durableView);
+  else if (known !== host.durableView)
     throw new ViolationError(idRule, `${host.nodeId} is ${host.replicaId}, as another disk was`);
 }
 
@@ -71,8 +71,8 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
   const fleet = fleetOf(world);
   const { version, members, removedIdMax } = roster;
   partOf(world, newCheckedRosters).add(roster);
-  const known = fleet.rosters.get(version) ?? roster;
-  fleet.rosters.set(version, known);
+  const known = fleet.membershipByVersion.get(version) ?? roster;
+  fleet.membershipByVersion.set(version, known);
   // Readmissions change a roster of version 0 without raising its version.
   if (
     version > 0 &&
@@ -88,7 +88,8 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
       throw new ViolationError(idRule, `${owner} and ${nodeId} got ${replicaId}`);
     fleet.owners.set(replicaId, nodeId);
   }
-  if (fleet.roster === undefined || version > fleet.roster.version) followRoster(world, roster);
+  if (fleet.membership === undefined || version > fleet.membership.version)
+    followRoster(world, roster);
 }
 
 /**
@@ -97,23 +98,23 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
  */
 function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);
-  for (const member of fleet.roster?.members ?? []) {
+  for (const member of fleet.membership?.members ?? []) {
     const { nodeId, replicaId, endpoint } = member;
     if (!isRemoved(roster, replicaId)) {
       if (memberNamed(roster, nodeId)?.endpoint !== endpoint) world.coverage.moveCommitted += 1;
       continue;
     }
-    if (fleet.wishes.get(nodeId)?.mayBeRemoved !== true)
+    if (fleet.wantedRoles.get(nodeId)?.mayBeRemoved !== true)
       throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
     checkVoteRemovalDurable(fleet, member);
-    fleet.wishes.delete(nodeId);
+    fleet.wantedRoles.delete(nodeId);
     if (world.hosts.get(nodeId)?.nodeProcess === undefined) world.coverage.removedWhileDown += 1;
   }
   for (const member of roster.members) {
-    if (!fleet.wishes.has(member.nodeId)) noteAdmitted(world, member);
+    if (!fleet.wantedRoles.has(member.nodeId)) noteAdmitted(world, member);
   }
-  fleet.roster = roster;
-  world.log.note(
+  fleet.membership = roster;
+  world.log.record(
     'roster',
     {},
     { version: roster.version, members: roster.members.map(memberText).join(', ') },
@@ -134,10 +135,10 @@ const joinedAs = {
 function noteAdmitted(world: World, { nodeId }: RosterMember): void {
   const fleet = fleetOf(world);
   // How the node was told to enter: as an initial member, or by joining with a role.
-  const entrance = fleet.entrances.get(nodeId);
+  const entrance = fleet.joinMethods.get(nodeId);
   const role = entrance === 'learner' || entrance === 'none' ? entrance : 'voter';
   setWish(fleet, nodeId, { role, order: undefined });
-  if (fleet.roster === undefined) return;
+  if (fleet.membership === undefined) return;
   world.coverage[joinedAs[role]] += 1;
   if (entrance === 'founder') world.coverage.founderJoined += 1;
   if ([...fleet.owners.values()].filter((owner) => owner === nodeId).length > 1)
@@ -158,13 +159,13 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   for (const id of former === undefined ? [] : votersOf(former.confState))
     votedUntil.set(id, index);
   // The latest configuration that is not joint.
-  const plain = isJoint(confState) ? (former?.plain ?? confState) : confState;
+  const lastNonJoint = isJoint(confState) ? (former?.lastNonJoint ?? confState) : confState;
   // A partition may lose voters only for a reason, such as a request. `noteWishes` records the
   // reasons that `checkVoterCount` accepts.
   noteWishes(world);
-  fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
+  fleet.configurations.set(partitionId, { index, confState, lastNonJoint, addedAt, votedUntil });
   if (former !== undefined)
-    checkVoterCount(world, partitionId, { before: former.plain, after: plain });
+    checkVoterCount(world, partitionId, { before: former.lastNonJoint, after: lastNonJoint });
   checkNoRemovedVoter(fleet);
   for (const id of confState.voters) {
     if (former === undefined || former.confState.voters.includes(id)) continue;
@@ -203,29 +204,29 @@ function checkVoteRemovalDurable(
   }
 }
 
-function checkNoRemovedVoter({ roster, configurations, owners }: Fleet): void {
+function checkNoRemovedVoter({ membership, configurations, owners }: Fleet): void {
   for (const [partitionId, { confState }] of configurations) {
     const removedVoter = votersOf(confState).find(
-      (id) => roster !== undefined && isRemoved(roster, id),
+      (id) => membership !== undefined && isRemoved(membership, id),
     );
     if (removedVoter === undefined) continue;
     throw new ViolationError(
       droppedRule,
-      `${owners.get(removedVoter)} (${removedVoter}) is one at version ${roster?.version}`,
+      `${owners.get(removedVoter)} (${removedVoter}) is one at version ${membership?.version}`,
       partitionId,
     );
   }
 }
 
 /** Checks a node's claim that it was removed. */
-export function checkRemoved(world: World, { nodeId, replicaId, durable }: Host): void {
-  const { roster, disks } = fleetOf(world);
+export function checkRemoved(world: World, { nodeId, replicaId, durableView }: Host): void {
+  const { membership, disks } = fleetOf(world);
   // A data directory that never took part has no replica id, so it is judged by its node's name.
   const isReallyRemoved =
-    roster !== undefined &&
-    (disks.get(replicaId) === durable
-      ? isRemoved(roster, replicaId)
-      : memberNamed(roster, nodeId) === undefined);
+    membership !== undefined &&
+    (disks.get(replicaId) === durableView
+      ? isRemoved(membership, replicaId)
+      : memberNamed(membership, nodeId) === undefined);
   if (!isReallyRemoved)
     world.violation ??= new ViolationError(
       'Only a removed node stops as removed',

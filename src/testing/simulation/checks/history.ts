@@ -20,7 +20,7 @@ import type { World } from '../world.ts';
 interface AppliedWrite {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
-  readonly moment: number;
+  readonly logicalTime: number;
   readonly isAnswered: boolean;
   readonly result: unknown;
 }
@@ -38,7 +38,7 @@ export function checkHistory(
 ): boolean {
   const unknownWrites = parts.isUnique
     ? resolveUnknownWrites(world, clients)
-    : clients.unknown.map(asUnanswered);
+    : clients.unknownWrites.map(asUnanswered);
   const histories = Map.groupBy([...clients.history, ...unknownWrites], (row) => row.object);
   let isChecked = true;
   // The whole history is linearizable if the history of each object is.
@@ -89,9 +89,9 @@ function inLogOrder(
       continue;
     }
     // Moments are integers, so adding 0.5 gives a time strictly between two events.
-    const afterPredecessor = (entries.get(entry.after)?.moment ?? 0) + 0.5;
+    const afterPredecessor = (entries.get(entry.previousIndex)?.logicalTime ?? 0) + 0.5;
     const calledAt = Math.max(operation.calledAt, afterPredecessor);
-    const returnedAt = Math.min(operation.returnedAt, entry.moment);
+    const returnedAt = Math.min(operation.returnedAt, entry.logicalTime);
     if (calledAt > returnedAt) return undefined;
     ordered.push({ ...operation, calledAt, returnedAt });
   }
@@ -117,13 +117,13 @@ function asUnanswered({
 function resolveUnknownWrites(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
-    for (const [index, { content, isAnswered, moment, result }] of order.entries) {
-      const write = { partitionId, index, moment, isAnswered, result };
+    for (const [index, { content, isAnswered, logicalTime, result }] of order.entries) {
+      const write = { partitionId, index, logicalTime, isAnswered, result };
       applied.set(writeName(world, partitionId, content), write);
     }
   }
   let count = 0;
-  return clients.unknown.flatMap((write) => {
+  return clients.unknownWrites.flatMap((write) => {
     const { partitionId, object, content, input, output, calledAt } = write;
     const entry = applied.get(writeName(world, partitionId, content));
     if (entry === undefined) return [];
@@ -134,7 +134,7 @@ function resolveUnknownWrites(world: World, clients: Clients): readonly SeenOper
     // in a snapshot.
     if (!entry.isAnswered) return [asUnanswered({ ...write, client })];
     const seen = callUserCode('the output of a write', () => output(entry.result));
-    const { index, moment: returnedAt } = entry;
+    const { index, logicalTime: returnedAt } = entry;
     const row = { object, index, client, input, output: seen, calledAt, returnedAt };
     return [{ ...row, partitionId: entry.partitionId }];
   });

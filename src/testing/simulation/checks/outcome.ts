@@ -57,7 +57,7 @@ const recoveryMs = 20_000;
 /** Waits until the healed cluster is at rest. */
 export async function waitUntilSettled(world: World): Promise<void> {
   const { time, settings } = world;
-  const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
+  const elections = recoveryElections + (world.ranges?.hasPlacements ? balanceElections : 0);
   const baseDeadlineMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
   let endMs = baseDeadlineMs;
   for (;;) {
@@ -80,8 +80,8 @@ export async function waitUntilSettled(world: World): Promise<void> {
 function backlogMs(world: World): number {
   let entryCount = 0;
   for (const nodeProcess of openProcesses(world))
-    for (const { raft, applying } of nodeProcess.layers?.replicas.partitions.values() ?? [])
-      entryCount = Math.max(entryCount, raft.log.commitIndex - applying.lastApplied);
+    for (const { raft, applyState } of nodeProcess.layers?.replicas.partitions.values() ?? [])
+      entryCount = Math.max(entryCount, raft.log.commitIndex - applyState.lastApplied);
   return (entryCount * world.settings.applyMsMax) / 2;
 }
 
@@ -100,11 +100,10 @@ function firstUnsettled(world: World): Unsettled | undefined {
   return world.ranges === undefined ? undefined : unsettledRanges(world);
 }
 
-function unsettledHost({ isLost, nodeProcess, expected }: Host): string | undefined {
+function unsettledHost({ isLost, nodeProcess, expectedLoss }: Host): string | undefined {
   if (!isLost && nodeProcess?.layers?.node.state !== 'running') return 'does not run';
-  // `expected` names the data loss, if any, that a fault has caused on this host.
-  if (expected === 'outdated') return 'runs on an older image';
-  return expected === 'readmission' ? 'is not readmitted' : undefined;
+  if (expectedLoss === 'outdated') return 'runs on an older image';
+  return expectedLoss === 'readmission' ? 'is not readmitted' : undefined;
 }
 
 function unsettledPartition(world: World, partitionId: PartitionId): string | undefined {
@@ -121,7 +120,7 @@ function unsettledPartition(world: World, partitionId: PartitionId): string | un
     if (raft.leader !== leader.raft.id) return `${nodeId} does not know the leader`;
     if (raft.log.lastIndex !== log.lastIndex) return position;
     if (raft.log.appliedIndex !== log.lastIndex) return position;
-    const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applying;
+    const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applyState;
     if (applying?.lastApplied !== log.lastIndex || isApplierBusy(applying)) return position;
     if (awaitsExpiry(world, nodeProcess.layers?.replicas.partitions.get(partitionId)))
       return `${nodeId} keeps old sessions`;
@@ -157,7 +156,7 @@ export async function checkEqualStates(world: World): Promise<void> {
     const end = lastAppliedPosition(partitionRecord(world.safety, partitionId).order);
     for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const watched = nodeProcess.machines.get(partitionId);
-      checkDestination(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.place, {
+      checkDestination(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.lastApplied, {
         partitionId,
         end,
       });
@@ -204,7 +203,7 @@ export async function checkStoredLog(
   if (
     nodeProcess.layers === undefined ||
     log === undefined ||
-    nodeProcess.host.expected === 'damaged'
+    nodeProcess.host.expectedLoss === 'damaged'
   )
     return;
   const { order } = partitionRecord(world.safety, partitionId);
@@ -296,7 +295,7 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
       );
     }
   }
-  for (const { partitionId, content, code } of clients.failed) {
+  for (const { partitionId, content, code } of clients.failedWrites) {
     if (!counts.has(writeName(world, partitionId, content))) continue;
     throw new ViolationError(
       'A write that was reported as without effect has none',
@@ -304,7 +303,7 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
       partitionId,
     );
   }
-  for (const { partitionId, content } of clients.unknown) {
+  for (const { partitionId, content } of clients.unknownWrites) {
     if (counts.has(writeName(world, partitionId, content))) world.coverage.unknownTookEffect += 1;
   }
 }

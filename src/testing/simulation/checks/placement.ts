@@ -20,7 +20,7 @@ export function siteOptions(
   world: World,
   nodeId: NodeId,
 ): Pick<NodeOptions, 'zone' | 'labels' | 'replicationFactor'> {
-  if (world.ranges?.isPlaced !== true) return {};
+  if (world.ranges?.hasPlacements !== true) return {};
   const random = randomStreamOf(world.settings.seed, 'sites');
   const place = world.settings.nodeIds.indexOf(nodeId);
   const zoneCount = oneOf(random, [0, 2, 3]);
@@ -37,11 +37,11 @@ export function drawReplicationFactor(world: World, random: Random): number {
 }
 
 export function drawPlacement(world: World, random: Random): PlacementOptions {
-  const { isPlaced, votersMin } = rangesOf(world);
+  const { hasPlacements, votersMin } = rangesOf(world);
   // With emptied disks, too few nodes might have the label to keep a quorum. In a run that changes
   // its nodes (`fleet`), the last node with the label could not be removed.
   const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
-  if (!isPlaced || random.below(3) === 0) return {};
+  if (!hasPlacements || random.below(3) === 0) return {};
   return {
     replicationFactor: drawReplicationFactor(world, random),
     labels: hasLabel ? [label] : [],

@@ -24,9 +24,9 @@ interface Stage {
 const newStages = (): WeakMap<Partition, Stage> => new WeakMap();
 
 export function noteStage(world: World, nodeProcess: NodeProcess, partition: Partition): void {
-  const { id: partitionId, ranging } = partition;
+  const { id: partitionId, keyRange } = partition;
   // `applied` is the key range as of the last applied entry; `stored` is its version on disk.
-  const { applied, isChanging, sinceIndex } = ranging;
+  const { applied, isChanging, sinceIndex } = keyRange;
   const stored = storedRangeVersion(partition);
   const stages = partOf(world, newStages);
   const former = stages.get(partition);
@@ -34,7 +34,7 @@ export function noteStage(world: World, nodeProcess: NodeProcess, partition: Par
     return;
   stages.set(partition, { applied, isChanging, stored });
   const where = { nodeId: nodeProcess.host.nodeId, partitionId };
-  world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
+  world.log.record('range', where, { ...applied, sinceIndex, isChanging, stored });
   if (former === undefined) return;
   const announce = (moment: FaultPoint): void =>
     announceFaultPoint(world, moment, partitionId, nodeProcess);
@@ -51,8 +51,8 @@ export function noteStage(world: World, nodeProcess: NodeProcess, partition: Par
 }
 
 /** Counts a split or merge that a replica has passed by installing a snapshot. */
-function noteSkipped(world: World, { id, ranging }: Partition): void {
-  const change = rangesOf(world).changes.get(ranging.applied.version);
+function noteSkipped(world: World, { id, keyRange }: Partition): void {
+  const change = rangesOf(world).changes.get(keyRange.applied.version);
   if (change?.kind === 'split' && change.sourceId === id) world.coverage.splitBySnapshot += 1;
   if (change?.kind === 'merge' && change.targetId === id) world.coverage.mergeBySnapshot += 1;
 }

@@ -60,7 +60,7 @@ function unsettledReplica(
   }
   // No replica drops its data before the first change of the map.
   if (map.version === 0) return undefined;
-  if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isEmptied === false)
+  if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.keyRange.applied.isEmptied === false)
     return 'has not dropped its removed replica';
   return actualCounts.length > 0 ? 'has no replica, and keys in its state machine' : undefined;
 }

@@ -55,7 +55,7 @@ function followMap(world: World, nodeProcess: NodeProcess, map: PartitionMap): v
   const changes = map.changes.map(
     ({ kind, sourceId, targetId, phase }) => `${kind} ${sourceId} to ${targetId} ${phase}`,
   );
-  world.log.note(
+  world.log.record(
     'map',
     { nodeId: nodeProcess.host.nodeId },
     { version: map.version, owners, changes },
@@ -135,7 +135,7 @@ function checkOwner(
   const map = (isAbandoned && ranges.maps.get(change.version)) || ranges.map;
   const ownerId = ownerOfHash({ ...ranges, map }, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
-  const applied = layers?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
+  const applied = layers?.replicas.partitions.get(partitionId)?.keyRange.applied.version ?? version;
   if (ownerId === partitionId && applied === version) return;
   world.violation ??= new ViolationError(
     'An entry is applied only by the partition that owns its key at that place',
@@ -152,12 +152,12 @@ export function checkRangeDeletion(
 ): void {
   const { map, changes } = rangesOf(world);
   world.coverage[layers === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
-  const applied = layers?.replicas.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
+  const applied = layers?.replicas.partitions.get(sourceId)?.keyRange.applied.version ?? Infinity;
   const split = [...changes.values()].find(
     (each) => each.kind === 'split' && each.sourceId === sourceId && each.version > applied,
   );
   if (split === undefined || isRetired(map, split.targetId)) return;
-  if ((host.durable.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
+  if ((host.durableView.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
   world.violation ??= new ViolationError(
     'The target of a split is on disk before its source forgets the range',
     `${host.nodeId} has stored no state of partition ${split.targetId}`,
@@ -170,13 +170,13 @@ export function checkRangeDeletion(
  * @throws ViolationError
  */
 export function checkSourceKept(world: World, { host }: NodeProcess, target: Partition): void {
-  const { version } = target.ranging.applied;
+  const { version } = target.keyRange.applied;
   if (storedRangeVersion(target) >= version) return;
   const change = rangesOf(world).changes.get(version);
   if (change?.kind !== 'merge' || change.targetId !== target.id) return;
   // Return unless the source was deleted. What remains of a deleted partition is a base (the start
   // of a stored log) without members.
-  if (host.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
+  if (host.durableView.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
   throw new ViolationError(
     'The source of a merge is kept until the target beside it has stored the merged state',
     `${host.nodeId} has deleted partition ${change.sourceId}`,
@@ -191,7 +191,7 @@ export function checkSourceKept(world: World, { host }: NodeProcess, target: Par
  */
 export function checkSplitKept(world: World, { host }: NodeProcess, target: Partition): void {
   if (!isBorrowed(target.storage.durableBase)) return;
-  const { partitions } = host.durable;
+  const { partitions } = host.durableView;
   const base = partitions.get(target.id)?.base;
   const descriptor = descriptorOf(base?.data);
   const split = rangesOf(world).changes.get(descriptor?.range?.version ?? 0);

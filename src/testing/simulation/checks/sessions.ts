@@ -24,9 +24,9 @@ const awaitedSessionMsMax = 3_000;
 
 /** @throws ViolationError */
 export function checkSessionTable(world: World, { host }: NodeProcess, partition: Partition): void {
-  const { id, sessionTable, applying, raft } = partition;
+  const { id, sessionTable, applyState, raft } = partition;
   // A restore empties the session table before it reads the next one.
-  if (applying.lastApplied < raft.log.compactedIndex) return;
+  if (applyState.lastApplied < raft.log.compactedIndex) return;
   const checkedIndexes = partOf(world, newCheckedIndexes);
   if (!isSessionTableInUse(sessionTable) || checkedIndexes.get(sessionTable) === sessionTable.index)
     return;

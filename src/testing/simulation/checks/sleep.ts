@@ -10,14 +10,14 @@ import type { NodeProcess, World } from '../world.ts';
 export function checkSleep(
   { coverage }: World,
   nodeProcess: NodeProcess,
-  { id, quiet }: Partition,
+  { id, quiescence }: Partition,
 ): void {
-  const { sleep } = quiet;
+  const { sleep } = quiescence;
   if (sleep === undefined) {
-    if (nodeProcess.sleepers.delete(id)) coverage.replicaWoken += 1;
+    if (nodeProcess.sleepingPartitions.delete(id)) coverage.replicaWoken += 1;
     return;
   }
-  nodeProcess.sleepers.add(id);
+  nodeProcess.sleepingPartitions.add(id);
   const unreachablePartner = sleep.partners.find(({ state }) => state !== 'up');
   if (unreachablePartner === undefined) return;
   throw new ViolationError(
@@ -37,5 +37,5 @@ export function hasYetToSleep(
   partitionId: number,
 ): boolean {
   if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
-  return layers?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;
+  return layers?.replicas.partitions.get(partitionId)?.quiescence.sleep === undefined;
 }

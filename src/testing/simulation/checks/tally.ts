@@ -25,9 +25,9 @@ export interface Count {
 }
 
 export interface TallyListeners {
-  readonly counted: (entry: CommittedEntry, count: Count) => void;
+  readonly onCounted: (entry: CommittedEntry, count: Count) => void;
   /** Called when the machine deletes the range that it has just handed over in a split. */
-  readonly forgets: () => void;
+  readonly onRangeDeleted: () => void;
 }
 
 const allHashes: Hashes = { fromHash: 0, endHash: hashEnd };
@@ -72,7 +72,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
             : must(ranges.hashes.get(contentOf(entry.type, entry.data)), 'a client wrote it');
         const count = (counts.get(hash) ?? 0) + 1;
         counts.set(hash, count);
-        listeners.counted(entry, { hash, count });
+        listeners.onCounted(entry, { hash, count });
       }
       return inner.apply(entries);
     },
@@ -92,7 +92,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       await inner.restore?.(await adoptCounts(data));
     },
     async restoreRange(range, data, sourceIndex) {
-      if (hasExportedRange) listeners.forgets();
+      if (hasExportedRange) listeners.onRangeDeleted();
       hasExportedRange = false;
       for (const { hash } of countsIn(counts, range)) counts.delete(hash);
       await inner.restoreRange?.(range, data && (await adoptCounts(data)), sourceIndex);

@@ -23,7 +23,7 @@ const votersOf = (...voters: number[]): ConfState => ({
 /** `a` leads partition 0, and `c` votes in partition 1. */
 function stage(phase = 'joiningAsVoter') {
   const time = { nowMs: 100_000, monotonicMs: () => time.nowMs };
-  const peer = { isConnected: true, told: { generation: 6 } };
+  const peer = { isConnected: true, gossipedVersions: { generation: 6 } };
   const raft = { role: Role.leader as Role };
   const calls = new Map<number, object>();
   const layers = {
@@ -40,8 +40,8 @@ function stage(phase = 'joiningAsVoter') {
     safety: { nodeIdOf: (replicaId: number) => nodeIds[replicaId - 1] },
     hosts: new Map([['a', { nodeProcess: { layers } }]]),
     fleet: {
-      roster: { members: [{ nodeId: 'c', replicaId: 3, phase }] },
-      wishes: new Map(nodeIds.map((nodeId) => [nodeId, { role: 'voter' }])),
+      membership: { members: [{ nodeId: 'c', replicaId: 3, phase }] },
+      wantedRoles: new Map(nodeIds.map((nodeId) => [nodeId, { role: 'voter' }])),
       configurations: new Map([[1, configuration]]),
       unwantedAtMs: new Map(),
     },

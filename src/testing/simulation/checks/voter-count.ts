@@ -1,6 +1,6 @@
 // The simulator's check that a partition loses a voter only on request. A split, merge, move or
 // readmission that takes a vote away breaks no rule of Raft, but the next lost disk may then cost
-// the quorum permanently. The requests of the simulated operator are the `wishes` in
+// the quorum permanently. The requests of the simulated operator are the `wantedRoles` in
 // `records/fleet.ts`.
 
 import { isFormerReplicaIdOf, isJoining } from '../../../cluster/roster.ts';
@@ -22,17 +22,17 @@ const lateEffectElections = 20;
  * and before changes of members.
  */
 export function noteWishes(world: World): void {
-  const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
+  const { wantedRoles, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
   // `noteSilence` normally runs after a step. A paused process makes no steps, but its calls still
   // time out, so it is checked here too.
   for (const { layers } of openProcesses(world))
     if (layers !== undefined) noteSilence(world, layers);
-  for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
+  for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wantedRoles) {
     if (role !== 'voter' || order !== undefined || isContested || mayBeRemoved)
       unwantedAtMs.set(nodeId, world.time.monotonicMs());
   }
   for (const { kind, version, targetId } of world.ranges?.map.changes ?? []) {
-    const target = configurations.get(targetId)?.plain;
+    const target = configurations.get(targetId)?.lastNonJoint;
     if (kind !== 'merge' || target === undefined) continue;
     const count = votingNodes(world, target).size;
     targetCounts.set(version, Math.min(count, targetCounts.get(version) ?? count));
@@ -45,9 +45,9 @@ export function noteWishes(world: World): void {
  * out of time. Called after every step of `layers`.
  */
 export function noteSilence(world: World, { peers, replicas, settings }: Layers): void {
-  const { roster, configurations, unwantedAtMs } = fleetOf(world);
+  const { membership, configurations, unwantedAtMs } = fleetOf(world);
   if (replicas.partitions.get(0)?.raft.role !== Role.leader) return;
-  for (const { nodeId, replicaId } of roster?.members.filter(isJoining) ?? []) {
+  for (const { nodeId, replicaId } of membership?.members.filter(isJoining) ?? []) {
     // Every join begins without a connection, which must not excuse what happens later.
     const hasVote = [...configurations.values()].some(({ confState }) =>
       votersOf(confState).includes(replicaId),
@@ -71,9 +71,9 @@ export function checkVoterCount(
   const [before, after] = [votingNodes(world, change.before), votingNodes(world, change.after)];
   if (after.size >= before.size) return;
   const sinceMs = world.time.monotonicMs() - lateEffectElections * world.settings.electionMs;
-  const { unwantedAtMs, wishes } = fleetOf(world);
+  const { unwantedAtMs, wantedRoles } = fleetOf(world);
   const stillWantedVoters = [...before].filter(
-    (nodeId) => wishes.has(nodeId) && (unwantedAtMs.get(nodeId) ?? -Infinity) < sinceMs,
+    (nodeId) => wantedRoles.has(nodeId) && (unwantedAtMs.get(nodeId) ?? -Infinity) < sinceMs,
   );
   if (after.size >= Math.min(stillWantedVoters.length, fewestAskedFor(world, partitionId))) {
     world.coverage.votersLowered += 1;

@@ -64,8 +64,8 @@ export interface Clients {
   readonly history: SeenOperation[];
   readonly acknowledged: (SentWrite & { readonly index: LogIndex })[];
   /** Writes that were reported to have had no effect. */
-  readonly failed: (SentWrite & { readonly code: string })[];
-  readonly unknown: UnknownWrite[];
+  readonly failedWrites: (SentWrite & { readonly code: string })[];
+  readonly unknownWrites: UnknownWrite[];
   /** Every read of a state machine. */
   readonly reads: SeenRead[];
   /** Operations that are under way. */
@@ -86,8 +86,8 @@ export function newClients(): Clients {
   return {
     history: [],
     acknowledged: [],
-    failed: [],
-    unknown: [],
+    failedWrites: [],
+    unknownWrites: [],
     reads: [],
     busyCount: 0,
     readCount: 0,
@@ -121,15 +121,16 @@ export async function runClient(
 ): Promise<void> {
   const random = randomStreamOf(world.settings.seed, `client ${client}`);
   const thinkMs = oneOf(random, [20, 200, 1_000]);
-  const home = oneOf(random, world.settings.nodeIds);
-  for (let count = 0; count < world.settings.operationsMax && !world.isOver; count++) {
+  const homeNode = oneOf(random, world.settings.nodeIds);
+  for (let count = 0; count < world.settings.operationsMax && !world.isFinished; count++) {
     await think(world, 1 + random.below(thinkMs));
-    if (world.isOver) break;
+    if (world.isFinished) break;
     const operation = callUserCode('workload.next', () => workload.next(random, client));
     checkOperation(world, operation);
     clients.busyCount += 1;
-    if (operation.kind === 'read') await read(world, clients, { random, client, home, operation });
-    else await write(world, clients, { random, client, home, operation });
+    if (operation.kind === 'read')
+      await read(world, clients, { random, client, homeNode, operation });
+    else await write(world, clients, { random, client, homeNode, operation });
     clients.busyCount -= 1;
   }
 }
@@ -142,7 +143,7 @@ export function sendBurst(
   world: World,
   clients: Clients,
   workload: AnyWorkload,
-  { random, partitionId, nodeId: home, isReading, countMax }: Rush,
+  { random, partitionId, nodeId: homeNode, isReading, countMax }: Rush,
 ): void {
   for (let count = 0, draws = 0; count < countMax && draws < drawsMax; draws++) {
     const client = random.below(world.settings.clients);
@@ -151,7 +152,12 @@ export function sendBurst(
     if (isRead !== isReading || ownerOf(world, operation) !== partitionId) continue;
     count += 1;
     clients.busyCount += 1;
-    const clientCall = { random, client: `rush ${world.nextMoment}`, home, isHomeOnly: true };
+    const clientCall = {
+      random,
+      client: `rush ${world.nextLogicalTime}`,
+      homeNode,
+      isHomeOnly: true,
+    };
     const done = isRead
       ? read(world, clients, { ...clientCall, operation })
       : write(world, clients, { ...clientCall, operation });
@@ -185,7 +191,7 @@ interface ClientCall<Operation> {
   readonly random: Random;
   readonly client: number | string;
   /** The node that the client calls most often. */
-  readonly home: NodeId;
+  readonly homeNode: NodeId;
   /** The client calls no other node while its home runs. */
   readonly isHomeOnly?: boolean;
   readonly operation: Operation;
@@ -199,23 +205,23 @@ async function write(
   const { client, operation } = clientCall;
   // A `way` is one of the APIs by which a caller can address the operation, such as by partition id
   // or by key (`ways.ts`).
-  const way = drawWay(world, clientCall.random, operation);
-  const { object } = way;
+  const callStyle = drawWay(world, clientCall.random, operation);
+  const { object } = callStyle;
   const writes = operation.kind === 'batch' ? operation.writes : [operation];
   const inputs: ProposalInput[] = writes.map(({ type, data }) => ({ type, data }));
-  const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...clientCall, way }, (node, options, nodeProcess) =>
+  const calledAt = world.nextLogicalTime++;
+  const outcome = await attempt(world, { ...clientCall, callStyle }, (node, options, nodeProcess) =>
     writeBy(
       world,
-      { way, node, nodeProcess, options },
+      { callStyle, node, nodeProcess, options },
       operation.kind === 'batch' ? inputs : operation,
     ),
   );
-  const { partitionId } = outcome.kind === 'done' ? outcome.value : way;
+  const { partitionId } = outcome.kind === 'done' ? outcome.value : callStyle;
   const contents = inputs.map(({ type, data }) => contentOf(type, data));
   if (outcome.kind === 'noEffect') {
     for (const content of contents)
-      clients.failed.push({ partitionId, content, code: outcome.code });
+      clients.failedWrites.push({ partitionId, content, code: outcome.code });
     return;
   }
   const rows = writes.map(({ input, output }, place) => ({
@@ -230,10 +236,10 @@ async function write(
   }));
   if (outcome.kind === 'unknown') {
     world.coverage.unknownOutcome += 1;
-    clients.unknown.push(...rows);
+    clients.unknownWrites.push(...rows);
     return;
   }
-  const returnedAt = world.nextMoment++;
+  const returnedAt = world.nextLogicalTime++;
   const results = resultsOf(outcome.value, operation.kind);
   const first = outcome.value.index - contents.length + 1;
   const isAnswered = world.settings.machines !== 'none';
@@ -275,8 +281,9 @@ function noteRead(
   const name = `the read ${shown(operation.input)}`;
   const run = (each: StateMachine): unknown => operation.output(each);
   for (const { machines } of openProcesses(world))
-    for (const [partitionId, { inner, place }] of machines)
-      if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
+    for (const [partitionId, { inner, lastApplied }] of machines)
+      if (inner === machine)
+        clients.reads.push({ name, run, partitionId, index: lastApplied.index });
 }
 
 async function read(
@@ -286,13 +293,13 @@ async function read(
 ): Promise<void> {
   const { client, operation } = clientCall;
   const { consistency = 'linearizable' } = operation;
-  const way = drawWay(world, clientCall.random, operation);
-  const calledAt = world.nextMoment++;
+  const callStyle = drawWay(world, clientCall.random, operation);
+  const calledAt = world.nextLogicalTime++;
   const outcome = await attempt(
     world,
-    { ...clientCall, way },
+    { ...clientCall, callStyle },
     async (node, options, nodeProcess) => {
-      const nodeCall = { way, node, nodeProcess, options: { ...options, consistency } };
+      const nodeCall = { callStyle, node, nodeProcess, options: { ...options, consistency } };
       const reading = await readBy(world, nodeCall, (machine) => {
         noteRead(world, clients, { machine, operation });
         return callUserCode('the output of a read', () => operation.output(machine));
@@ -309,13 +316,13 @@ async function read(
   const { partitionId, output } = outcome.value;
   clients.history.push({
     partitionId,
-    object: way.object,
+    object: callStyle.object,
     index: undefined,
     client,
     input: operation.input,
     output,
     calledAt,
-    returnedAt: world.nextMoment++,
+    returnedAt: world.nextLogicalTime++,
   });
 }
 
@@ -327,7 +334,7 @@ interface CallOptions {
 /** Calls some node, preferably the client's home, and retries while the call has had no effect. */
 async function attempt<Value>(
   world: World,
-  { random, home, isHomeOnly, way }: ClientCall<unknown> & { readonly way: Way },
+  { random, homeNode, isHomeOnly, callStyle }: ClientCall<unknown> & { readonly callStyle: Way },
   call: (node: KommanderNode, options: CallOptions, nodeProcess: NodeProcess) => Promise<Value>,
 ): Promise<ClientOutcome<Value>> {
   let outcome: ClientOutcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
@@ -335,16 +342,16 @@ async function attempt<Value>(
     const processes = openProcesses(world);
     if (processes.length > 0) {
       const isAtHome = isHomeOnly === true || random.below(10) < 6;
-      const homeProcess = isAtHome ? world.hosts.get(home)?.nodeProcess : undefined;
+      const homeProcess = isAtHome ? world.hosts.get(homeNode)?.nodeProcess : undefined;
       const nodeProcess =
         homeProcess?.layers === undefined ? oneOf(random, processes) : homeProcess;
       outcome = await callOnce(world, random, nodeProcess, call);
       if (outcome.kind !== 'noEffect') return outcome;
-      noteRefusal(world, way, outcome.code);
+      noteRefusal(world, callStyle, outcome.code);
       if (!outcome.retryable) return outcome;
     }
     await pause(world, 1 + random.below(world.settings.electionMs));
-    if (world.isOver) break;
+    if (world.isFinished) break;
   }
   return outcome;
 }
@@ -443,8 +450,8 @@ export async function think(world: World, ms: number): Promise<void> {
   await pause(world, ms);
   // A trial (a long fault under which progress is checked) prolongs its lull for as long as it
   // lasts.
-  for (let endMs = 0; endMs < world.lullUntilMs; ) {
-    endMs = world.lullUntilMs;
+  for (let endMs = 0; endMs < world.idleUntilMs; ) {
+    endMs = world.idleUntilMs;
     if (endMs > world.time.monotonicMs()) await pause(world, endMs - world.time.monotonicMs());
   }
 }

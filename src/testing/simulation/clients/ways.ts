@@ -37,7 +37,7 @@ export interface Way {
 
 /** One attempt of an operation, at one node. */
 interface NodeCall<Options> {
-  readonly way: Way;
+  readonly callStyle: Way;
   readonly node: KommanderNode;
   readonly nodeProcess: NodeProcess;
   readonly options: Options;
@@ -70,15 +70,16 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
 
 export async function writeBy(
   world: World,
-  { way, node, nodeProcess, options }: NodeCall<WaitOptions>,
+  { callStyle, node, nodeProcess, options }: NodeCall<WaitOptions>,
   proposal: ProposalInput | readonly ProposalInput[],
 ): Promise<RoutedCommit> {
   const { ranges, coverage } = world;
   for (const { type, data } of [proposal].flat())
-    ranges?.hashes.set(contentOf(type, data), hashOfKey(way.key, ranges.map.keyRouting));
-  if (way.kind === 'route' || way.kind === 'query') {
-    const route = routeOf(way, node, nodeProcess);
-    const firstId = nodeProcess.named === undefined ? route.partitionId : way.partitionId;
+    ranges?.hashes.set(contentOf(type, data), hashOfKey(callStyle.key, ranges.map.keyRouting));
+  if (callStyle.kind === 'route' || callStyle.kind === 'query') {
+    const route = routeOf(callStyle, node, nodeProcess);
+    const firstId =
+      nodeProcess.namedMachines === undefined ? route.partitionId : callStyle.partitionId;
     const commit = await ('type' in proposal
       ? route.replicate(proposal.type, proposal.data, options)
       : route.replicate(proposal, options));
@@ -86,7 +87,7 @@ export async function writeBy(
     if (lacksReplica(nodeProcess, commit.partitionId)) coverage.writeWithoutReplica += 1;
     return commit;
   }
-  const { partitionId, ...named } = addressOf(way, node, nodeProcess);
+  const { partitionId, ...named } = addressOf(callStyle, node, nodeProcess);
   const commit = await ('type' in proposal
     ? node.replicate(partitionId, proposal.type, proposal.data, { ...options, ...named })
     : node.replicate(partitionId, proposal, { ...options, ...named }));
@@ -101,34 +102,37 @@ export interface ReadOutput {
 
 export async function readBy(
   world: World,
-  { way, node, nodeProcess, options }: NodeCall<ReadOptions>,
+  { callStyle, node, nodeProcess, options }: NodeCall<ReadOptions>,
   readMachine: (machine: StateMachine) => unknown,
 ): Promise<ReadOutput> {
   const readHere = (partitionId: PartitionId): ReadOutput => {
     const watched = nodeProcess.machines.get(partitionId);
     return { partitionId, output: watched && readMachine(watched.inner) };
   };
-  if (way.kind === 'query') {
+  if (callStyle.kind === 'query') {
     const { queries, answers } = rangesOf(world);
     // Functions cannot be sent, so the request and the answer are indexes into shared lists.
     const request = encode(whole, queries.push(readMachine) - 1);
-    const { partitionId, answer } = await routeOf(way, node, nodeProcess).query(request, options);
+    const { partitionId, answer } = await routeOf(callStyle, node, nodeProcess).query(
+      request,
+      options,
+    );
     if (lacksReplica(nodeProcess, partitionId)) world.coverage.queryWithoutReplica += 1;
     return { partitionId, output: answers[decode(whole, answer)] };
   }
-  if (way.kind === 'route') {
-    return routeOf(way, node, nodeProcess).read(async (partitionId) => {
-      await sleep(nodeProcess.clock, way.readerMs ?? 0);
+  if (callStyle.kind === 'route') {
+    return routeOf(callStyle, node, nodeProcess).read(async (partitionId) => {
+      await sleep(nodeProcess.clock, callStyle.readerMs ?? 0);
       return readHere(partitionId);
     }, options);
   }
-  const { partitionId, ...named } = addressOf(way, node, nodeProcess);
+  const { partitionId, ...named } = addressOf(callStyle, node, nodeProcess);
   await node.read(partitionId, { ...options, ...named });
   return readHere(partitionId);
 }
 
-function routeOf({ key, name }: Way, node: KommanderNode, { named }: NodeProcess): Route {
-  return named && name ? node.route(key, named[name]) : node.route(key);
+function routeOf({ key, name }: Way, node: KommanderNode, { namedMachines }: NodeProcess): Route {
+  return namedMachines && name ? node.route(key, namedMachines[name]) : node.route(key);
 }
 
 function addressOf(way: Way, node: KommanderNode, nodeProcess: NodeProcess): SimulatedAddress {

@@ -17,7 +17,7 @@ export function desert(world: World, random: Random): void {
   const pairs = pairsBetween(world, [nodeId]);
   const forMs = world.settings.electionMs + drawDurationMs(world, random);
   const way = oneOf(random, ['cut', 'pause', 'suspend', 'restart', 'transfer'] as const);
-  world.log.note('deserted', { nodeId }, { partitionId, way });
+  world.log.record('deserted', { nodeId }, { partitionId, way });
   if (way === 'transfer') {
     const inbound = pairs.filter(([, to]) => to === nodeId);
     disturbLinks(world, inbound, 'silent', forMs);
@@ -39,7 +39,7 @@ export function desert(world: World, random: Random): void {
   } else if (way !== 'cut') {
     leader.clock.pause({ isSuspended: way === 'suspend' });
     world.time.setTimer(random.below(forMs), () => {
-      world.touched.add(leader);
+      world.activeProcesses.add(leader);
       leader.clock.resume();
     });
   }

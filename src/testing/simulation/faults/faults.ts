@@ -69,11 +69,11 @@ export function powerLossBehindSplit(
 
 /**
  * Starts a planned fault, unless a trial suppresses it. A trial is a long fault under which
- * progress is checked, and allows only the faults in `companions`.
+ * progress is checked, and allows only the faults in `concurrentFaults`.
  */
 export function injectFault(world: World, fault: PlannedFault): void {
-  if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
-  world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
+  if (world.trial !== undefined && !world.trial.concurrentFaults.includes(fault.kind)) return;
+  world.log.record('fault', {}, { number: fault.number, kind: fault.kind });
   faultActions[fault.kind](world, fault.random);
 }
 
@@ -96,7 +96,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   /** All clients pause, so that partitions become idle. */
   lull(world, random) {
     const nowMs = world.time.monotonicMs();
-    if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * drawDurationMs(world, random);
+    if (nowMs > world.idleUntilMs) world.idleUntilMs = nowMs + 3 * drawDurationMs(world, random);
   },
 
   crash(world, random) {
@@ -118,7 +118,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const pauseMs = downMs(world, random);
     nodeProcess.host.disk.crashInWrite(phase, () =>
       dieSoon(world, nodeProcess, { kind, pauseMs }, () => {
-        world.log.note('dies-in-write', { nodeId: nodeProcess.host.nodeId }, { phase });
+        world.log.record('dies-in-write', { nodeId: nodeProcess.host.nodeId }, { phase });
         world.coverage[crashStates[phase]] += 1;
       }),
     );
@@ -136,7 +136,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
       node.close().then(end, (error: unknown) => {
         // The log store did not close in time, so the process is killed, as an administrator would
         // do.
-        world.log.note('close-failed', { nodeId: host.nodeId }, { error: String(error) });
+        world.log.record('close-failed', { nodeId: host.nodeId }, { error: String(error) });
         end();
       });
     });
@@ -196,7 +196,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     if (nodeProcess === undefined) return;
     nodeProcess.clock.pause();
     world.time.setTimer(drawDurationMs(world, random), () => {
-      world.touched.add(nodeProcess);
+      world.activeProcesses.add(nodeProcess);
       nodeProcess.clock.resume();
     });
   },
@@ -228,7 +228,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const host = hostToLose(world, random);
     if (host === undefined) return;
     if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'kill');
-    if (host.disk.tryDamage()) host.expected = 'damaged';
+    if (host.disk.tryDamage()) host.expectedLoss = 'damaged';
     startLater(world, host, downMs(world, random));
   },
 
@@ -307,13 +307,13 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     const pauseMs = downMs(world, random);
     const die = (nodeProcess: NodeProcess): void =>
       dieSoon(world, nodeProcess, { kind, pauseMs }, () => world.coverage[crashStates[work]]++);
-    world.machineTroubles.push({ work, fate: 'dies', stepsBefore, die });
+    world.machineFaults.push({ work, fate: 'dies', stepsBefore, die });
   },
 
   machineFault(world, random) {
     const work = oneOf(random, ['apply', 'restore', 'snapshot', 'appliedIndex'] as const);
     const stepsBefore = random.below(work === 'apply' ? 20 : 3);
-    world.machineTroubles.push({ work, fate: 'fails', stepsBefore, die: () => {} });
+    world.machineFaults.push({ work, fate: 'fails', stepsBefore, die: () => {} });
   },
 
   /** One node is cut off and falls behind. When it is back, all hosts lose power at once. */
@@ -331,7 +331,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
     setAllLinks(world, isolatedId, 'cut');
     world.time.setTimer(isolatedMs / 2, () => {
       const leader = leaderOf(world, partitionId);
-      if (!world.isOver && leader !== undefined) askForCheckpoint(world, leader, partitionId);
+      if (!world.isFinished && leader !== undefined) askForCheckpoint(world, leader, partitionId);
     });
     world.time.setTimer(isolatedMs, () => {
       setAllLinks(world, isolatedId, 'up');
@@ -392,7 +392,7 @@ function dieSoon(
   world.time.defer(() => {
     if (nodeProcess.host.nodeProcess !== nodeProcess) return;
     onDeath();
-    restartProcess(world, nodeProcess, kind, world.isOver ? 0 : pauseMs);
+    restartProcess(world, nodeProcess, kind, world.isFinished ? 0 : pauseMs);
   });
 }
 

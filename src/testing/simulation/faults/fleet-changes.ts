@@ -40,10 +40,10 @@ export const fleetChanges: Readonly<
     const host = anyOf(random, spareHosts(world));
     if (host === undefined) return;
     wipeHost(world, host, random);
-    host.expected = undefined;
+    host.expectedLoss = undefined;
     host.isLost = false;
     if (random.below(2) === 0) moveHost(world, random, host);
-    fleetOf(world).entrances.set(host.nodeId, oneOf(random, roles));
+    fleetOf(world).joinMethods.set(host.nodeId, oneOf(random, roles));
     startProcess(world, host);
   },
 
@@ -58,7 +58,7 @@ export const fleetChanges: Readonly<
 
   replace(world, random) {
     const isVoter = (nodeId: NodeId): boolean =>
-      fleetOf(world).wishes.get(nodeId)?.role === 'voter';
+      fleetOf(world).wantedRoles.get(nodeId)?.role === 'voter';
     const nodeIds = candidates(world, random);
     const former = anyOf(random, nodeIds.filter(isVoter));
     const others = nodeIds.filter((nodeId) => !isVoter(nodeId));
@@ -74,7 +74,7 @@ export const fleetChanges: Readonly<
 
   setList(world, random) {
     const wanted = Object.fromEntries(
-      [...fleetOf(world).wishes].map(([nodeId, { role }]) => [nodeId, role]),
+      [...fleetOf(world).wantedRoles].map(([nodeId, { role }]) => [nodeId, role]),
     );
     for (const nodeId of candidates(world, random))
       wanted[nodeId] = oneOf(random, [...roles, 'removed'] as const);
@@ -83,7 +83,9 @@ export const fleetChanges: Readonly<
 
   startRemoved(world, random) {
     const { disks } = fleetOf(world);
-    const removed = spareHosts(world).filter((each) => disks.get(each.replicaId) === each.durable);
+    const removed = spareHosts(world).filter(
+      (each) => disks.get(each.replicaId) === each.durableView,
+    );
     const host = anyOf(random, removed);
     if (host === undefined) return;
     host.isLost = false;
@@ -91,19 +93,23 @@ export const fleetChanges: Readonly<
   },
 
   loseDisk(world, random) {
-    const { wishes, entrances, firstNodes } = fleetOf(world);
-    const hosts = [...wishes.keys()].map((nodeId) => hostOf(world, nodeId));
+    const { wantedRoles, joinMethods, firstNodes } = fleetOf(world);
+    const hosts = [...wantedRoles.keys()].map((nodeId) => hostOf(world, nodeId));
     const expendable = hosts.filter((each) => mayLoseDisk(world, each));
     const host = anyOf(random, expendable);
     if (host === undefined) return;
     if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'power');
     wipeHost(world, host, random);
-    host.expected = 'readmission';
+    host.expectedLoss = 'readmission';
     // With an empty disk and its original options, a sole initial member or a founder could form a
     // second cluster, so it must join instead.
-    const mayStayListed = entrances.get(host.nodeId) === 'listed' && firstNodes.length > 1;
-    if (!mayStayListed || random.below(3) === 0) entrances.set(host.nodeId, 'voter');
-    world.log.note('emptied', { nodeId: host.nodeId }, { entrance: entrances.get(host.nodeId) });
+    const mayStayListed = joinMethods.get(host.nodeId) === 'listed' && firstNodes.length > 1;
+    if (!mayStayListed || random.below(3) === 0) joinMethods.set(host.nodeId, 'voter');
+    world.log.record(
+      'emptied',
+      { nodeId: host.nodeId },
+      { entrance: joinMethods.get(host.nodeId) },
+    );
     if (random.below(3) === 0) moveHost(world, random, host);
     startLater(world, host, drawDurationMs(world, random));
   },
@@ -113,7 +119,7 @@ export const fleetChanges: Readonly<
     const percent = oneOf(random, [20, 20, 50, 100]);
     const hosts = [...world.hosts.values()].filter(({ nodeId, isLost, replicaId }) => {
       // A listed member must stay at its listed address until it has met the others.
-      const isAwaited = fleet.entrances.get(nodeId) === 'listed' && !fleet.disks.has(replicaId);
+      const isAwaited = fleet.joinMethods.get(nodeId) === 'listed' && !fleet.disks.has(replicaId);
       return !isLost && !isAwaited && !isAnchor(fleet, nodeId) && random.below(100) < percent;
     });
     if (hosts.length > 1) world.coverage.movedTogether += 1;
@@ -132,18 +138,20 @@ export const fleetChanges: Readonly<
  */
 export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
-  const { firstNodes, entrances } = fleetOf(world);
+  const { firstNodes, joinMethods } = fleetOf(world);
   const random = randomStreamOf(seed, 'founders');
   const separatedFounders = firstNodes.filter(
-    (nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0,
+    (nodeId) => joinMethods.get(nodeId) === 'founder' && random.below(2) === 0,
   );
   disturbLinks(world, pairsBetween(world, separatedFounders), 'cut', random.below(8 * electionMs));
 }
 
 /** The hosts that are not in use: they start no process (`isLost`), and are not members. */
 function spareHosts(world: World): Host[] {
-  const { wishes } = fleetOf(world);
-  return [...world.hosts.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
+  const { wantedRoles } = fleetOf(world);
+  return [...world.hosts.values()].filter(
+    ({ nodeId, isLost }) => isLost && !wantedRoles.has(nodeId),
+  );
 }
 
 function moveHost(world: World, random: Random, host: Host): void {
@@ -151,13 +159,13 @@ function moveHost(world: World, random: Random, host: Host): void {
   const all = Array.from({ length: endpointCount }, (_, place) => endpointAt(place));
   const free = all.filter((endpoint) => !taken.includes(endpoint));
   host.endpoint = oneOf(random, free);
-  world.log.note('moved', { nodeId: host.nodeId }, { endpoint: host.endpoint });
+  world.log.record('moved', { nodeId: host.nodeId }, { endpoint: host.endpoint });
 }
 
 /** The members that may get a new order, sometimes even if their last one is unfinished. */
 function candidates(world: World, random: Random): NodeId[] {
   const mayOverrideOrder = random.below(3) === 0;
-  return [...fleetOf(world).wishes]
+  return [...fleetOf(world).wantedRoles]
     .filter(
       ([nodeId, { order }]) =>
         !hostOf(world, nodeId).isLost && (mayOverrideOrder || order === undefined),
@@ -175,7 +183,7 @@ function tryOrder(
   const wantedRoles = Object.entries(wanted);
   if (wantedRoles.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId)))
     return false;
-  const voters = [...fleet.wishes].filter(
+  const voters = [...fleet.wantedRoles].filter(
     ([nodeId, { role, mayBeRemoved }]) => (wanted[nodeId] ?? role) === 'voter' && !mayBeRemoved,
   );
   const hasVoters = voters.length >= (world.settings.hasTrials ? 3 : 1);
@@ -190,15 +198,15 @@ function tryOrder(
 
 /** Members whose data is gone, until they are readmitted or removed. */
 function withoutDisk(world: World): NodeId[] {
-  return [...fleetOf(world).wishes.keys()].filter((nodeId) => {
-    const { isLost, expected } = hostOf(world, nodeId);
-    return isLost || expected !== undefined;
+  return [...fleetOf(world).wantedRoles.keys()].filter((nodeId) => {
+    const { isLost, expectedLoss } = hostOf(world, nodeId);
+    return isLost || expectedLoss !== undefined;
   });
 }
 
 function mayLoseDisk(world: World, { nodeId }: Host): boolean {
   if (isAnchor(fleetOf(world), nodeId) || withoutDisk(world).length > 0) return false;
-  if (world.ranges?.isPlaced && world.ranges.votersMin < 3) return false;
+  if (world.ranges?.hasPlacements && world.ranges.votersMin < 3) return false;
   return hasTwoStableVoters(world, [nodeId]);
 }
 
@@ -208,12 +216,12 @@ function mayLoseDisk(world: World, { nodeId }: Host): boolean {
  * time, so the intact voters then remain a majority.
  */
 function hasTwoStableVoters(world: World, except: readonly NodeId[]): boolean {
-  const { wishes, configurations } = fleetOf(world);
-  const stableVoters = [...wishes].filter(([nodeId, { role, isContested }]) => {
+  const { wantedRoles, configurations } = fleetOf(world);
+  const stableVoters = [...wantedRoles].filter(([nodeId, { role, isContested }]) => {
     if (role !== 'voter' || isContested || except.includes(nodeId)) return false;
-    const { nodeProcess, replicaId, durable } = hostOf(world, nodeId);
+    const { nodeProcess, replicaId, durableView } = hostOf(world, nodeId);
     return [...configurations].every(([partitionId, { index, confState }]) => {
-      const storedIndex = storedCommitIndex(durable, partitionId);
+      const storedIndex = storedCommitIndex(durableView, partitionId);
       const isKnown = nodeProcess?.layers?.node.state === 'running' && storedIndex >= index;
       return (
         isKnown && confState.votersOutgoing.length === 0 && confState.voters.includes(replicaId)

@@ -35,26 +35,26 @@ const coverageOfSuccess = {
 
 /** Carries out the orders that are due, repeatedly until the end of the run. */
 export function runOperator(world: World): void {
-  const { wishes } = fleetOf(world);
+  const { wantedRoles } = fleetOf(world);
   noteWishes(world);
-  if (world.isOver) repeatContested(world);
-  for (const { order } of wishes.values()) {
+  if (world.isFinished) repeatContested(world);
+  for (const { order } of wantedRoles.values()) {
     if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);
   }
   for (const host of world.hosts.values()) {
-    if (host.expected === 'readmission') advanceReadmission(world, host);
+    if (host.expectedLoss === 'readmission') advanceReadmission(world, host);
   }
   world.time.setTimer(world.settings.electionMs / 3, () => runOperator(world));
 }
 
 /** After the faults, reissues the wishes that a competing call may have overridden. */
 function repeatContested(world: World): void {
-  const { wishes, calls, calledAtMs } = fleetOf(world);
+  const { wantedRoles, calls, calledAtMs } = fleetOf(world);
   const { electionMs, durationMs } = world.settings;
   const quietMs = world.time.monotonicMs() - Math.max(calledAtMs, durationMs);
   if (calls.size > 0 || quietMs < quietElections * electionMs) return;
   const order: Order = { kind: 'setRole', dueMs: 0, callCount: 0 };
-  for (const wish of wishes.values()) {
+  for (const wish of wantedRoles.values()) {
     if (!wish.isContested) continue;
     world.coverage.callsContested += 1;
     wish.isContested = false;
@@ -65,9 +65,11 @@ function repeatContested(world: World): void {
 function call(world: World, order: Order): void {
   const fleet = fleetOf(world);
   const { electionMs } = world.settings;
-  const orderWishes = [...fleet.wishes].filter(([, wish]) => wish.order === order);
+  const orderWishes = [...fleet.wantedRoles].filter(([, wish]) => wish.order === order);
   // The order may rely on a voter whose role a competing call has changed.
-  const contested = [...fleet.wishes].filter(([, wish]) => world.isOver && wish.isContested);
+  const contested = [...fleet.wantedRoles].filter(
+    ([, wish]) => world.isFinished && wish.isContested,
+  );
   const roles = new Map([...orderWishes, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
   const [first = ''] = roles.keys();
   const isLeave =
@@ -79,7 +81,7 @@ function call(world: World, order: Order): void {
   if (nodeProcess === undefined || node === undefined) return;
   // Send a complete member list only if this order still covers every node. Otherwise the list
   // would undo later orders.
-  const isList = order.kind === 'setList' && orderWishes.length === fleet.wishes.size;
+  const isList = order.kind === 'setList' && orderWishes.length === fleet.wantedRoles.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
   const requestedRoleOf: OpenCall = (nodeId) =>
     roles.get(nodeId) ?? (isList ? 'removed' : undefined);
@@ -89,10 +91,10 @@ function call(world: World, order: Order): void {
   if (order.callCount++ > 0) world.coverage.callRepeated += 1;
   order.dueMs = Infinity;
   fleet.calls.add(requestedRoleOf);
-  world.log.note('call', where, { wanted, isLeave });
+  world.log.record('call', where, { wanted, isLeave });
   const end = (problem: string | undefined): void => {
     if (!fleet.calls.delete(requestedRoleOf)) return;
-    world.log.note('call-ended', where, { wanted, problem });
+    world.log.record('call-ended', where, { wanted, problem });
     fleet.calledAtMs = world.time.monotonicMs();
     order.dueMs = fleet.calledAtMs + fleet.random.below(2 * electionMs);
     if (problem !== undefined) return;
@@ -120,16 +122,17 @@ function someProcess(world: World): NodeProcess | undefined {
 }
 
 function advanceReadmission(world: World, host: Host): void {
-  const { disks, configurations, entrances } = fleetOf(world);
+  const { disks, configurations, joinMethods } = fleetOf(world);
   if (host.isLost) return;
-  if (disks.get(host.replicaId) !== host.durable) {
+  if (disks.get(host.replicaId) !== host.durableView) {
     callNode(world, someProcess(world), (node) => node.readmit(host.nodeId));
     return;
   }
   // The readmission is complete when no partition lists the node's former replica id any more.
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
   if (replicas.some((id) => isFormerReplicaIdOf(host.replicaId, id))) return;
-  host.expected = undefined;
-  world.coverage[entrances.get(host.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] += 1;
-  world.log.note('readmitted', { nodeId: host.nodeId });
+  host.expectedLoss = undefined;
+  world.coverage[joinMethods.get(host.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] +=
+    1;
+  world.log.record('readmitted', { nodeId: host.nodeId });
 }

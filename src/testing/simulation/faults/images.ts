@@ -24,11 +24,11 @@ interface HostImage {
 export function takeImage(host: Host): HostImage {
   const { replicaId, machineStores } = host;
   const mountDisk = host.disk.image();
-  const partitions = new Map(host.durable.partitions);
+  const partitions = new Map(host.durableView.partitions);
   const stores = [...machineStores].map(([id, store]) => [id, copyMachineStore(store)] as const);
   const mount = (): void => {
     mountDisk();
-    host.durable = { partitions, unsynced: [] };
+    host.durableView = { partitions, unsynced: [] };
     machineStores.clear();
     for (const [id, store] of stores) machineStores.set(id, store);
   };
@@ -46,17 +46,17 @@ export function restoreWhenKnown(
   pollsLeft: number = pollsMax,
 ): void {
   const { host, replicaId, mount } = image;
-  if (world.isOver || pollsLeft === 0 || host.replicaId !== replicaId) return;
+  if (world.isFinished || pollsLeft === 0 || host.replicaId !== replicaId) return;
   const { nodeProcess } = host;
   if (nodeProcess === undefined || !isExpendable(world, host) || !isStartKnown(world, host)) {
     world.time.setTimer(pollMs, () => restoreWhenKnown(world, image, pauseMs, pollsLeft - 1));
     return;
   }
   endProcess(world, nodeProcess, 'power');
-  host.durableBefore = { replicaId, view: host.durable };
+  host.durableBefore = { replicaId, view: host.durableView };
   mount();
-  host.expected = 'outdated';
-  world.log.note('rolled-back', { nodeId: host.nodeId }, {});
+  host.expectedLoss = 'outdated';
+  world.log.record('rolled-back', { nodeId: host.nodeId }, {});
   startLater(world, host, pauseMs);
 }
 

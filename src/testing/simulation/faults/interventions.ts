@@ -96,6 +96,6 @@ export function setAllLinks(world: World, nodeId: NodeId, state: LinkState): voi
 
 /** Calls `tryAct` every 10 ms until it returns true, `pollsLeft` is used up or the faults end. */
 export function poll(world: World, tryAct: (isLast: boolean) => boolean, pollsLeft = 200): void {
-  if (world.isOver || pollsLeft === 0 || tryAct(pollsLeft === 1)) return;
+  if (world.isFinished || pollsLeft === 0 || tryAct(pollsLeft === 1)) return;
   world.time.setTimer(10, () => poll(world, tryAct, pollsLeft - 1));
 }

@@ -58,7 +58,7 @@ export function changeMembers(
     ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
   );
   const removesLeader = !wanted.voters.includes(leader.host.nodeId);
-  world.log.note(
+  world.log.record(
     'change-members',
     { nodeId: calledProcess.host.nodeId, partitionId },
     { ...wanted },
@@ -71,7 +71,8 @@ export function changeMembers(
         if (removesLeader) world.coverage.leaderRemoved += 1;
         if (!isLeader) world.coverage.changeForwarded += 1;
         checkChanged(world, partitionId, { wanted, result });
-        if (random.below(2) === 0) world.disturb(nodesToDisturb(nodeIds, voters, wanted.voters));
+        if (random.below(2) === 0)
+          world.crashAndIsolate(nodesToDisturb(nodeIds, voters, wanted.voters));
       },
       (error: unknown) =>
         checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
@@ -164,7 +165,7 @@ function checkNotChanged(
  * may alter the result.
  */
 function isReadmitting(world: World): boolean {
-  return [...world.hosts.values()].some(({ expected }) => expected === 'readmission');
+  return [...world.hosts.values()].some(({ expectedLoss }) => expectedLoss === 'readmission');
 }
 
 function textOf({ voters, learners }: Members): string {
@@ -230,8 +231,8 @@ export function isAnythingLost(world: World): boolean {
 /** Nodes that have lost their data. */
 function lostHosts(world: World): Set<NodeId> {
   const lost = new Set<NodeId>();
-  for (const { nodeId, isLost, expected, disk } of world.hosts.values()) {
-    if (isLost || expected !== undefined || disk.rotten().length > 0) lost.add(nodeId);
+  for (const { nodeId, isLost, expectedLoss, disk } of world.hosts.values()) {
+    if (isLost || expectedLoss !== undefined || disk.rotten().length > 0) lost.add(nodeId);
   }
   return lost;
 }

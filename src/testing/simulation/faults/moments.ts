@@ -75,7 +75,7 @@ export function alternate(world: World, alternation: Alternation): void {
   /** How long the next leader may work before it is cut off. */
   const graceMs = random.below(oneOf(random, [1, 1, 20, electionMs, electionMs]));
   const leader = leaderOf(world, partitionId)?.host.nodeId;
-  if (world.isOver || rounds === 0 || leader === undefined) {
+  if (world.isFinished || rounds === 0 || leader === undefined) {
     if (cutOff !== undefined) setAllLinks(world, cutOff, 'up');
     return;
   }
@@ -83,7 +83,7 @@ export function alternate(world: World, alternation: Alternation): void {
   if (cutOff !== undefined && cutOff !== leader) setAllLinks(world, cutOff, 'up');
   let timer: Timer | undefined;
   const nextRound = (roundsLeft: number): void => {
-    world.momentListeners.delete(listener);
+    world.faultPointListeners.delete(listener);
     timer?.cancel();
     alternate(world, { ...alternation, rounds: roundsLeft, cutOff: leader });
   };
@@ -103,7 +103,7 @@ export function alternate(world: World, alternation: Alternation): void {
       nextRound(rounds - 1);
     }
   };
-  world.momentListeners.add(listener);
+  world.faultPointListeners.add(listener);
   wait(6 * electionMs, 0);
 }
 
@@ -116,18 +116,18 @@ const momentElections = 8;
 /** Calls `then` with the node that next reaches the moment, or with undefined after a timeout. */
 function atNextFaultPoint(
   world: World,
-  awaited: { readonly moment: FaultPoint; readonly partitionId: PartitionId },
+  awaited: { readonly faultPoint: FaultPoint; readonly partitionId: PartitionId },
   then: (nodeId: NodeId | undefined) => void,
 ): void {
   const end = (nodeId: NodeId | undefined): void => {
-    world.momentListeners.delete(listener);
+    world.faultPointListeners.delete(listener);
     timer.cancel();
-    if (!world.isOver) then(nodeId);
+    if (!world.isFinished) then(nodeId);
   };
   const listener: MomentListener = (moment, partitionId, nodeId) => {
-    if (moment === awaited.moment && partitionId === awaited.partitionId) end(nodeId);
+    if (moment === awaited.faultPoint && partitionId === awaited.partitionId) end(nodeId);
   };
-  world.momentListeners.add(listener);
+  world.faultPointListeners.add(listener);
   const timer = world.time.setTimer(momentElections * world.settings.electionMs, () =>
     end(undefined),
   );
@@ -142,17 +142,17 @@ export function duel(world: World, random: Random, partitionId: PartitionId): vo
   const first = leaderOf(world, partitionId)?.host.nodeId;
   if (first === undefined) return;
   setAllLinks(world, first, 'cut');
-  world.rush({ random, partitionId, nodeId: first, isReading: false, countMax: rushMax });
-  atNextFaultPoint(world, { moment: 'elected', partitionId }, (second) => {
+  world.startBurst({ random, partitionId, nodeId: first, isReading: false, countMax: rushMax });
+  atNextFaultPoint(world, { faultPoint: 'elected', partitionId }, (second) => {
     if (second === undefined) {
       setAllLinks(world, first, 'up');
       return;
     }
     // The links change before any message of the second leader can arrive.
     forceElectionOf(world, first, second);
-    atNextFaultPoint(world, { moment: 'fragile', partitionId }, () => {
+    atNextFaultPoint(world, { faultPoint: 'fragile', partitionId }, () => {
       forceElectionOf(world, second, first);
-      atNextFaultPoint(world, { moment: 'elected', partitionId }, () => {
+      atNextFaultPoint(world, { faultPoint: 'elected', partitionId }, () => {
         for (const nodeId of world.settings.nodeIds) setAllLinks(world, nodeId, 'up');
       });
     });
@@ -192,20 +192,21 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   const knownIndex = raftOf(leader, partitionId)?.log.commitIndex ?? 0;
   const rush = { random, partitionId, countMax: rushMax };
   setLinks(world, pairs, 'cut');
-  world.rush({ ...rush, nodeId, isReading: false });
-  atNextFaultPoint(world, { moment: 'elected', partitionId }, (successorId) => {
+  world.startBurst({ ...rush, nodeId, isReading: false });
+  atNextFaultPoint(world, { faultPoint: 'elected', partitionId }, (successorId) => {
     const successor = leaderOf(world, partitionId);
     if (successor !== undefined) askForCheckpoint(world, successor, partitionId);
-    if (successorId !== undefined) world.rush({ ...rush, nodeId: successorId, isReading: false });
+    if (successorId !== undefined)
+      world.startBurst({ ...rush, nodeId: successorId, isReading: false });
     // The old leader may not know yet that it was replaced, and must not answer with stale data.
     world.time.setTimer(readMs, () => {
-      if (!world.isOver) world.rush({ ...rush, nodeId, isReading: true });
+      if (!world.isFinished) world.startBurst({ ...rush, nodeId, isReading: true });
     });
     whenCompacted(world, { partitionId, index: knownIndex + 1 }, () => {
       setLinks(world, pairs, 'up');
       world.time.setTimer(transferDelayMs, () => {
         const currentLeader = leaderOf(world, partitionId);
-        if (world.isOver || currentLeader === undefined) return;
+        if (world.isFinished || currentLeader === undefined) return;
         transfer(world, currentLeader, { partitionId, to: nodeId });
       });
     });
@@ -237,17 +238,17 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   const others = nodeIds.filter((nodeId) => nodeId !== leader?.host.nodeId);
   if (leader === undefined) return;
   const other = oneOf(random, others);
-  const moment = oneOf(random, ['handingOver', 'restored'] as const);
+  const faultPoint = oneOf(random, ['handingOver', 'restored'] as const);
   // The silence is too short for the connection to notice.
   const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
   // A leader repeats its request to take over for an election timeout, so this silence is longer.
-  const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
-  atNextFaultPoint(world, { moment, partitionId }, (nodeId) => {
+  const forMs = faultPoint === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
+  atNextFaultPoint(world, { faultPoint, partitionId }, (nodeId) => {
     if (nodeId === undefined) return;
     const links = pairsBetween(world, [nodeId]).filter(([from]) => from === nodeId);
     disturbLinks(world, links, 'silent', forMs);
   });
-  if (moment === 'handingOver') transfer(world, leader, { partitionId, to: other });
+  if (faultPoint === 'handingOver') transfer(world, leader, { partitionId, to: other });
   else leaveBehind(world, random, { partitionId, leader, nodeId: other });
 }
 
@@ -264,7 +265,7 @@ function leaveBehind(
   const lastIndex = raftOf(leader, partitionId)?.log.lastIndex ?? 0;
   const at = { random, partitionId, nodeId: leader.host.nodeId };
   setAllLinks(world, nodeId, 'cut');
-  world.rush({ ...at, isReading: false, countMax: rushMax });
+  world.startBurst({ ...at, isReading: false, countMax: rushMax });
   askForCheckpoint(world, leader, partitionId);
   whenCompacted(world, { partitionId, index: lastIndex + 1 }, () =>
     setAllLinks(world, nodeId, 'up'),
@@ -291,17 +292,17 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
   const pairs = pairsBetween(world, remainingVoters);
   const dieMs = random.below(20);
   const apartMs = (2 + random.below(4)) * electionMs;
-  atNextFaultPoint(world, { moment: 'changeCommitted', partitionId }, (nodeId) => {
+  atNextFaultPoint(world, { faultPoint: 'changeCommitted', partitionId }, (nodeId) => {
     if (nodeId === undefined) return;
     disturbLinks(world, pairs, 'cut', apartMs);
-    atNextFaultPoint(world, { moment: 'joint', partitionId }, () => {
+    atNextFaultPoint(world, { faultPoint: 'joint', partitionId }, () => {
       world.time.setTimer(dieMs, () => {
-        if (!world.isOver) restartProcess(world, leader, 'kill', dieMs);
+        if (!world.isFinished) restartProcess(world, leader, 'kill', dieMs);
       });
     });
   });
   changeVoters(world, partitionId, remainingVoters);
   world.time.setTimer(apartMs + momentElections * electionMs, () => {
-    if (!world.isOver) changeVoters(world, partitionId, nodeIds);
+    if (!world.isFinished) changeVoters(world, partitionId, nodeIds);
   });
 }

@@ -42,18 +42,18 @@ export function ambush(world: World, random: Random): void {
   let skipCount = random.below(awaited === 'released' ? 1 : 4);
   const listener: MomentListener = (moment, partitionId, nodeId) => {
     if (moment !== awaited || skipCount-- > 0) return;
-    world.momentListeners.delete(listener);
+    world.faultPointListeners.delete(listener);
     world.time.setTimer(random.unit() * oneOf(random, [0, 3, 30]), () => {
       if (areFaultsSuppressed(world)) return;
       const [name, strike] = oneOf(random, Object.entries(ambushFaults));
-      world.log.note('ambush', { nodeId }, { moment, of: partitionId, name });
+      world.log.record('ambush', { nodeId }, { moment, of: partitionId, name });
       world.coverage.ambushed += 1;
       strike(world, { random, host: hostOf(world, nodeId), partitionId });
     });
   };
-  world.momentListeners.add(listener);
+  world.faultPointListeners.add(listener);
   world.time.setTimer(momentElections * world.settings.electionMs, () =>
-    world.momentListeners.delete(listener),
+    world.faultPointListeners.delete(listener),
   );
   if (awaited === 'released') moveReplicas(world, random, somePartition(world, random));
   else if (awaited === 'sealed' || random.below(2) === 0) mergeRanges(world, random);
@@ -83,11 +83,11 @@ const ambushFaults: Readonly<Record<string, (world: World, target: AmbushTarget)
     const leader = leaderOf(world, partitionId);
     const to = oneOf(random, world.settings.nodeIds);
     if (leader !== undefined) transfer(world, leader, { partitionId, to });
-    world.rush({ random, partitionId, nodeId: to, isReading: false, countMax: 5 });
+    world.startBurst({ random, partitionId, nodeId: to, isReading: false, countMax: 5 });
   },
   rush(world, { random, partitionId, host: { nodeId } }) {
     for (const isReading of [false, true])
-      world.rush({ random, partitionId, nodeId, isReading, countMax: 5 });
+      world.startBurst({ random, partitionId, nodeId, isReading, countMax: 5 });
   },
 };
 

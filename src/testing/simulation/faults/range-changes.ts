@@ -65,7 +65,7 @@ export function createOrRemove(world: World, random: Random): void {
 
 /** Changes the placement of a partition, or for partition 0 the settings of the cluster. */
 export function place(world: World, random: Random, partitionId: PartitionId): void {
-  if (!rangesOf(world).isPlaced) return;
+  if (!rangesOf(world).hasPlacements) return;
   const wanted =
     partitionId === 0
       ? { replicationFactor: drawReplicationFactor(world, random), paused: random.below(4) === 0 }
@@ -108,7 +108,7 @@ function callAsOperator(
   const timeoutMs = oneOf(random, [1, 5, 20]) * world.settings.electionMs;
   const where = { nodeId: node.nodeId };
   const { promise: answer, resolve } = Promise.withResolvers<string>();
-  world.log.note('call', where, { what });
+  world.log.record('call', where, { what });
   ranges.callCount += 1;
   nodeProcess.clock.input(() => {
     call(node, { timeoutMs }).then(
@@ -121,6 +121,6 @@ function callAsOperator(
   });
   void Promise.race([answer, nodeProcess.end]).then((outcome) => {
     ranges.callCount -= 1;
-    world.log.note('call-ended', where, { what, outcome });
+    world.log.record('call-ended', where, { what, outcome });
   });
 }

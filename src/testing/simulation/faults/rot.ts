@@ -11,7 +11,7 @@ import { keepsQuorumsWithout } from './membership.ts';
  */
 export function tryCorruptSnapshot(world: World, host: Host, namePrefix?: string): boolean {
   const snapshot = host.disk.tryRot(namePrefix);
-  if (snapshot !== undefined) world.log.note('rot', { nodeId: host.nodeId }, { snapshot });
+  if (snapshot !== undefined) world.log.record('rot', { nodeId: host.nodeId }, { snapshot });
   return snapshot !== undefined;
 }
 
@@ -34,7 +34,7 @@ export function tryCorruptSnapshotInTransfer(world: World): boolean {
 
 /** Whether the cluster can survive the loss of this node's data. */
 export function isExpendable(world: World, host: Host): boolean {
-  if (host.isLost || host.expected !== undefined || !isFormed(world)) return false;
+  if (host.isLost || host.expectedLoss !== undefined || !isFormed(world)) return false;
   return keepsQuorumsWithout(world, host);
 }
 

@@ -146,7 +146,7 @@ export interface SimulationSettings {
   readonly partitions: number;
   readonly profile: FaultProfile;
   /** Nodes join, leave or move. */
-  readonly isFleet: boolean;
+  readonly hasMembershipChanges: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
   /**
@@ -215,7 +215,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     nodeIds: 'abcdefg'.slice(0, nodes).split(''),
     partitions: checkedInteger('partitions', options.partitions ?? 4, 1, 512),
     profile,
-    isFleet: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
+    hasMembershipChanges: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
     hasRanges: hasChanges(profile, rangeFaultKinds, fixedPartitionFaults),
     hasTrials: hasChanges(profile, trialKinds, []),
     durationMs: checkedInteger('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),

@@ -20,12 +20,12 @@ export interface DiskFiles extends Pick<SimulatedFiles, 'losePower' | 'wipe'> {
    */
   tryRot(namePrefix?: string): string | undefined;
   /** The names of the stored snapshots that `tryRot` has corrupted. */
-  rotten(): string[];
+  corruptedSnapshots(): string[];
   /**
    * Takes an image of the files, which no process may be using.
    * @returns a function that restores the image
    */
-  image(): () => void;
+  takeImage(): () => void;
   /** The files as one process sees them. After the process has died, its calls have no effect. */
   attach(clock: Pick<ProcessClock, 'setTimer' | 'defer'>): Files;
 }
@@ -37,14 +37,14 @@ export interface DiskFilesOptions {
   /** Milliseconds that a sync takes: drawn from [0, `syncMsMax`). 0: nothing takes time. */
   readonly syncMsMax: () => number;
   /** Whether a power loss drops unsynced writes at random, or all of them. */
-  readonly unsynced: 'chance' | 'lost';
+  readonly unsyncedPolicy: 'chance' | 'lost';
   /** Called when a write or a sync fails because of the state. */
-  readonly failed?: () => void;
+  readonly onFailure?: () => void;
 }
 
 export function diskFiles(options: DiskFilesOptions): DiskFiles {
   const { random } = options;
-  const files = simulatedFiles(random, options.unsynced);
+  const files = simulatedFiles(random, options.unsyncedPolicy);
   const corruptedNames = new Set<string>();
   const snapshotOf = (fileName: string): string => fileName.slice(0, fileName.lastIndexOf('.'));
   return {
@@ -59,7 +59,7 @@ export function diskFiles(options: DiskFilesOptions): DiskFiles {
       corruptedNames.add(snapshotOf(name));
       return snapshotOf(name);
     },
-    rotten() {
+    corruptedSnapshots() {
       const present = new Set([...files.contents().keys()].map(snapshotOf));
       return [...corruptedNames].filter((name) => present.has(name));
     },
@@ -70,7 +70,7 @@ export function diskFiles(options: DiskFilesOptions): DiskFiles {
       async release() {},
     }),
     losePower: () => files.losePower(),
-    image() {
+    takeImage() {
       const restoreImage = imageOf(files);
       const rotten = [...corruptedNames];
       return () => {
@@ -88,13 +88,13 @@ export function diskFiles(options: DiskFilesOptions): DiskFiles {
 
 /** The hooks that delay each file operation, and fail it if the disk is full or failing. */
 function ioHooksOf(
-  { random, state, syncMsMax, failed }: DiskFilesOptions,
+  { random, state, syncMsMax, onFailure }: DiskFilesOptions,
   clock: Pick<ProcessClock, 'setTimer' | 'defer'>,
 ): FilesOwner {
   const isTimed = syncMsMax() > 0;
   return {
     isDead: false,
-    async before(step, growthBytes) {
+    async beforeStep(step, growthBytes) {
       const ms = step === 'sync' ? random.unit() * syncMsMax() : random.below(100) / 1_000;
       // Completes through the process's clock, like real I/O: never synchronously, and never after
       // the process has died.
@@ -103,14 +103,14 @@ function ioHooksOf(
         else clock.defer(resolve);
       });
       if (state() === 'full' && growthBytes > 0) {
-        failed?.();
+        onFailure?.();
         throw Object.assign(new Error('no space left on the simulated disk'), { code: 'ENOSPC' });
       }
       if (state() === 'failing' && step === 'sync') {
-        failed?.();
+        onFailure?.();
         throw Object.assign(new Error('the simulated disk could not sync'), { code: 'EIO' });
       }
     },
-    async after() {},
+    async afterStep() {},
   };
 }

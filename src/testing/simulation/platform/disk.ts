@@ -112,7 +112,7 @@ export interface DiskBase
   reopenCount: number;
   isTornFound: boolean;
   /** The crash that is planned for the next write. */
-  deadly: { readonly phase: WritePhase; readonly die: () => void } | undefined;
+  deadly: { readonly writePhase: WritePhase; readonly die: () => void } | undefined;
 }
 
 export function diskBase(random: Random): DiskBase {
@@ -128,13 +128,13 @@ export function diskBase(random: Random): DiskBase {
       random: seededRandom(random.below(0x7fff_ffff)),
       state: () => base.state,
       syncMsMax: () => base.syncMsMax,
-      unsynced: 'chance',
-      failed: () => base[base.state === 'full' ? 'refusedCount' : 'failureCount']++,
+      unsyncedPolicy: 'chance',
+      onFailure: () => base[base.state === 'full' ? 'refusedCount' : 'failureCount']++,
     }),
     tryRot: (namePrefix) => base.snapshotFiles.tryRot(namePrefix),
-    rotten: () => base.snapshotFiles.rotten(),
-    crashInWrite(phase, die) {
-      base.deadly = { phase, die };
+    rotten: () => base.snapshotFiles.corruptedSnapshots(),
+    crashInWrite(writePhase, die) {
+      base.deadly = { writePhase, die };
     },
     heal() {
       base.state = 'good';
@@ -179,7 +179,7 @@ interface Disk extends DiskBase {
    * which name a batch that was already synced. `provenBatch` finds the highest, so that the engine
    * can tell the loss of a synced batch (corruption) from a torn write at the end.
    */
-  aside: Uint8Array[];
+  savedCopies: Uint8Array[];
   owner: ProcessClock | undefined;
   /** The process that opened it last. */
   lastOwner: ProcessClock | undefined;
@@ -200,7 +200,7 @@ export function simulatedDisk(options: {
     log: [],
     syncedCount: 0,
     closedLog: new Uint8Array(0),
-    aside: [],
+    savedCopies: [],
     owner: undefined,
     lastOwner: undefined,
   });
@@ -212,7 +212,7 @@ export function simulatedDisk(options: {
     disk.table = newRowStore();
     disk.log = [];
     disk.closedLog = new Uint8Array(0);
-    disk.aside = [];
+    disk.savedCopies = [];
   };
   empty();
   const engine: Omit<RocksDbDisk, keyof DiskBase> = {
@@ -236,10 +236,15 @@ export function simulatedDisk(options: {
     image() {
       const { identity, closedLog } = disk;
       const table = copyRowStore(disk.table);
-      const aside = [...disk.aside];
-      const mountSnapshots = snapshotFiles.image();
+      const aside = [...disk.savedCopies];
+      const mountSnapshots = snapshotFiles.takeImage();
       return () => {
-        Object.assign(disk, { identity, closedLog, table: copyRowStore(table), aside: [...aside] });
+        Object.assign(disk, {
+          identity,
+          closedLog,
+          table: copyRowStore(table),
+          savedCopies: [...aside],
+        });
         mountSnapshots();
       };
     },
@@ -346,8 +351,8 @@ async function write(
     const never = Number.POSITIVE_INFINITY;
     disk.log.push({
       bytes,
-      writtenAtMs: plannedCrash.phase === 'beforeWrite' ? never : now,
-      syncedAtMs: plannedCrash.phase === 'beforeAnswer' ? now : never,
+      writtenAtMs: plannedCrash.writePhase === 'beforeWrite' ? never : now,
+      syncedAtMs: plannedCrash.writePhase === 'beforeAnswer' ? now : never,
     });
     plannedCrash.die();
     return new Promise<never>(() => {});
@@ -403,15 +408,15 @@ function directoryOf(disk: Disk): RocksDbDirectory {
     async claim() {},
     async keepLogsAside() {
       if (disk.closedLog === undefined || disk.closedLog.byteLength === 0) return [];
-      disk.aside.push(disk.closedLog);
-      return [String(disk.aside.length)];
+      disk.savedCopies.push(disk.closedLog);
+      return [String(disk.savedCopies.length)];
     },
     async dropKeptLogs(names) {
-      for (const _ of names) disk.aside.pop();
+      for (const _ of names) disk.savedCopies.pop();
     },
     async provenBatch(identity) {
       let proven = 0;
-      for (const log of disk.aside) {
+      for (const log of disk.savedCopies) {
         const bytes = Buffer.from(log.buffer, log.byteOffset, log.byteLength);
         for (const mark of marksIn(bytes, bytes.byteLength)) {
           if (mark.identity === identity) proven = Math.max(proven, mark.syncedBatch);
@@ -420,7 +425,7 @@ function directoryOf(disk: Disk): RocksDbDirectory {
       return proven;
     },
     async forgetKeptLogs() {
-      disk.aside = [];
+      disk.savedCopies = [];
     },
     freeBytes() {
       if (disk.state !== 'full' || disk.random.below(lateFullOneIn) === 0) return ampleFreeBytes;

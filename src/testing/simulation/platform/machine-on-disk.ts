@@ -40,7 +40,7 @@ interface Behaviour {
   /** Whether it syncs when it is asked for its index. */
   readonly syncsWhenAsked: boolean;
   /** Whether the machine deletes its state before it reads the snapshot to restore. */
-  readonly letsGo: boolean;
+  readonly deletesStateFirst: boolean;
 }
 
 export function machineOnDisk(options: {
@@ -53,11 +53,11 @@ export function machineOnDisk(options: {
    * A fault injection point, called between two steps of the machine's work. It may throw or never
    * resolve.
    */
-  readonly pass: (work: MachineWork) => Promise<void>;
+  readonly faultPoint: (work: MachineWork) => Promise<void>;
   /** A state has reached the disk. */
-  readonly written: (state: StoredState) => void;
+  readonly onWritten: (state: StoredState) => void;
 }): MachineOnDisk {
-  const { inner, store, random, pass } = options;
+  const { inner, store, random, faultPoint } = options;
   const behaviour = drawBehaviour(random);
   let opening: Promise<void> | undefined;
 
@@ -77,7 +77,7 @@ export function machineOnDisk(options: {
     if (options.isDead()) return;
     const state = { index, bytes };
     writeState(store, state);
-    options.written(state);
+    options.onWritten(state);
     if (random.below(behaviour.syncOneIn) === 0) syncStates(store);
   }
 
@@ -87,7 +87,7 @@ export function machineOnDisk(options: {
       const results: unknown[] = [];
       const parts = behaviour.writesEntries ? entries.map((entry) => [entry]) : [entries];
       for (const part of parts) {
-        await pass('apply');
+        await faultPoint('apply');
         results.push(...((await inner.apply(part)) ?? []));
         await write(must(part.at(-1), 'a batch has entries').index);
       }
@@ -96,23 +96,23 @@ export function machineOnDisk(options: {
     },
     async appliedIndex() {
       await open();
-      await pass('appliedIndex');
+      await faultPoint('appliedIndex');
       if (behaviour.syncsWhenAsked && !options.isDead()) syncStates(store);
       return store.synced.index;
     },
     async restoreRange(range, data, sourceIndex) {
       await open();
-      await pass('restore');
+      await faultPoint('restore');
       await inner.restoreRange?.(range, data, sourceIndex);
       await write(presentState(store).index);
     },
     async restore(read) {
       await open();
-      if (behaviour.letsGo && !options.isDead()) {
+      if (behaviour.deletesStateFirst && !options.isDead()) {
         writeState(store, deletedState);
         if (random.below(2) === 0) syncStates(store);
       }
-      await pass('restore');
+      await faultPoint('restore');
       const { index, bytes } = await read();
       await inner.restore?.(snapshotDataOf(bytes));
       await write(index);
@@ -125,6 +125,6 @@ function drawBehaviour(random: Random): Behaviour {
     writesEntries: random.below(2) === 0,
     syncOneIn: oneOf(random, [1, 3, 1_000]),
     syncsWhenAsked: random.below(2) === 0,
-    letsGo: random.below(2) === 0,
+    deletesStateFirst: random.below(2) === 0,
   };
 }

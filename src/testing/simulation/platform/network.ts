@@ -81,7 +81,7 @@ export interface SimulatedNetwork {
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void;
   setLaneFault(from: NodeId, to: NodeId, fault: LaneFault): void;
   /** A process has ended. Its peers notice at once (`kill`) or after a timeout (`power`). */
-  died(nodeId: NodeId, kind: 'kill' | 'power'): void;
+  onProcessEnd(nodeId: NodeId, kind: 'kill' | 'power'): void;
   /** Everything works from now on, and all links are of this quality. */
   heal(quality: LinkQuality): void;
 }
@@ -91,9 +91,9 @@ export interface NetworkOptions {
   readonly random: Random;
   readonly coverage: Coverage;
   /** Called with every frame that a node sends, before anything else happens to it. */
-  readonly sending: (from: NodeId, to: NodeId, frame: Frame) => void;
+  readonly onSend: (from: NodeId, to: NodeId, frame: Frame) => void;
   /** Called with every frame that arrives; only in recorded runs. */
-  readonly arriving: ((from: NodeId, to: NodeId, lane: Lane, frame: Frame) => void) | undefined;
+  readonly onArrive: ((from: NodeId, to: NodeId, lane: Lane, frame: Frame) => void) | undefined;
 }
 
 interface Network extends NetworkOptions {
@@ -168,7 +168,7 @@ export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
     setLaneFault(from, to, fault) {
       linkOf(network, from, to).laneFault = fault;
     },
-    died(nodeId, kind) {
+    onProcessEnd(nodeId, kind) {
       const port = network.ports.get(nodeId);
       if (port === undefined) return;
       port.isOpen = false;
@@ -237,7 +237,7 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
     },
     send(peerId, lane, frame) {
       if (port?.isOpen !== true) return false;
-      network.sending(nodeId, peerId, frame);
+      network.onSend(nodeId, peerId, frame);
       const connection = port.peers.get(peerId)?.connection;
       if (connection === undefined || connection.bytesOnTheWay > outboxBytesMax) return false;
       if (!passesLaneFault(network, connection, lane, frame)) return true;
@@ -496,7 +496,7 @@ function deliver(
     const deliveredFrame = isCopy ? repeatablePart(frame) : frame;
     if (from.clock.isDead) network.coverage.messageFromThePast += 1;
     if (isCopy) network.coverage.messageDuplicated += 1;
-    network.arriving?.(from.nodeId, to.nodeId, lane, deliveredFrame);
+    network.onArrive?.(from.nodeId, to.nodeId, lane, deliveredFrame);
     to.context.receive(from.nodeId, lane, deliveredFrame);
   });
 }

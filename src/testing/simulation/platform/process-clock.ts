@@ -23,7 +23,7 @@ export interface ProcessClock extends Clock {
 export interface ProcessClockOptions {
   readonly time: Clock;
   /** Called before anything happens in the process. */
-  readonly touched: () => void;
+  readonly onActivity: () => void;
   /** How far the wall clock is from the true one, in milliseconds. */
   readonly wallOffsetMs: number;
   /** Seconds that this process counts in a true second. */
@@ -32,7 +32,7 @@ export interface ProcessClockOptions {
 
 /** Makes the clock of a running process. */
 export function processClock(options: ProcessClockOptions): ProcessClock {
-  const { time, touched, rate } = options;
+  const { time, onActivity, rate } = options;
   const startMs = time.monotonicMs();
   let wallOffsetMs = options.wallOffsetMs;
   let state: 'running' | 'paused' | 'dead' = 'running';
@@ -43,7 +43,7 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
 
   function callWhenAble(callback: () => void, held: 'timers' | 'input'): void {
     if (state === 'running') {
-      touched();
+      onActivity();
       callback();
     } else if (state === 'paused') {
       if (held === 'timers') timers.push(callback);

@@ -57,7 +57,7 @@ export function segmentDisk(options: {
       disk.isTornFound = false;
     },
     image() {
-      const mounts = [imageOf(files), snapshotFiles.image()];
+      const mounts = [imageOf(files), snapshotFiles.takeImage()];
       return () => {
         for (const mount of mounts) mount();
         disk.isTornFound = false;
@@ -72,7 +72,7 @@ export function segmentDisk(options: {
 function ioHooksOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwner {
   const dieIn = async (phase: WritePhase): Promise<void> => {
     const { deadly } = disk;
-    if (deadly?.phase !== phase) return;
+    if (deadly?.writePhase !== phase) return;
     disk.deadly = undefined;
     deadly.die();
     await new Promise<never>(() => {});
@@ -89,7 +89,7 @@ function ioHooksOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOw
     get isDead() {
       return clock.isDead;
     },
-    async before(step, growthBytes) {
+    async beforeStep(step, growthBytes) {
       if (step === 'write') await dieIn('beforeWrite');
       if (step === 'sync') await dieIn('beforeSync');
       await pause(step, growthBytes);
@@ -102,7 +102,7 @@ function ioHooksOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOw
         throw new Error('the simulated disk could not sync');
       }
     },
-    async after(step) {
+    async afterStep(step) {
       if (step === 'sync') await dieIn('beforeAnswer');
     },
   };

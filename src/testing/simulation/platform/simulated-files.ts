@@ -20,9 +20,9 @@ export type FileStep = 'write' | 'sync' | 'read' | 'names';
 export interface FilesOwner {
   readonly isDead: boolean;
   /** Precedes the step. Rejects if the step fails, and never settles if the process dies. */
-  before(step: FileStep, byteLength: number): Promise<void>;
+  beforeStep(step: FileStep, byteLength: number): Promise<void>;
   /** Called after the step has taken effect. */
-  after(step: FileStep): Promise<void>;
+  afterStep(step: FileStep): Promise<void>;
 }
 
 export interface SimulatedFiles {
@@ -87,11 +87,11 @@ export function simulatedFiles(
       },
       allowsHoles: () => true,
       async list() {
-        await owner.before('read', 0);
+        await owner.beforeStep('read', 0);
         return [...names].map(([name, { content }]) => ({ name, byteLength: content.byteLength }));
       },
       async open(name, { create }) {
-        await owner.before(create ? 'names' : 'read', 0);
+        await owner.beforeStep(create ? 'names' : 'read', 0);
         if (create === names.has(name)) throw nameError(name, create);
         const file = names.get(name) ?? newFile();
         if (create) {
@@ -101,31 +101,31 @@ export function simulatedFiles(
         return openFile(file, owner, random);
       },
       async rename(from, to) {
-        await owner.before('names', 0);
+        await owner.beforeStep('names', 0);
         const file = names.get(from);
         if (file === undefined) throw nameError(from, false);
         names.delete(from);
         names.set(to, file);
         changed();
-        await owner.after('names');
+        await owner.afterStep('names');
       },
       async remove(name) {
-        await owner.before('names', 0);
+        await owner.beforeStep('names', 0);
         if (names.delete(name)) changed();
-        await owner.after('names');
+        await owner.afterStep('names');
       },
       async syncNames() {
         // The sync does not cover changes that are made while it runs.
         const covered = new Map(names);
         const coveredCount = syncedCount + changes.length;
-        await owner.before('sync', 0);
+        await owner.beforeStep('sync', 0);
         // A sync that began later may have finished already, and covered more.
         if (coveredCount > syncedCount) {
           syncedNames = covered;
           changes = changes.slice(coveredCount - syncedCount);
           syncedCount = coveredCount;
         }
-        await owner.after('sync');
+        await owner.afterStep('sync');
       },
     }),
     losePower() {
@@ -185,7 +185,7 @@ function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): Store
       const holes = blocksOf(position, end).filter((block) => file.holes.has(block));
       const addedBytes = Math.max(0, end - Math.max(position, file.content.byteLength));
       try {
-        await owner.before('write', addedBytes + holes.length * blockBytes);
+        await owner.beforeStep('write', addedBytes + holes.length * blockBytes);
       } catch (error) {
         const failingBlock = holes.length > 0 ? (holes[random.below(holes.length)] as number) : 0;
         if (failingBlock * blockBytes > position)
@@ -193,22 +193,22 @@ function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): Store
         throw error;
       }
       store(file, position, bytes);
-      await owner.after('write');
+      await owner.afterStep('write');
     },
     async sync() {
       // The sync does not cover writes that are made while it runs.
       const coveredCount = file.syncedCount + file.unsynced.length;
-      await owner.before('sync', 0);
+      await owner.beforeStep('sync', 0);
       // A sync that began later may have finished already, and covered more.
       const newlyCount = Math.max(0, coveredCount - file.syncedCount);
       for (const { position, bytes } of file.unsynced.splice(0, newlyCount)) {
         file.synced = withBytesAt(file.synced, position, bytes);
       }
       file.syncedCount += newlyCount;
-      await owner.after('sync');
+      await owner.afterStep('sync');
     },
     async read({ position, byteLength }) {
-      await owner.before('read', 0);
+      await owner.beforeStep('read', 0);
       return file.content.slice(position, position + byteLength);
     },
     async close() {},

@@ -14,7 +14,9 @@ export function delayedWal(world: World, { host, clock }: NodeProcess, wal: Wal)
       const { trial } = world;
       const delayMs = trial?.delays.get(host.nodeId)?.(batch) ?? 0;
       if (delayMs === Infinity)
-        await new Promise<void>((resolve) => void trial?.cured.then(() => clock.defer(resolve)));
+        await new Promise<void>(
+          (resolve) => void trial?.whenHealed.then(() => clock.defer(resolve)),
+        );
       else if (delayMs > 0) await sleep(clock, delayMs);
       await wal.write(batch);
     },

@@ -16,9 +16,9 @@ const reportElections = 4;
 const joinElections = 30;
 
 export function entranceOptions(world: World, nodeProcess: NodeProcess): Partial<NodeOptions> {
-  const { entrances, firstNodes, expectedCount } = fleetOf(world);
+  const { joinMethods, firstNodes, expectedCount } = fleetOf(world);
   const { nodeId, endpoint } = nodeProcess.host;
-  const entrance = must(entrances.get(nodeId), 'a node that starts has an entrance');
+  const entrance = must(joinMethods.get(nodeId), 'a node that starts has an entrance');
   const discovery = discoveryOf(world, nodeProcess);
   if (entrance === 'listed') {
     const listed = Object.entries(world.members).filter(([each]) => firstNodes.includes(each));

@@ -46,8 +46,11 @@ export function machineOptions(
   const [even, odd] = [factoryOf('even'), factoryOf('odd')];
   const names = world.ranges?.names;
   if (names === undefined) return { stateMachine: even };
-  nodeProcess.named = { even, odd };
-  return { machines: nodeProcess.named, ...(names.hasStateMachine && { stateMachine: even }) };
+  nodeProcess.namedMachines = { even, odd };
+  return {
+    machines: nodeProcess.namedMachines,
+    ...(names.hasStateMachine && { stateMachine: even }),
+  };
 }
 
 function machineOf(world: World, nodeProcess: NodeProcess, partitionId: PartitionId): StateMachine {
@@ -70,8 +73,8 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       world.ranges === undefined || isFixed(world, partitionId)
         ? undefined
         : newTally(world, inner, {
-            counted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
-            forgets: () => checkRangeDeletion(world, nodeProcess, partitionId),
+            onCounted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
+            onRangeDeleted: () => checkRangeDeletion(world, nodeProcess, partitionId),
           }),
     order,
     clock: nodeProcess.clock,
@@ -80,7 +83,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       if (stallMs > 0) return Math.ceil(stallMs);
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
-    stallEnd: () => world.trial?.cured,
+    stallEnd: () => world.trial?.whenHealed,
     // How the machine produces its snapshots.
     giving: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
       'whole',
@@ -97,11 +100,11 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
             [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally,
     store,
     random: randomStreamOf(settings.seed, `store ${streamName}`),
-    fate: (work) =>
+    faultAt: (work) =>
       fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
-    opened: (index) => noteOpened(world, nodeProcess, partitionId, index),
-    gives(index) {
-      const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applying;
+    onOpened: (index) => noteOpened(world, nodeProcess, partitionId, index),
+    onSnapshot(index) {
+      const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applyState;
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
     },
     isAltered,
@@ -116,7 +119,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
     entriesRestored: (count) => {
       coverage.restoredEntries += count;
     },
-    nextMoment: () => world.nextMoment++,
+    nextLogicalTime: () => world.nextLogicalTime++,
   });
   nodeProcess.machines.set(partitionId, watched);
   return watched.machine;
@@ -137,7 +140,7 @@ function storeOf(
   return store;
 }
 
-/** Decides whether a planned failure (`machineTroubles`) hits this step of a machine's work. */
+/** Decides whether a planned failure hits this step of a machine's work. */
 function fateOf(
   world: World,
   nodeProcess: NodeProcess,
@@ -149,15 +152,15 @@ function fateOf(
 ): MachineFate {
   const { partitionId, work, isOnDisk } = at;
   // Only a machine with a store can fail; any machine can die.
-  const failure = world.machineTroubles.find(
+  const failure = world.machineFaults.find(
     (planned) => planned.work === work && (planned.fate === 'dies' || isOnDisk),
   );
   if (failure === undefined || nodeProcess.clock.isDead) return 'goesOn';
   failure.stepsBefore -= 1;
   if (failure.stepsBefore >= 0) return 'goesOn';
   const { fate } = failure;
-  world.machineTroubles.splice(world.machineTroubles.indexOf(failure), 1);
-  world.log.note(
+  world.machineFaults.splice(world.machineFaults.indexOf(failure), 1);
+  world.log.record(
     'machine-trouble',
     { nodeId: nodeProcess.host.nodeId, partitionId },
     { work, fate },
@@ -176,7 +179,7 @@ function noteOpened(
 ): void {
   const { host } = nodeProcess;
   const { coverage, safety } = world;
-  const stored = host.durable.partitions.get(partitionId);
+  const stored = host.durableView.partitions.get(partitionId);
   const store = must(host.machineStores.get(partitionId), 'the machine has a store');
   if (stored === undefined) return;
   const knownIndex = Math.max(stored.hardState.commitIndex, stored.base.index);
@@ -196,8 +199,8 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
     if (log === undefined || nodeProcess.clock.isDead) return;
     if (entry.restored) world.coverage.restoredEntries += 1;
     try {
-      log.told(entry, world.nextMoment++);
-      world.activeModel?.told(entry);
+      log.checkDelivered(entry, world.nextLogicalTime++);
+      world.activeModel?.onDelivered(entry);
     } catch (error) {
       // The node would treat a thrown violation as a failure of the listener.
       if (!(error instanceof ViolationError)) throw error;
@@ -208,7 +211,7 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
     restoreStarted({ partitionId }) {
       if (partitionId === 0) return;
       const log = watchedLog(partitionRecord(world.safety, partitionId).order);
-      log.begin(host.durable.partitions.get(partitionId)?.base.index ?? 0);
+      log.begin(host.durableView.partitions.get(partitionId)?.base.index ?? 0);
       logs.set(partitionId, log);
     },
     entryRestored: onEntry,
@@ -239,7 +242,7 @@ export function noteSkipToCheckpoint(
 ): void {
   const log = nodeProcess.logs.get(partitionId);
   if (log === undefined) return;
-  log.jump(index);
+  log.skipToSnapshot(index);
   world.coverage.logOnlySkipped += 1;
   const { nodeId, durableBefore } = nodeProcess.host;
   const isAllowed =

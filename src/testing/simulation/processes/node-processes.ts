@@ -48,10 +48,10 @@ import { skipIfOrdered, tryOrderSkip } from './skip-operator.ts';
 export function startProcess(world: World, host: Host): void {
   if (host.nodeProcess !== undefined || host.isLost) return;
   host.processCount += 1;
-  const { promise: end, resolve: ended } = Promise.withResolvers<void>();
+  const { promise: end, resolve: onEnded } = Promise.withResolvers<void>();
   const clock = processClock({
     time: world.time,
-    touched: () => world.touched.add(nodeProcess),
+    onActivity: () => world.activeProcesses.add(nodeProcess),
     wallOffsetMs: host.wallOffsetMs,
     rate: unevenClock(world, host)?.rate ?? host.rate,
   });
@@ -65,10 +65,10 @@ export function startProcess(world: World, host: Host): void {
     failedMachines: new Set(),
     watches: new Map(),
     stalls: new Map(),
-    sleepers: new Set(),
+    sleepingPartitions: new Set(),
     restoredIndexes: new Map(),
     end,
-    ended,
+    onEnded,
     diskFailuresBefore: host.disk.failureCount,
     diskRefusalsBefore: host.disk.refusedCount,
     isRemoved: false,
@@ -76,7 +76,7 @@ export function startProcess(world: World, host: Host): void {
     node: undefined,
   };
   host.nodeProcess = nodeProcess;
-  world.log.note('open', { nodeId: host.nodeId }, { nodeProcess: nodeProcess.number });
+  world.log.record('open', { nodeId: host.nodeId }, { nodeProcess: nodeProcess.number });
   openProcess(world, nodeProcess).catch((error: unknown) => {
     if (!clock.isDead) noteOpenFailed(world, nodeProcess, error);
   });
@@ -105,7 +105,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
         ? { members: world.members, discovery: staticDiscovery(world.members) }
         : entranceOptions(world, nodeProcess)),
       partitions: world.settings.partitions,
-      wal: delayedWal(world, nodeProcess, watchedWal(disk.wal(clock), host.durable)),
+      wal: delayedWal(world, nodeProcess, watchedWal(disk.wal(clock), host.durableView)),
       transport: world.network.transport(nodeId, clock),
       ...(world.settings.machines === 'none'
         ? { listeners: logListeners(world, nodeProcess) }
@@ -127,16 +127,16 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
   if (disk.takeTornFound()) world.coverage.tornTail += 1;
   nodeProcess.layers = layers;
   nodeProcess.node = nodeOf(layers);
-  world.activeModel?.opened(nodeProcess);
+  world.activeModel?.onOpened(nodeProcess);
 }
 
 /** Handles a node that has not opened: retries, gives the host up, or reports a violation. */
 function noteOpenFailed(world: World, nodeProcess: NodeProcess, error: unknown): void {
   const { host } = nodeProcess;
   const { nodeId } = host;
-  world.log.note('open-failed', { nodeId }, { error: String(error) });
+  world.log.record('open-failed', { nodeId }, { error: String(error) });
   endProcess(world, nodeProcess, 'kill');
-  if (isKommanderError(error, 'WAL_CORRUPT') && host.expected === 'damaged') {
+  if (isKommanderError(error, 'WAL_CORRUPT') && host.expectedLoss === 'damaged') {
     world.coverage.damageFound += 1;
     loseHost(world, host);
     return;
@@ -146,7 +146,7 @@ function noteOpenFailed(world: World, nodeProcess: NodeProcess, error: unknown):
     retireHost(world, host);
     return;
   }
-  const isWaiting = isKommanderError(error, 'NODE_WIPED') && host.expected === 'readmission';
+  const isWaiting = isKommanderError(error, 'NODE_WIPED') && host.expectedLoss === 'readmission';
   if (isWaiting || isKommanderError(error, 'JOIN_TIMEOUT')) {
     world.coverage.joinRepeated += 1;
     startLater(world, host, world.random.below(500));
@@ -194,21 +194,21 @@ export function endProcess(world: World, nodeProcess: NodeProcess, kind: CrashKi
   const { nodeId } = host;
   const partitions = [...(nodeProcess.layers?.replicas.partitions.values() ?? [])];
   if (partitions.some(({ raft }) => isJoint(raft.confState))) world.coverage.jointAtCrash += 1;
-  if (partitions.some(({ ranging }) => ranging.isChanging)) world.coverage.crashInStep += 1;
-  if (nodeProcess.sleepers.size > 0) world.coverage.crashAsleep += 1;
+  if (partitions.some(({ keyRange }) => keyRange.isChanging)) world.coverage.crashInStep += 1;
+  if (nodeProcess.sleepingPartitions.size > 0) world.coverage.crashAsleep += 1;
   clock.kill();
   host.nodeProcess = undefined;
   host.endedAtMs = world.time.monotonicMs();
-  world.network.died(nodeId, kind);
+  world.network.onProcessEnd(nodeId, kind);
   const fate = host.disk.crash(kind);
   const random = randomStreamOf(world.settings.seed, `stores ${nodeId} ${nodeProcess.number}`);
   for (const store of host.machineStores.values()) crashMachineStore(store, random, kind);
   // Unsynced batches count only if the next start finds them.
-  host.durable.unsynced = [];
+  host.durableView.unsynced = [];
   if (fate === 'lost' || fate === 'torn') world.coverage.unsyncedLost += 1;
   if (fate === 'kept' && kind === 'power') world.coverage.unsyncedKept += 1;
-  nodeProcess.ended();
-  world.log.note('end', { nodeId }, { nodeProcess: nodeProcess.number, kind, fate });
+  nodeProcess.onEnded();
+  world.log.record('end', { nodeId }, { nodeProcess: nodeProcess.number, kind, fate });
 }
 
 /** Ends a process, and starts the next one on its host after `delayMs`. */
@@ -230,7 +230,7 @@ export function startLater(world: World, host: Host, delayMs: number): void {
 export function loseHost(world: World, host: Host): void {
   if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'kill');
   host.isLost = true;
-  world.log.note('lost', { nodeId: host.nodeId }, { expected: host.expected });
+  world.log.record('lost', { nodeId: host.nodeId }, { expected: host.expectedLoss });
 }
 
 /** The process of a removed node is left running for a while, to see that it stays silent. */
@@ -245,7 +245,7 @@ export function noteRemoved(world: World, nodeProcess: NodeProcess): void {
 
 function retireHost(world: World, host: Host): void {
   checkRemoved(world, host);
-  host.expected = undefined;
+  host.expectedLoss = undefined;
   loseHost(world, host);
 }
 
@@ -258,11 +258,11 @@ export function wipeHost(world: World, host: Host, random: Random): void {
   // `durable` is the simulator's record of what the disk holds. Earlier commits have rightly
   // counted on that, so it is kept in `durableBefore`. But a node on an older image (`outdated`)
   // has acknowledged nothing, so the record from before that image stays there.
-  if (host.expected !== 'outdated') {
-    host.durableBefore = { replicaId: host.replicaId, view: host.durable };
+  if (host.expectedLoss !== 'outdated') {
+    host.durableBefore = { replicaId: host.replicaId, view: host.durableView };
   }
-  host.durable = newDurableView();
-  host.expected = 'wiped';
+  host.durableView = newDurableView();
+  host.expectedLoss = 'wiped';
 }
 
 /** Whether the error reports a snapshot that the run has corrupted on this host. */
@@ -296,7 +296,7 @@ export function replaceFailed(world: World, nodeProcess: NodeProcess): void {
     afterDiskFailure(world, host);
     return;
   }
-  if (failure?.code === 'NODE_OUTDATED' && host.expected === 'outdated') {
+  if (failure?.code === 'NODE_OUTDATED' && host.expectedLoss === 'outdated') {
     world.coverage.outdatedFailed += 1;
     const random = randomStreamOf(
       world.settings.seed,
@@ -343,7 +343,7 @@ function onLogEvent(world: World, nodeProcess: NodeProcess, event: ObservedEvent
   const { partitionId, error, clusterId: _clusterId, ...rest } = fields;
   const reported = error === undefined ? rest : { ...rest, error: textOf(error) };
   const where = typeof partitionId === 'number' ? { nodeId, partitionId } : { nodeId };
-  if (level !== 'debug' || world.log.isRecording) world.log.note(name, where, reported);
+  if (level !== 'debug' || world.log.isRecording) world.log.record(name, where, reported);
   checkComparisonEvent(world, nodeProcess, event);
   if (name === 'disk-has-room') {
     world.coverage.diskFull += 1;
@@ -448,13 +448,13 @@ function onTraceEvent(
       break;
     case 'ignored':
       if (!log.isRecording) return;
-      log.note('core-ignored', where, { message: event.message.type, reason: event.reason });
+      log.record('core-ignored', where, { message: event.message.type, reason: event.reason });
       return;
     default:
       break;
   }
   const { type, ...fields } = event;
-  log.note(`core-${type}`, where, fields);
+  log.record(`core-${type}`, where, fields);
 }
 
 function isTransferring(world: World, partitionId: PartitionId): boolean {

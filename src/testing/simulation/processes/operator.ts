@@ -26,8 +26,8 @@ const givenUpOneIn = 4;
 
 /** Called when a node reports that the cluster has refused it. */
 export function noteRefused(world: World, { host, number }: NodeProcess): void {
-  if (host.expected === 'readmission') return;
-  if (host.expected !== 'wiped') {
+  if (host.expectedLoss === 'readmission') return;
+  if (host.expectedLoss !== 'wiped') {
     throw new ViolationError(
       'A node is refused only when its disk was emptied',
       `${host.nodeId} was refused`,
@@ -40,13 +40,13 @@ export function noteRefused(world: World, { host, number }: NodeProcess): void {
     loseHost(world, host);
     return;
   }
-  host.expected = 'readmission';
+  host.expectedLoss = 'readmission';
   const poll = (): void => {
-    if (world.violation !== undefined || host.expected !== 'readmission') return;
+    if (world.violation !== undefined || host.expectedLoss !== 'readmission') return;
     if (isReadmitted(world, host)) {
-      host.expected = undefined;
+      host.expectedLoss = undefined;
       world.coverage.readmitted += 1;
-      world.log.note('readmitted', { nodeId: host.nodeId }, {});
+      world.log.record('readmitted', { nodeId: host.nodeId }, {});
       return;
     }
     const calledProcess = anyOf(random, openProcesses(world));

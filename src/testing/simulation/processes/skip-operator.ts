@@ -25,7 +25,7 @@ export async function skipIfOrdered({ host, clock }: NodeProcess): Promise<void>
   const { entryToSkip: entry } = host;
   if (entry === undefined) return;
   host.entryToSkip = undefined;
-  await skipEntry({ wal: watchedWal(host.disk.wal(clock), host.durable), entry }).catch(
+  await skipEntry({ wal: watchedWal(host.disk.wal(clock), host.durableView), entry }).catch(
     (error: unknown) => {
       // The node was killed before it had stored its stop, and will name the entry again.
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;

@@ -25,11 +25,11 @@ export const resultRule =
 interface AppliedEntry extends Pick<CommittedEntry, 'term' | 'timestamp' | 'type'> {
   readonly chain: number;
   /** The index of the previous entry in the sequence. */
-  readonly after: LogIndex;
+  readonly previousIndex: LogIndex;
   /** Type and data, which identify a unique write. */
   readonly content: string;
-  /** When a state machine first got the entry, in the logical time of `World.nextMoment`. */
-  readonly moment: number;
+  /** When a state machine first got the entry, in the logical time of `World.nextLogicalTime`. */
+  readonly logicalTime: number;
   /** What that state machine returned, once `isAnswered` is true. */
   result: unknown;
   isAnswered: boolean;
@@ -65,7 +65,7 @@ export function noteApplied(
   order: AppliedOrder,
   position: AppliedPosition,
   entry: CommittedEntry,
-  moment: number,
+  logicalTime: number,
 ): AppliedPosition {
   const { index, term, type, data, timestamp } = entry;
   const rule = 'State machine safety: every replica is given the same entries in the same order';
@@ -86,14 +86,16 @@ export function noteApplied(
       timestamp,
       type,
       chain,
-      after: position.index,
+      previousIndex: position.index,
       content: contentOf(type, data),
-      moment,
+      logicalTime,
       result: undefined,
       isAnswered: false,
     });
-  } else if (known.after !== position.index) {
-    throw broken(`before entry ${index} one replica had ${known.after}, another ${position.index}`);
+  } else if (known.previousIndex !== position.index) {
+    throw broken(
+      `before entry ${index} one replica had ${known.previousIndex}, another ${position.index}`,
+    );
   } else if (known.term !== term || known.chain !== chain) {
     throw broken(`entry ${index} is of term ${known.term} here and ${term} there, or other data`);
   }

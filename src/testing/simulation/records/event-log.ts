@@ -17,7 +17,7 @@ export interface SimulationEvent {
 export interface EventLog {
   /** Only a recorded run logs single messages. */
   readonly isRecording: boolean;
-  note(
+  record(
     name: string,
     where?: { readonly nodeId?: string; readonly partitionId?: number },
     fields?: Readonly<Record<string, unknown>>,
@@ -43,7 +43,7 @@ export function eventLog(options: {
   let next = 0;
   return {
     isRecording,
-    note(name, where, fields) {
+    record(name, where, fields) {
       const event: SimulationEvent = {
         atMs: nowMs(),
         name,

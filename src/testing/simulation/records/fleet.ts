@@ -45,7 +45,7 @@ export interface Configuration {
   readonly index: LogIndex;
   readonly confState: ConfState;
   /** The last configuration that was not joint. */
-  readonly plain: ConfState;
+  readonly lastNonJoint: ConfState;
   /** The index of the change that made each replica a member. */
   readonly addedAt: ReadonlyMap<ReplicaId, LogIndex>;
   /** The index of the change after the last configuration in which each replica voted. */
@@ -60,9 +60,9 @@ export interface Fleet {
   readonly expectedCount: number;
   /** With `anchor`, discovery reports only the first node's address, which must not change. */
   readonly discovery: 'names' | 'addresses' | 'anchor';
-  readonly entrances: Map<NodeId, Entrance>;
-  /** One for each member of `roster`. */
-  readonly wishes: Map<NodeId, Wish>;
+  readonly joinMethods: Map<NodeId, Entrance>;
+  /** One for each member of `membership`. */
+  readonly wantedRoles: Map<NodeId, Wish>;
   readonly calls: Set<OpenCall>;
   /** When the last call ended. */
   calledAtMs: number;
@@ -72,9 +72,9 @@ export interface Fleet {
    * The newest roster (membership list) that any node has had; undefined until the cluster is
    * formed.
    */
-  roster: Roster | undefined;
+  membership: Roster | undefined;
   /** All rosters seen, by version. */
-  readonly rosters: Map<number, Roster>;
+  readonly membershipByVersion: Map<number, Roster>;
   /** The node that each replica id was given to. */
   readonly owners: Map<ReplicaId, NodeId>;
   /** The disk that each replica took part with, also if it was emptied since. */
@@ -102,13 +102,13 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
     firstNodes,
     expectedCount,
     discovery: oneOf(random, ['names', 'addresses', 'anchor'] as const),
-    entrances: new Map(firstNodes.map((nodeId) => [nodeId, entrance])),
-    wishes: new Map(),
+    joinMethods: new Map(firstNodes.map((nodeId) => [nodeId, entrance])),
+    wantedRoles: new Map(),
     calls: new Set(),
     calledAtMs: 0,
     recordHash: undefined,
-    roster: undefined,
-    rosters: new Map(),
+    membership: undefined,
+    membershipByVersion: new Map(),
     owners: new Map(),
     disks: new Map(),
     configurations: new Map(),
@@ -128,10 +128,10 @@ export function setWish(
   nodeId: NodeId,
   { role, order }: Pick<Wish, 'role' | 'order'>,
 ): void {
-  const former = fleet.wishes.get(nodeId);
+  const former = fleet.wantedRoles.get(nodeId);
   const competingRoles = [...fleet.calls].flatMap((roleOf) => roleOf(nodeId) ?? []);
   if (former?.order !== undefined) competingRoles.push(former.role);
-  fleet.wishes.set(nodeId, {
+  fleet.wantedRoles.set(nodeId, {
     role,
     order,
     isContested: former?.isContested === true || competingRoles.some((rival) => rival !== role),

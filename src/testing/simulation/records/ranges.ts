@@ -33,7 +33,7 @@ export interface Ranges {
   /**
    * Whether the run sets placements (replication factors and labels), which activate the balancer.
    */
-  readonly isPlaced: boolean;
+  readonly hasPlacements: boolean;
   /** When the balancer made its last move. */
   balancedAtMs: number;
   /** The hash by which each write was routed, by its content. */
@@ -65,7 +65,7 @@ export function newRanges(settings: SimulationSettings): Ranges {
     maps: new Map(),
     changes: new Map(),
     votersMin: oneOf(randomStreamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
-    isPlaced: mayBePlaced && randomStreamOf(seed, 'placed').below(3) > 0,
+    hasPlacements: mayBePlaced && randomStreamOf(seed, 'placed').below(3) > 0,
     balancedAtMs: 0,
     hashes: new Map(),
     counts: new Map(),

@@ -39,7 +39,7 @@ interface PartitionRecord {
   /** The vote of each replica and term. */
   readonly votes: Map<string, ReplicaId>;
   /** Terms of committed entries, and the term of the leader that committed them. */
-  readonly chosen: Map<LogIndex, { readonly term: Term; readonly inTerm: Term }>;
+  readonly committedTerms: Map<LogIndex, { readonly term: Term; readonly inTerm: Term }>;
   /** Previous term and checksum of every entry that any log had, by index and term. */
   readonly entries: Map<LogIndex, Map<Term, { readonly previousTerm: Term; readonly crc: number }>>;
   highestCommit: LogIndex;
@@ -75,7 +75,7 @@ export interface Safety {
   readonly partitions: Map<PartitionId, PartitionRecord>;
   readonly coverage: Coverage;
   /** What the disk of a node holds. */
-  readonly durable: (nodeId: NodeId) => DurableView;
+  readonly durableViewOf: (nodeId: NodeId) => DurableView;
   /** What the disk of a replica holds, and what it held before it was emptied. */
   readonly durableOf: (replicaId: ReplicaId) => readonly DurableView[];
   /** Whether an older image has taken the place of a node's disk. */
@@ -102,7 +102,7 @@ export function partitionRecord(safety: Safety, partitionId: PartitionId): Parti
       partitionId,
       leaders: new Map(),
       votes: new Map(),
-      chosen: new Map(),
+      committedTerms: new Map(),
       entries: new Map(),
       highestCommit: 0,
       order: newAppliedOrder(partitionId),
@@ -190,7 +190,7 @@ export function checkReplica(
 
 /** Checks that a replica knows the term and the vote on its disk, also after a restart. */
 function checkMatchesHardState({ safety, record, watch, raft }: Replica): void {
-  const disk = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
+  const disk = safety.durableViewOf(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (disk === undefined || disk.term < raft.currentTerm) return;
   const isVoteKnown = disk.votedFor === undefined || disk.votedFor === raft.votedFor;
   if (disk.term === raft.currentTerm && isVoteKnown) return;
@@ -284,7 +284,9 @@ function checkLeader(replica: Replica): void {
 /** If a crash could undo a leader's own vote, it might lead that term again with another log. */
 function checkOwnVote({ safety, record, watch, raft }: Replica): void {
   const { currentTerm: term, id } = raft;
-  const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
+  const hardState = safety
+    .durableViewOf(watch.nodeId)
+    .partitions.get(record.partitionId)?.hardState;
   if (hardState?.term === term && hardState.votedFor === id) return;
   // Exception: the first leader of a partition that a split has created is not elected. It leads in
   // the term at which its log begins.
@@ -299,7 +301,7 @@ function checkOwnVote({ safety, record, watch, raft }: Replica): void {
 /** Leader completeness: what was committed in an earlier term is in the log of a leader. */
 function checkCompleteness({ record, watch, raft }: Replica): void {
   const { log, currentTerm } = raft;
-  for (const [index, { term, inTerm }] of record.chosen) {
+  for (const [index, { term, inTerm }] of record.committedTerms) {
     if (inTerm >= currentTerm || index < log.compactedIndex) continue;
     if (termAt(log, index) === term) continue;
     throw new ViolationError(
@@ -323,9 +325,9 @@ function checkCommit({ record, watch, raft }: Replica): void {
   const firstIndex = Math.max(watch.commitIndex, log.compactedIndex) + 1;
   for (let index = firstIndex; index <= log.commitIndex; index++) {
     const term = must(termAt(log, index), 'what is committed is in the log');
-    const known = record.chosen.get(index);
+    const known = record.committedTerms.get(index);
     if (known === undefined) {
-      record.chosen.set(index, { term, inTerm: currentTerm });
+      record.committedTerms.set(index, { term, inTerm: currentTerm });
     } else if (known.term !== term) {
       throw new ViolationError(
         'State machine safety: one entry is committed at an index',
@@ -416,7 +418,7 @@ function checkAcknowledgement(
   raft: RaftState | undefined,
 ): void {
   const { from, partitionId, message } = sent;
-  const stored = safety.durable(from).partitions.get(partitionId);
+  const stored = safety.durableViewOf(from).partitions.get(partitionId);
   const rule = 'Durable before acknowledged: a replica acknowledges only what its disk holds';
   const durableTermNumber = stored?.hardState.term ?? 0;
   if (durableTermNumber < message.term) {
@@ -452,7 +454,7 @@ function checkVote(
     );
   }
   votes.set(key, message.to);
-  const hardState = safety.durable(from).partitions.get(partitionId)?.hardState;
+  const hardState = safety.durableViewOf(from).partitions.get(partitionId)?.hardState;
   const isDurable =
     hardState !== undefined &&
     (hardState.term > message.term ||

@@ -8,19 +8,19 @@ import type { FaultKind } from '../plan/fault-kinds.ts';
 
 export interface Trial {
   /** The planned faults that still happen. */
-  readonly companions: readonly FaultKind[];
+  readonly concurrentFaults: readonly FaultKind[];
   /** Bytes by which the snapshots of some partitions are larger. */
   readonly paddings: Map<PartitionId, number>;
-  /** Milliseconds by which the disks of some nodes delay a write; infinite: until the cure. */
+  /** Milliseconds by which the disks of some nodes delay a write; infinite: until `heal`. */
   readonly delays: Map<NodeId, (batch: WalBatch) => number>;
-  /** Resolves when `cure` ends the fault. */
-  readonly cured: Promise<void>;
-  /** Functions that undo the fault at the cure. */
-  readonly remedies: (() => void)[];
+  /** Resolves when `heal` ends the fault. */
+  readonly whenHealed: Promise<void>;
+  /** `heal` calls them to undo the fault. */
+  readonly undoCallbacks: (() => void)[];
   /** While true, the run continues beyond its duration, until the trial has come to a verdict. */
-  isUnjudged: boolean;
+  isVerdictPending: boolean;
   /** Ends the trial and its fault. Idempotent. */
-  cure(): void;
+  heal(): void;
 }
 
 /** What a test model (a workload with checks of its own) knows of a trial. */
@@ -29,16 +29,16 @@ export type TrialView = SicknessView | CatchUpView;
 export interface SicknessView {
   readonly kind: 'sickNode';
   readonly nodeId: NodeId;
-  readonly isOn: boolean;
+  readonly isActive: boolean;
   /** Starts the fault: the node can no longer store or apply entries in time. */
-  strike(): void;
+  inject(): void;
   /** Whether this node has run as a member, with healthy quorums everywhere, since `sinceMs`. */
-  isSoundSince(nodeId: NodeId, sinceMs: number): boolean;
+  isHealthySince(nodeId: NodeId, sinceMs: number): boolean;
 }
 
 export interface CatchUpView {
   readonly kind: 'catchUp';
-  readonly isOn: boolean;
+  readonly isActive: boolean;
   /** The partition that needs steady writes, and the node that leads it. */
   readonly partitionId: PartitionId;
   readonly nodeId: NodeId;

@@ -16,13 +16,13 @@ export interface WatchedLog {
   /** Called when a new process begins to deliver the entries after the base of its log. */
   begin(baseIndex: LogIndex): void;
   /** Checks an entry that was delivered to a listener. @throws ViolationError */
-  told(entry: CommittedEntry, moment: number): void;
+  checkDelivered(entry: CommittedEntry, moment: number): void;
   /**
    * Called when a leader's snapshot replaces the log. Earlier entries may still be delivered before
    * those after it.
    */
-  jump(index: LogIndex): void;
-  readonly place: AppliedPosition;
+  skipToSnapshot(index: LogIndex): void;
+  readonly lastApplied: AppliedPosition;
   /** The start of the log at the last check, and whether a slow member held its compaction back. */
   compactedIndex: LogIndex | undefined;
   isHeld: boolean;
@@ -42,14 +42,14 @@ export function watchedLog(order: AppliedOrder): WatchedLog {
     begin(baseIndex) {
       position = lastAppliedPosition(order, baseIndex);
     },
-    told(entry, moment) {
+    checkDelivered(entry, moment) {
       const from = entry.index > jumpIndex ? positionAfterSnapshot() : position;
       position = noteApplied(order, from, entry, moment);
     },
-    jump(index) {
+    skipToSnapshot(index) {
       jumpIndex = index;
     },
-    get place() {
+    get lastApplied() {
       return positionAfterSnapshot();
     },
   };

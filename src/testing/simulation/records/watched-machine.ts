@@ -53,7 +53,7 @@ export interface WatchedMachine {
   /** Wraps the user's machine in a run whose partitions change. */
   readonly tally: Tally | undefined;
   /** The last entry that the machine was given. */
-  readonly place: AppliedPosition;
+  readonly lastApplied: AppliedPosition;
 }
 
 /**
@@ -75,7 +75,7 @@ export interface WatchOptions {
   /** Milliseconds that `apply` and `snapshot` take. If infinite, they wait for `stallEnd`. */
   readonly delayMs: () => number;
   readonly stallEnd: () => Promise<void> | undefined;
-  readonly giving: Giving;
+  readonly snapshotMode: Giving;
   /** Finds the tally of another machine of this process. Absent: there is no `copyRange`. */
   readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
   /** The machine's own store; undefined for a machine in memory. */
@@ -83,11 +83,11 @@ export interface WatchOptions {
   /** Draws the write and sync behaviour of a machine with a store. */
   readonly random: Random;
   /** What becomes of the machine between two steps of its work. */
-  readonly fate: (work: MachineWork) => MachineFate;
+  readonly faultAt: (work: MachineWork) => MachineFate;
   /** Called when a machine with a store first reports its index. */
-  readonly opened: (index: LogIndex) => void;
+  readonly onOpened: (index: LogIndex) => void;
   /** Called when the machine takes a snapshot after this entry. */
-  readonly gives: (index: LogIndex) => void;
+  readonly onSnapshot: (index: LogIndex) => void;
   /** Whether a test has changed the state on purpose, so that it may differ from other replicas. */
   readonly isAltered: () => boolean;
   /** Whether no replica can apply the entry. Such an entry has no place in the sequence. */
@@ -102,7 +102,7 @@ export interface WatchOptions {
   readonly invariant: ((inner: StateMachine) => string | undefined) | undefined;
   readonly entriesRestored: (count: number) => void;
   /** The next logical time in the order of the clients' calls. */
-  readonly nextMoment: () => number;
+  readonly nextLogicalTime: () => number;
 }
 
 /** The size of a chunk of a streamed snapshot. */
@@ -125,8 +125,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           store: options.store,
           random: options.random,
           isDead: () => clock.isDead,
-          pass: passFaultPoint,
-          written: ({ index, bytes }) => {
+          faultPoint: passFaultPoint,
+          onWritten: ({ index, bytes }) => {
             if (bytes !== undefined) compareState(index, bytes);
           },
         });
@@ -143,7 +143,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   /** A point between two steps of the work, at which the process may die or the store may fail. */
   async function passFaultPoint(work: MachineWork): Promise<void> {
-    const fate = options.fate(work);
+    const fate = options.faultAt(work);
     if (fate === 'dies') await new Promise<never>(() => {});
     if (fate === 'fails') throw new Error('the simulated store of the state machine failed');
     const delayMs = onDisk === undefined ? 0 : options.delayMs();
@@ -176,7 +176,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     }
     for (const entry of entries)
       if (!options.stopsAll?.(entry))
-        position = noteApplied(order, position, entry, options.nextMoment());
+        position = noteApplied(order, position, entry, options.nextLogicalTime());
     const restoredCount = entries.filter(({ restored }) => restored).length;
     if (restoredCount > 0) options.entriesRestored(restoredCount);
     const outcome = (onDisk ?? inner).apply(entries);
@@ -201,7 +201,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     if (!isOpened && position === appliedNothing) {
       isOpened = true;
       position = lastAppliedPosition(order, index);
-      options.opened(index);
+      options.onOpened(index);
     }
     return index;
   }
@@ -218,7 +218,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   async function snapshot(): Promise<SnapshotBytes> {
     const { index, chain } = position;
-    options.gives(index);
+    options.onSnapshot(index);
     const state = await bytesOfSnapshot((await inner.snapshot?.()) ?? new Uint8Array(0));
     compareState(index, state);
     return encodeSnapshot({ index, chain }, state);
@@ -254,13 +254,13 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     writer.raw(state);
     writer.raw(new Uint8Array(padding));
     const bytes = checksummed(writer.finish());
-    return options.giving === 'whole' ? bytes : streamed(bytes, 'snapshot');
+    return options.snapshotMode === 'whole' ? bytes : streamed(bytes, 'snapshot');
   }
 
   function streamed(bytes: Uint8Array, work?: MachineWork): SnapshotBytes {
     const source = chunksOf(bytes, {
       work,
-      isAlone: !hasCapture && options.giving !== 'concurrently',
+      isExclusive: !hasCapture && options.snapshotMode !== 'concurrently',
     });
     if (hasCapture) asCaptured(source);
     hasCapture = false;
@@ -270,9 +270,12 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   /** @param isAlone no entry may be applied while the chunks are read */
   async function* chunksOf(
     bytes: Uint8Array,
-    { work, isAlone }: { readonly work: MachineWork | undefined; readonly isAlone: boolean },
+    {
+      work,
+      isExclusive,
+    }: { readonly work: MachineWork | undefined; readonly isExclusive: boolean },
   ): AsyncGenerator<Uint8Array> {
-    if (isAlone) isSnapshotting = true;
+    if (isExclusive) isSnapshotting = true;
     try {
       for (let at = 0; at < bytes.byteLength; at += chunkBytes) {
         const delayMs = options.delayMs();
@@ -281,7 +284,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
         yield bytes.subarray(at, at + chunkBytes);
       }
     } finally {
-      if (isAlone) isSnapshotting = false;
+      if (isExclusive) isSnapshotting = false;
     }
   }
 
@@ -342,8 +345,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       ...forwardedMembers(options.inner),
       apply,
       ...(inner.snapshot === undefined ? {} : { snapshot }),
-      concurrentSnapshots: options.giving === 'concurrently',
-      ...(options.giving === 'captured' && { captureWithin }),
+      concurrentSnapshots: options.snapshotMode === 'concurrently',
+      ...(options.snapshotMode === 'captured' && { captureWithin }),
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
       ...(inner.stateDigest === undefined ? {} : { stateDigest }),
@@ -357,7 +360,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     },
     inner: options.inner,
     tally,
-    get place() {
+    get lastApplied() {
       return position;
     },
   };

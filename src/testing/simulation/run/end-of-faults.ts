@@ -23,23 +23,23 @@ const callTimeoutMs = 60_000;
 
 /** Ends all faults: stopped nodes restart, and pending operations complete. */
 export async function heal(world: World, clients: Clients): Promise<void> {
-  world.isOver = true;
-  world.log.note('heal');
-  world.trial?.cure();
+  world.isFinished = true;
+  world.log.record('heal');
+  world.trial?.heal();
   // Faults that end later restore this quality.
   world.baseQuality = healthyLink;
-  world.machineTroubles = [];
+  world.machineFaults = [];
   world.network.heal(healthyLink);
   for (const host of world.hosts.values()) {
     host.disk.heal();
     host.nodeProcess?.clock.resume();
-    if (host.nodeProcess !== undefined) world.touched.add(host.nodeProcess);
+    if (host.nodeProcess !== undefined) world.activeProcesses.add(host.nodeProcess);
     startProcess(world, host);
   }
   // Wait for pending operations. Each ends at the latest when its client times out.
   await waitFor(world, clients, 'a client');
   await waitUntilSettled(world);
-  if (world.ranges?.isPlaced) await checkBalancer(world);
+  if (world.ranges?.hasPlacements) await checkBalancer(world);
   await world.activeModel?.finish();
   await checkServesCalls(world);
   await waitUntilSettled(world);

@@ -224,7 +224,7 @@ async function runFaultPhase(
   }
   for (const fault of parts.faults) {
     time.setTimer(fault.atMs, () => {
-      if (!world.isOver) injectFault(world, fault);
+      if (!world.isFinished) injectFault(world, fault);
     });
   }
   world.activeModel?.start();
@@ -236,7 +236,7 @@ async function runFaultPhase(
   }
   await run(world, settings.durationMs);
   // A trial (a long fault under which progress is checked) may need more time for its verdict.
-  while (world.trial?.isUnjudged) await run(world, settings.electionMs);
+  while (world.trial?.isVerdictPending) await run(world, settings.electionMs);
 }
 
 /** Each node draws its log engine, segments or RocksDB, so a cluster may mix them. */
@@ -261,7 +261,7 @@ function newWorld(
   );
   const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
   // A fleet is a cluster whose nodes join, leave and move. At first, only its `firstNodes` run.
-  const fleet = settings.isFleet ? newFleet(settings) : undefined;
+  const fleet = settings.hasMembershipChanges ? newFleet(settings) : undefined;
   const clockRandom = randomStreamOf(seed, 'clocks');
   const hosts = new Map<NodeId, Host>(
     nodeIds.map((nodeId, place) => [
@@ -281,19 +281,19 @@ function newWorld(
     fleet === undefined ? nodeIds[(replicaId - 1) % memberCountMax] : fleet.owners.get(replicaId);
   const safety = newSafety({
     coverage,
-    durable: (nodeId) => must(hosts.get(nodeId), 'every node has a seat').durable,
+    durableViewOf: (nodeId) => must(hosts.get(nodeId), 'every node has a seat').durableView,
     durableOf(replicaId) {
       if (fleet !== undefined) return [fleet.disks.get(replicaId) ?? []].flat();
       const host = hosts.get(nodeIdOf(replicaId) ?? '');
       if (host === undefined) return [];
       // An older image that has replaced the disk does not count towards a commit.
-      const isPresent = host.replicaId === replicaId && host.expected !== 'outdated';
-      const currentViews = isPresent ? [host.durable] : [];
+      const isPresent = host.replicaId === replicaId && host.expectedLoss !== 'outdated';
+      const currentViews = isPresent ? [host.durableView] : [];
       const formerViews =
         host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
       return [...currentViews, ...formerViews];
     },
-    isOutdated: (nodeId) => hosts.get(nodeId)?.expected === 'outdated',
+    isOutdated: (nodeId) => hosts.get(nodeId)?.expectedLoss === 'outdated',
     nodeIdOf,
   });
   const log = eventLog({
@@ -306,7 +306,7 @@ function newWorld(
     time,
     random: randomStreamOf(seed, 'network'),
     coverage,
-    sending: (from, _to, frame) => {
+    onSend: (from, _to, frame) => {
       try {
         checkMaySend(hostOf(world, from));
         checkSent(safety, from, frame, (id) => raftOf(hosts.get(from)?.nodeProcess, id));
@@ -315,12 +315,12 @@ function newWorld(
         world.violation ??= asViolation(error);
       }
     },
-    arriving: log.isRecording
+    onArrive: log.isRecording
       ? (from, to, lane, frame) => {
           for (const item of frame.items) {
             const what = item.kind === 'raft' ? item.message.type : item.kind;
             const partition = 'partitionId' in item ? { partitionId: item.partitionId } : {};
-            log.note('arrive', { nodeId: to, ...partition }, { from, lane, what });
+            log.record('arrive', { nodeId: to, ...partition }, { from, lane, what });
           }
         }
       : undefined,
@@ -346,23 +346,23 @@ function newWorld(
     invariant: options.invariant,
     baseQuality,
     wantedVoters: [],
-    machineTroubles: [],
+    machineFaults: [],
     formerMembers: new Set(),
     alteredDigests: new Set(),
-    disturb: (apart) => {
-      if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
+    crashAndIsolate: (apart) => {
+      if (!world.isFinished) powerLossBehindSplit(world, disturbance, apart);
     },
-    rush(burst) {
-      world.activeModel?.rush(burst);
+    startBurst(burst) {
+      world.activeModel?.startBurst(burst);
       if (!world.activeModel?.hasMachine) sendBurst(world, clients, options.workload, burst);
     },
-    momentListeners: new Set(),
-    touched: new Set(),
-    nextMoment: 1,
-    lullUntilMs: 0,
+    faultPointListeners: new Set(),
+    activeProcesses: new Set(),
+    nextLogicalTime: 1,
+    idleUntilMs: 0,
     trial: undefined,
     clocksRightSinceMs: Number.NEGATIVE_INFINITY,
-    isOver: false,
+    isFinished: false,
     violation: undefined,
     stepCount: 0,
   };

@@ -52,10 +52,10 @@ import {
 export function checkAfterStep(world: World): void {
   world.stepCount += 1;
   if (world.violation !== undefined) throw world.violation;
-  if (world.touched.size === 0) return;
-  for (const nodeProcess of world.touched)
+  if (world.activeProcesses.size === 0) return;
+  for (const nodeProcess of world.activeProcesses)
     if (!nodeProcess.clock.isDead) checkProcess(world, nodeProcess);
-  world.touched.clear();
+  world.activeProcesses.clear();
 }
 
 function checkProcess(world: World, nodeProcess: NodeProcess): void {
@@ -81,7 +81,7 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
   const isOpen = layers.node.state !== 'closed';
   if (isOpen) checkNode(nodeProcess, layers.replicas);
   for (const partition of layers.replicas.partitions.values()) {
-    const { id, raft, stopped } = partition;
+    const { id, raft, stopError } = partition;
     if (partition.retention.holds.size > 0) checkHolds(nodeProcess, partition);
     noteLogOnly(world, nodeProcess, partition);
     if (world.ranges !== undefined) {
@@ -90,10 +90,10 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
       checkSplitKept(world, nodeProcess, partition);
     }
     // The partitions of `stateMachine` do not run on nodes that have only named machines.
-    if (stopped?.code === 'UNKNOWN_PARTITION' && world.ranges?.names?.hasStateMachine === false)
+    if (stopError?.code === 'UNKNOWN_PARTITION' && world.ranges?.names?.hasStateMachine === false)
       continue;
-    if (stopped !== undefined) {
-      noteStopped(world, nodeProcess, id, stopped);
+    if (stopError !== undefined) {
+      noteStopped(world, nodeProcess, id, stopError);
       return;
     }
     if (isOpen) checkNode(nodeProcess, layers.replicas, partition);
@@ -160,7 +160,7 @@ function noteStopped(
   const cause = stopped.cause;
   if (cause instanceof ViolationError) throw cause;
   const isDamage =
-    isKommanderError(cause, 'WAL_CORRUPT') && nodeProcess.host.expected === 'damaged';
+    isKommanderError(cause, 'WAL_CORRUPT') && nodeProcess.host.expectedLoss === 'damaged';
   if (isDamage) {
     world.coverage.damageFound += 1;
     loseHost(world, nodeProcess.host);

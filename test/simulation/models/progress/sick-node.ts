@@ -33,7 +33,7 @@ export async function examineSickNode(
 ): Promise<void> {
   const patient = processes.find(({ node }) => node.nodeId === trial.nodeId);
   const others = processes.filter(
-    (each) => each !== patient && trial.isSoundSince(each.node.nodeId, run.nowMs()),
+    (each) => each !== patient && trial.isHealthySince(each.node.nodeId, run.nowMs()),
   );
   if (patient === undefined || others.length === 0) return;
   const partyOf = (process: ModelProcess): Party => ({
@@ -45,8 +45,8 @@ export async function examineSickNode(
   const name = `trial ${run.nowMs()}`;
   const ward: Ward = { run, trial, partitionId, sick, healthy, name, signal: ending.signal };
   const followers = await prepare(ward);
-  if (followers !== undefined && trial.isOn) {
-    trial.strike();
+  if (followers !== undefined && trial.isActive) {
+    trial.inject();
     const callers = [...others.map((each) => checkServed(ward, each)), checkAnswered(ward)];
     const judged = Promise.all([checkFollowers(ward, followers), checkNotTaken(ward)]);
     await Promise.all([...callers, judged.finally(() => ending.abort())]);
@@ -107,11 +107,11 @@ async function checkFollowers(ward: Ward, earlier: readonly Follower[]): Promise
   const writtenMs = run.nowMs();
   const isDue = (): boolean => {
     const sinceMs = run.nowMs() - boundMs(run);
-    const isLate = sinceMs >= writtenMs && trial.isSoundSince(trial.nodeId, sinceMs);
+    const isLate = sinceMs >= writtenMs && trial.isHealthySince(trial.nodeId, sinceMs);
     return isLate || followers.every(({ hasSpoken }) => hasSpoken);
   };
   await pass(ward, 2 * boundMs(run), isDue);
-  if (!trial.isOn || !isDue()) return;
+  if (!trial.isActive || !isDue()) return;
   for (const { what, hasSpoken } of followers) {
     run.count('followed');
     run.check(
@@ -145,7 +145,7 @@ async function checkNotTaken(ward: Ward): Promise<void> {
   }));
   const takenNames = Object.entries(taken ?? {}).flatMap(([what, is]) => (is ? what : []));
   await pass(ward, boundMs(run), () => takenNames.every((what) => got.has(what)));
-  if (taken === undefined || !trial.isSoundSince(trial.nodeId, struckMs)) return;
+  if (taken === undefined || !trial.isHealthySince(trial.nodeId, struckMs)) return;
   // The log may have had room in its segment until the workers wrote, so the node could not know.
   if (!wasFull && sick.node.status().diskFull) return;
   const inVain = takenNames.filter((what) => !got.has(what));
@@ -171,7 +171,7 @@ async function checkServed(ward: Ward, process: ModelProcess): Promise<void> {
   const { run, trial, signal } = ward;
   const { electionMs } = run.settings;
   const { nodeId } = process.node;
-  const goesOn = (): boolean => trial.isOn && !signal.aborted && !process.clock.isDead;
+  const goesOn = (): boolean => trial.isActive && !signal.aborted && !process.clock.isDead;
   while (goesOn()) {
     const [what, call] = oneOf(run.random, Object.entries(callsOf(ward, process, 4 * electionMs)));
     let problem = '';
@@ -184,7 +184,7 @@ async function checkServed(ward: Ward, process: ModelProcess): Promise<void> {
     // A failing call is repeated until it is served or too late, even after the other rules were
     // judged.
     while ((await inside<unknown>(process, attempt)) === undefined) {
-      if (!trial.isSoundSince(nodeId, calledMs)) break;
+      if (!trial.isHealthySince(nodeId, calledMs)) break;
       const isInTime = run.nowMs() - calledMs < boundMs(run);
       run.check(
         isInTime,
@@ -194,7 +194,7 @@ async function checkServed(ward: Ward, process: ModelProcess): Promise<void> {
       if (!isInTime) return;
       await run.sleep(electionMs / 4);
     }
-    if (trial.isSoundSince(nodeId, calledMs)) run.count('served');
+    if (trial.isHealthySince(nodeId, calledMs)) run.count('served');
     await run.sleep(1 + run.random.below(2 * electionMs));
   }
 }
@@ -202,12 +202,12 @@ async function checkServed(ward: Ward, process: ModelProcess): Promise<void> {
 async function checkAnswered(ward: Ward): Promise<void> {
   const { run, trial, sick, signal } = ward;
   const timeoutMs = 2 * run.settings.electionMs;
-  while (trial.isOn && !signal.aborted) {
+  while (trial.isActive && !signal.aborted) {
     const [what, call] = oneOf(run.random, Object.entries(callsOf(ward, sick, timeoutMs)));
     const answer = inside<unknown>(sick, call).then(() => true);
     const isAnswered = await Promise.race([answer, run.sleep(2 * timeoutMs).then(() => false)]);
     run.check(
-      isAnswered || !trial.isOn,
+      isAnswered || !trial.isActive,
       'A sick node answers its callers within their time',
       () => `a ${what} on ${trial.nodeId} still waits, long after ${timeoutMs} ms`,
     );
@@ -219,5 +219,5 @@ async function checkAnswered(ward: Ward): Promise<void> {
 /** Lets this time pass, or less if the trial ends or `isDone` holds. */
 async function pass({ run, trial }: Ward, ms: number, isDone = () => false): Promise<void> {
   const endMs = run.nowMs() + ms;
-  while (trial.isOn && run.nowMs() < endMs && !isDone()) await run.sleep(50);
+  while (trial.isActive && run.nowMs() < endMs && !isDone()) await run.sleep(50);
 }

@@ -17,7 +17,7 @@ export async function writeSteadily(
   const keys = Array.from({ length: keysMax }, (_, number) => run.key(number));
   const key = keys.find((each) => leader.node.partitionOf(each) === trial.partitionId);
   const writes: Promise<unknown>[] = [];
-  while (key !== undefined && trial.isOn) {
+  while (key !== undefined && trial.isActive) {
     const write = { key, bytes: trial.entryBytes };
     writes.push(inside(leader, () => put(leader.node, write, { timeoutMs: 1_000 })));
     await run.sleep(trial.gapMs);

@@ -89,7 +89,7 @@ function delayItems(world: World, delayOf: NonNullable<ModelParts<StateMachine>[
     const inner = transport(from, clock);
     const send: typeof inner.send = (to, lane, frame) => {
       const items = frame.items.filter((item) => {
-        const delayMs = world.isOver ? 0 : delayOf(item, from, to);
+        const delayMs = world.isFinished ? 0 : delayOf(item, from, to);
         if (delayMs > 0 && delayMs < Infinity)
           clock.setTimer(delayMs, () => {
             // The node has sent the item in time, but the check of removed nodes would blame it.
@@ -109,7 +109,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     settings: world.settings,
     random: randomStreamOf(world.settings.seed, 'model'),
     get isOver() {
-      return world.isOver;
+      return world.isFinished;
     },
     nowMs: () => world.time.monotonicMs(),
     wallMs: () => world.time.wallMs(),
@@ -119,7 +119,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     get timeCorrectionCount() {
       return world.coverage.timeCorrected;
     },
-    diskOf: (nodeId) => world.hosts.get(nodeId)?.durable,
+    diskOf: (nodeId) => world.hosts.get(nodeId)?.durableView,
     isLost: (nodeId) => world.hosts.get(nodeId)?.isLost === true,
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
@@ -129,7 +129,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     check(holds, rule, what, partitionId) {
       if (!holds) world.violation ??= new ViolationError(rule, what(), partitionId);
     },
-    note: (name, fields) => world.log.note(name, {}, fields),
+    note: (name, fields) => world.log.record(name, {}, fields),
   };
 }
 
@@ -149,10 +149,10 @@ function activeModelOf(stage: Stage): ActiveModel {
     nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
     keyOf: (entry) => must(parts.keyOf, 'a model has keyOf where partitions change')(entry),
     fixedIds: parts.fixedIds ?? [],
-    examine:
+    checkTrial:
       parts.examine &&
       ((trial) => busy(world, stage.clients, () => parts.examine?.(trial, open()))),
-    told: (entry) => tellOnce(stage, entry, undefined),
+    onDelivered: (entry) => tellOnce(stage, entry, undefined),
     start() {
       for (const nodeId of parts.survivorIds ?? [])
         world.time.setTimer(world.settings.durationMs - 1, () => {
@@ -161,12 +161,12 @@ function activeModelOf(stage: Stage): ActiveModel {
       if (parts.client === undefined) return;
       for (let count = 0; count < world.settings.clients; count++) void keepCalling(stage);
     },
-    opened(nodeProcess) {
+    onOpened(nodeProcess) {
       const process = processOf(world, nodeProcess);
       processes.set(nodeProcess, process);
       void busy(world, actors, () => within(nodeProcess, async () => parts.actor?.(process)));
     },
-    rush(rush) {
+    startBurst(rush) {
       for (let count = 0; count < rush.countMax; count++)
         void busy(world, stage.clients, () => parts.client?.(newClient(stage, rush)));
     },
@@ -224,7 +224,7 @@ async function keepCalling(stage: Stage): Promise<void> {
   const thinkMs = oneOf(client.random, [20, 200, 500]);
   for (let count = 0; count < world.settings.operationsMax; count++) {
     await think(world, 1 + client.random.below(thinkMs));
-    if (world.isOver) return;
+    if (world.isFinished) return;
     await busy(world, clients, () => parts.client?.(client));
   }
 }

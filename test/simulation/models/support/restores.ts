@@ -41,7 +41,7 @@ export function objectsOf(stored: Stored): Objects {
     clock: virtualClock(),
     timeoutMs: 1,
     signal: new AbortController().signal,
-    mayRepeat: () => false,
+    mayRetry: () => false,
   };
 }
 

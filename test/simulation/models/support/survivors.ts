@@ -19,7 +19,7 @@ export async function diskOf(world: World, nodeId: NodeId): Promise<OldStore> {
   // No process may begin on the disk meanwhile.
   host.isLost = true;
   host.disk.heal();
-  const clock = processClock({ time: world.time, touched() {}, wallOffsetMs: 0, rate: 1 });
+  const clock = processClock({ time: world.time, onActivity() {}, wallOffsetMs: 0, rate: 1 });
   const wal = host.disk.wal(clock);
   const store = await storeIn({ ...wal, close: async () => {} }, nodeId);
   const copy = memoryWal();

@@ -39,7 +39,7 @@ export class WorkerProcess {
     { name, version }: { readonly name: string; readonly version: number },
   ) {
     const clockOn = (time: ModelProcess['clock']): ProcessClock =>
-      processClock({ time, touched: () => {}, wallOffsetMs: 0, rate: 1 });
+      processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
     this.name = name;
     this.version = version;
     this.random = host.random;

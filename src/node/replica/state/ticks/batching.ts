@@ -25,14 +25,14 @@ export interface Batching {
   /** How many of them a quorum needs. */
   neededCount: number;
   /** The followers whose own callers have lately waited for entries to arrive. */
-  readonly calling: Map<ReplicaId, CallingFollower>;
+  readonly callingFollowers: Map<ReplicaId, CallingFollower>;
   /** Nothing is held until this entry is applied, because all nodes may wait for it. */
   awaitedIndex: LogIndex;
   /** The time of the last append, and how many appends have followed each other closely. */
   appendedAtMs: number;
   closeCount: number;
   /** Whether appends are being held. Invariant: if not, `appends` is empty. */
-  isOn: boolean;
+  isActive: boolean;
   /**
    * The last index and the time of the last batch. Entries up to this index are due at all
    * followers, and are never held.
@@ -74,11 +74,11 @@ export function newBatching(): Batching {
     byMatch: [],
     byRound: [],
     neededCount: 0,
-    calling: new Map(),
+    callingFollowers: new Map(),
     awaitedIndex: 0,
     appendedAtMs: Number.NEGATIVE_INFINITY,
     closeCount: 0,
-    isOn: false,
+    isActive: false,
     dueIndex: 0,
     dueAtMs: 0,
     dueTookMs: undefined,
@@ -95,6 +95,6 @@ export function newBatching(): Batching {
  * The partitions that may be holding messages back. Invariant: there is a timer if there are any.
  */
 export interface Batches<Holder> {
-  readonly holders: Set<Holder>;
+  readonly holdingPartitions: Set<Holder>;
   timer: Timer | undefined;
 }

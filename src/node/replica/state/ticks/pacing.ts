@@ -13,9 +13,9 @@ export interface Pace {
   /** Another node waits until it can apply this entry. */
   awaitedIndex: LogIndex;
   /** Commit notices that were not sent yet, at most one per follower. */
-  readonly held: AppendEntries[];
+  readonly heldNotices: AppendEntries[];
   heldAtTick: number;
-  /** Whether the partition is in `holders`. */
+  /** Whether the partition is in `holdingPartitions`. */
   isListed: boolean;
   /**
    * With many partitions awake, heartbeats are thinned out. The tick of the last one sent, the end
@@ -23,7 +23,7 @@ export interface Pace {
    */
   beatAtTick: number;
   beatIndex: LogIndex;
-  formerBeatIndex: LogIndex;
+  previousBeatIndex: LogIndex;
   /** The append that is timed (`ticks/distance.ts`), until it is synced and committed. */
   timedTerm: Term;
   timedAtMs: number;
@@ -41,12 +41,12 @@ export function newPace(): Pace {
     streak: 0,
     appendedAtTick: 0,
     awaitedIndex: 0,
-    held: [],
+    heldNotices: [],
     heldAtTick: 0,
     isListed: false,
     beatAtTick: 0,
     beatIndex: 0,
-    formerBeatIndex: 0,
+    previousBeatIndex: 0,
     timedTerm: 0,
     timedAtMs: 0,
     timedSyncIndex: undefined,
@@ -60,7 +60,7 @@ export function newPace(): Pace {
 /** The commit notices that a node holds back, over all its partitions. */
 export interface Pacing<Holder> {
   /** Includes every partition that holds a notice. */
-  holders: Holder[];
+  holdingPartitions: Holder[];
   /** The partition whose streak grew last. */
   lastWriter: Holder | undefined;
   /** The last turns in which a streak grew, and in which a notice was held. */
@@ -72,7 +72,7 @@ export interface Pacing<Holder> {
 
 export function newPacing<Holder>(): Pacing<Holder> {
   return {
-    holders: [],
+    holdingPartitions: [],
     lastWriter: undefined,
     appendedInTurn: 0,
     heldInTurn: 0,

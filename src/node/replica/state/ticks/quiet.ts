@@ -73,7 +73,7 @@ export interface NodeQuiet<Partition> {
   /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
   readonly campaigners: Partition[];
   /** By the peer's current replica id. */
-  readonly exchanges: Map<ReplicaId, PulseExchange>;
+  readonly pulseExchanges: Map<ReplicaId, PulseExchange>;
 }
 
 export function newQuiet(): Quiet {

@@ -5,7 +5,7 @@ import type { Term } from '../../../../raft/types.ts';
 /** The recent stalls of this node's disk and event loop. */
 export interface OwnStalls {
   /** The factor by which they lengthen the election timeout of all partitions: a power of two. */
-  scale: number;
+  timeoutFactor: number;
   /** The tick until which each factor above 1 is needed. */
   readonly untilTicks: Map<number, number>;
   /** When the running write began, and the ticks that it has taken so far; 0 without a write. */
@@ -27,7 +27,7 @@ export interface Backoff {
 }
 
 export function newOwnStalls(): OwnStalls {
-  return { scale: 1, untilTicks: new Map(), writeSinceMs: undefined, writeTicks: 0 };
+  return { timeoutFactor: 1, untilTicks: new Map(), writeSinceMs: undefined, writeTicks: 0 };
 }
 
 /** @param term in which the replica is opened; it does not count as failed */

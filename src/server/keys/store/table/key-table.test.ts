@@ -52,7 +52,7 @@ test('keys that only ascend or only descend split their pages and branches and s
   for (const order of [names, names.toReversed()]) {
     const table = new KeyTable();
     for (const name of order) put(table, name, pageBytesMax / 5);
-    assert.ok(table.branches().length > 2);
+    assert.ok(table.pageGroups().length > 2);
     assert.deepEqual(keysOf(table), names);
     for (const name of order) table.remove(name);
     assert.deepEqual(keysOf(table), []);
@@ -103,24 +103,24 @@ test('a pair of 113 bytes takes under 160, and deletes all over the table give t
   const before = await settledBlockBytes();
   const table = filled();
   assert.ok((await settledBlockBytes()) - before < 160 * keyCount);
-  const pageCount = table.branches().flat().length;
+  const pageCount = table.pageGroups().flat().length;
   for (let at = 0; at < keyCount; at++) if (at % 10 !== 0) table.remove(nameOf(at));
   assert.ok((await settledBlockBytes()) - before < 16 * keyCount + spareBytes);
-  assert.ok(table.branches().flat().length < pageCount / 3);
+  assert.ok(table.pageGroups().flat().length < pageCount / 3);
   table.abandon();
 });
 
 test('a move frees the former table as it goes, except what a snapshot still needs (slow)', async () => {
   const before = await settledBlockBytes();
   const outside = filled();
-  const pageCount = outside.branches().flat().length;
+  const pageCount = outside.pageGroups().flat().length;
   const view = new TableView(outside);
   const move = new TableMove({ range: { has: () => false }, inside: new KeyTable(), outside });
   outside.abandon();
   while (move.table.totals.keyCount < 0.75 * keyCount) move.remove('none');
-  assert.equal(outside.branches().flat().length, pageCount);
+  assert.equal(outside.pageGroups().flat().length, pageCount);
   view.close();
-  assert.ok(outside.branches().flat().length < pageCount / 3);
+  assert.ok(outside.pageGroups().flat().length < pageCount / 3);
   await move.done;
   assert.equal(move.table.totals.keyCount, keyCount);
   move.table.abandon();

@@ -113,7 +113,7 @@ export class KeyTable {
   }
 
   /** All pages, ascending, in groups. */
-  branches(): readonly (readonly Page[])[] {
+  pageGroups(): readonly (readonly Page[])[] {
     return this.#index.items.map(({ items }) => items);
   }
 

@@ -41,7 +41,7 @@ export interface FormerTables {
 
 /**
  * A batch of buffered writes. A new layer begins whenever a snapshot or digest needs the table
- * exactly as of that moment (`whenReached`).
+ * exactly as of that moment.
  */
 interface Layer {
   /** The last write of each key; `absent` if it was removed. */
@@ -55,35 +55,35 @@ export class TableMove {
   readonly table: KeyTable = new KeyTable();
   readonly done: Promise<void>;
   /** Undefined once the table has all keys of the former tables. */
-  #former: FormerTables | undefined;
+  #sourceTables: FormerTables | undefined;
   /** The writes that the table does not have yet, oldest first. */
   readonly #layers: Layer[] = [];
   /** The next key to copy: first from the former tables, and after those from the oldest layer. */
   readonly #progress = { from: '' };
-  readonly #formerKeyCount: number;
+  readonly #sourceKeyCount: number;
   #passedKeyCount = 0;
 
   constructor(former: FormerTables) {
-    this.#former = former;
-    this.#formerKeyCount = former.inside.totals.keyCount + former.outside.totals.keyCount;
+    this.#sourceTables = former;
+    this.#sourceKeyCount = former.inside.totals.keyCount + former.outside.totals.keyCount;
     former.inside.addReader(this.#progress);
     former.outside.addReader(this.#progress);
     this.done = this.#run();
   }
 
   get isDone(): boolean {
-    return this.#former === undefined && this.#layers.length === 0;
+    return this.#sourceTables === undefined && this.#layers.length === 0;
   }
 
   /** The keys of the former tables that are not moved yet. */
   get restKeyCount(): number {
-    return this.#former === undefined ? 0 : this.#formerKeyCount - this.#passedKeyCount;
+    return this.#sourceTables === undefined ? 0 : this.#sourceKeyCount - this.#passedKeyCount;
   }
 
   /** About the bytes that the table will have, if the keys still to come are like those so far. */
   get expectedBytes(): number {
-    const scale = this.#formerKeyCount / Math.max(1, this.#passedKeyCount);
-    return Math.round(this.table.totals.bytes * (this.#former === undefined ? 1 : scale));
+    const scale = this.#sourceKeyCount / Math.max(1, this.#passedKeyCount);
+    return Math.round(this.table.totals.bytes * (this.#sourceTables === undefined ? 1 : scale));
   }
 
   find(key: string): RecordLocation | undefined {
@@ -91,7 +91,7 @@ export class TableMove {
       const written = this.#layers[at]?.writes.find(key);
       if (written !== undefined) return versionOf(written) === absent.index ? undefined : written;
     }
-    const former = this.#former;
+    const former = this.#sourceTables;
     if (former === undefined || key < this.#progress.from) return this.table.find(key);
     return (former.range.has(key) ? former.inside : former.outside).find(key);
   }
@@ -100,7 +100,7 @@ export class TableMove {
   scan(from: string, visit: (key: string, place: RecordLocation) => boolean): void {
     const written = this.#layers.map(({ writes }) => writes.cursor(from)).reverse();
     const moved = this.table.cursor(from);
-    const former = this.#former;
+    const former = this.#sourceTables;
     const formerFrom = from < this.#progress.from ? this.#progress.from : from;
     const inside = former?.inside.cursor(formerFrom);
     const outside = former?.outside.cursor(formerFrom);
@@ -128,7 +128,7 @@ export class TableMove {
    * Calls `inspect` with the table once the table has the present state. Later writes stay in the
    * move until `inspect` has returned.
    */
-  async whenReached<Result>(inspect: (table: KeyTable) => Result): Promise<Result> {
+  async whenCaughtUp<Result>(inspect: (table: KeyTable) => Result): Promise<Result> {
     if (this.isDone) return inspect(this.table);
     const last = this.#layers.at(-1) ?? this.#openLayer();
     return new Promise((resolve) => last.onReached.push(() => resolve(inspect(this.table))));
@@ -140,7 +140,7 @@ export class TableMove {
    */
   #openLayer(): Layer {
     const last = this.#layers.at(-1);
-    const isBeingCopied = this.#former === undefined && this.#layers.length === 1;
+    const isBeingCopied = this.#sourceTables === undefined && this.#layers.length === 1;
     if (last !== undefined && last.onReached.length === 0 && !isBeingCopied) return last;
     const layer = { writes: new KeyTable(), onReached: [] };
     this.#layers.push(layer);
@@ -157,7 +157,7 @@ export class TableMove {
 
   #advance(stepCount: number): void {
     let stepsLeft = stepCount;
-    if (this.#former !== undefined) stepsLeft = this.#copyKeys(this.#former, stepsLeft);
+    if (this.#sourceTables !== undefined) stepsLeft = this.#copyKeys(this.#sourceTables, stepsLeft);
     while (stepsLeft > 0 && this.#layers[0] !== undefined)
       stepsLeft = this.#applyWrites(this.#layers[0], stepsLeft);
   }
@@ -173,7 +173,7 @@ export class TableMove {
       if (stepsLeft === undefined) table.trim();
       else table.removeReader(this.#progress);
     }
-    if (stepsLeft !== undefined) this.#former = undefined;
+    if (stepsLeft !== undefined) this.#sourceTables = undefined;
     return stepsLeft ?? 0;
   }
 

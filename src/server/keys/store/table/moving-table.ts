@@ -85,7 +85,7 @@ export class MovingTable {
   }
 
   /** Calls `inspect` with the present state as a whole table: at once, unless there is a move. */
-  whenWhole<Result>(inspect: (table: KeyTable) => Result): Result | Promise<Result> {
-    return this.#move?.whenReached(inspect) ?? inspect(this.#table);
+  whenComplete<Result>(inspect: (table: KeyTable) => Result): Result | Promise<Result> {
+    return this.#move?.whenCaughtUp(inspect) ?? inspect(this.#table);
   }
 }

@@ -29,7 +29,7 @@ export function sampleKeys(table: KeyTable, count: number): string[] {
       while (reachesNextSample(0)) keys.push(keyAt(page.segment.bytes, startOf(page, position)));
     }
   };
-  for (const pages of table.branches()) {
+  for (const pages of table.pageGroups()) {
     for (const page of pages) {
       const weight = page.usedBytes + page.count * addedBytes;
       if (reachesNextSample(weight)) samplePage(page);

@@ -26,7 +26,7 @@ export class TableView implements Reader {
    * The original records of the keys that have changed; the tombstone `absent` for keys that were
    * added since the view was made.
    */
-  readonly #saved = new KeyTable();
+  readonly #originals = new KeyTable();
   /** All pieces share this buffer, so that a snapshot leaves no garbage of its own size. */
   #buffer = new Uint8Array(0);
   #isClosed = false;
@@ -38,17 +38,17 @@ export class TableView implements Reader {
   }
 
   noteChange(key: string): void {
-    if (key < this.from || this.#saved.find(key) !== undefined) return;
+    if (key < this.from || this.#originals.find(key) !== undefined) return;
     const present = this.#table.find(key);
-    if (present === undefined) this.#saved.put(key, absent);
-    else this.#saved.copy(key, present);
+    if (present === undefined) this.#originals.put(key, absent);
+    else this.#originals.copy(key, present);
   }
 
   /** The next records, which are valid until the next call. Undefined after the last ones. */
-  nextPiece(): Uint8Array | undefined {
+  nextChunk(): Uint8Array | undefined {
     if (this.#isClosed) return undefined;
     const present = this.#table.cursor(this.from);
-    const saved = this.#saved.cursor(this.from);
+    const saved = this.#originals.cursor(this.from);
     const both = [saved, present];
     let byteLength = 0;
     for (let skippedCount = 0; byteLength < pieceBytes && skippedCount < skippedKeysMax; ) {
@@ -69,7 +69,7 @@ export class TableView implements Reader {
     if (from === undefined) this.close();
     else {
       this.from = from;
-      this.#saved.dropBefore(from);
+      this.#originals.dropBefore(from);
       // If its owner has given the table up, this frees the pages that nobody has still to read.
       this.#table.trim();
     }
@@ -80,7 +80,7 @@ export class TableView implements Reader {
   close(): void {
     this.#isClosed = true;
     this.#table.removeReader(this);
-    this.#saved.abandon();
+    this.#originals.abandon();
   }
 
   /** @returns the new length of the piece */

@@ -28,20 +28,20 @@ export async function catchUp(world: World, context: TrialContext): Promise<void
   // Skip the trial if the state machine is too slow, or if the log would not be compacted in time.
   if (applyMsMax > 5 || Math.max(trailingEntries, checkpointEntries) > 100) return;
   const followed = followedIds(world, nodeProcess);
-  if (followed.length === 0 || world.activeModel?.examine === undefined) return;
+  if (followed.length === 0 || world.activeModel?.checkTrial === undefined) return;
   const partitionId = oneOf(random, followed);
   const leader = leaderOf(world, partitionId);
   if (leader === undefined) return;
   trial.paddings.set(partitionId, stateBytes);
   // Pauses the ordinary clients, whose writes would make the follower slower than the load.
-  world.lullUntilMs = world.time.monotonicMs() + electionMs;
-  void world.activeModel.examine({
+  world.idleUntilMs = world.time.monotonicMs() + electionMs;
+  void world.activeModel.checkTrial({
     kind: 'catchUp',
     partitionId,
     nodeId: leader.host.nodeId,
     entryBytes,
     gapMs: electionMs / writeCount,
-    get isOn() {
+    get isActive() {
       return world.trial === trial;
     },
   });
@@ -77,7 +77,7 @@ async function fallBehindAndReturn(
     ].join();
   const initialCircumstances = circumstances();
   const isDisturbed = (): boolean => {
-    world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
+    world.idleUntilMs = world.time.monotonicMs() + world.settings.electionMs;
     const isChanging = (world.ranges?.map.changes.length ?? 0) > 0;
     return (
       isChanging ||
@@ -92,7 +92,7 @@ async function fallBehindAndReturn(
   const hasFallenBehind = await waitUntil(world, { trial, elections: 20 }, isBehind);
   setAllLinks(world, nodeId, 'up');
   if (!hasFallenBehind) return;
-  world.log.note('catches-up', { nodeId, partitionId });
+  world.log.record('catches-up', { nodeId, partitionId });
   trial.delays.set(nodeId, (batch) => delayOf(world, batch, partitionId));
   const snapshotIndexes = new Set([nodeProcess.restoredIndexes.get(partitionId)]);
   await waitUntil(world, { trial, elections: 60 }, () => {

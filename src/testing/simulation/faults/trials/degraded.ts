@@ -33,7 +33,7 @@ interface Degradation {
   /** A write that has gone to a leader may stay unanswered, so it is repeated early. */
   readonly swallowsWrites?: boolean;
   /** The fault affects all nodes about equally, so no leader may change: the terms must stay. */
-  readonly isEven?: boolean;
+  readonly isUniform?: boolean;
 }
 
 /** Starts a fault. @param slowMs how slow things become: 1.5 to 8 election timeouts */
@@ -51,22 +51,23 @@ export async function degrade(world: World, context: TrialContext): Promise<void
   const { electionMs } = world.settings;
   world.network.heal(healthyLink);
   // Keeps the simulation running past its duration, until `roundsMin` rounds have passed.
-  trial.isUnjudged = true;
+  trial.isVerdictPending = true;
   // Backpressure: pauses the clients whenever there is a backlog. The condition always returns
   // false, so that `waitUntil` keeps polling in the background until the trial ends.
   void waitUntil(world, { trial, elections: Number.POSITIVE_INFINITY }, () => {
-    if (hasBacklog(world)) world.lullUntilMs = world.time.monotonicMs() + electionMs;
+    if (hasBacklog(world)) world.idleUntilMs = world.time.monotonicMs() + electionMs;
     return false;
   });
   if (!(await waitUntil(world, { trial, elections: 60 }, () => isSettled(world)))) return;
   const fault = oneOf(random, Object.keys(faultStarters) as (keyof typeof faultStarters)[]);
   const slowMs = (1.5 + random.unit() * oneOf(random, [1, 6.5])) * electionMs;
   const termsBefore = termsOf(world);
-  world.log.note('degraded', {}, { state: fault, slowMs });
+  world.log.record('degraded', {}, { state: fault, slowMs });
   const degradation = faultStarters[fault](world, context, slowMs);
   // State machines that take a random, long time for a batch make one replica lag behind another,
   // which may justify a new leader. So the terms are checked only if batches are applied quickly.
-  const mustKeepTerms = degradation.isEven === true && 4 * world.settings.applyMsMax < electionMs;
+  const mustKeepTerms =
+    degradation.isUniform === true && 4 * world.settings.applyMsMax < electionMs;
   for (let round = 1; world.trial === trial; round++) {
     const ids = [0, ...partitionIds(world)];
     await Promise.all(
@@ -79,7 +80,7 @@ export async function degrade(world: World, context: TrialContext): Promise<void
       );
     if (round === roundsMin && world.trial === trial) {
       world.coverage[fault] += 1;
-      trial.isUnjudged = false;
+      trial.isVerdictPending = false;
     }
     await pause(world, random.below(4 * electionMs));
   }
@@ -173,7 +174,7 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
     const spread = oneOf(random, [0, 0.3, 1]);
     for (const nodeId of world.hosts.keys())
       trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
-    return { delayMs: (16 + 2 * backlogRounds(world)) * slowMs, isEven: spread < 1 };
+    return { delayMs: (16 + 2 * backlogRounds(world)) * slowMs, isUniform: spread < 1 };
   },
 
   pausedInTurn(world, context, slowMs) {
@@ -199,7 +200,7 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
         next: () => [slowMs - savedMs, runMs + savedMs],
       });
     }
-    return { delayMs: 30 * slowMs, isEven: true };
+    return { delayMs: 30 * slowMs, isUniform: true };
   },
 
   starved(world, context, slowMs) {
@@ -228,7 +229,7 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
     for (const [from, to] of allPairs(world)) world.network.setLaneFault(from, to, fault);
     return {
       delayMs: 4 * (backlogMax * world.settings.partitions + world.settings.clients) * slowMs,
-      isEven: true,
+      isUniform: true,
     };
   },
 
@@ -259,7 +260,7 @@ function keepPausing(
     const [pauseMs, runMs] = next();
     nodeProcess.clock.pause();
     world.time.setTimer(pauseMs, () => {
-      world.touched.add(nodeProcess);
+      world.activeProcesses.add(nodeProcess);
       nodeProcess.clock.resume();
       world.time.setTimer(runMs, stop);
     });

@@ -29,7 +29,7 @@ const reconnectionMs = 3_500;
 export function steadyProcesses(world: World): NodeProcess[] {
   const nowMs = world.time.monotonicMs();
   return openProcesses(world).filter(({ layers, host }) => {
-    const wish = world.fleet?.wishes.get(host.nodeId);
+    const wish = world.fleet?.wantedRoles.get(host.nodeId);
     const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
     const isConnected = nowMs - host.endedAtMs >= reconnectionMs;
     return layers?.node.state === 'running' && isStaying && isConnected;

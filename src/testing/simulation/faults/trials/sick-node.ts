@@ -29,30 +29,30 @@ export async function sickNode(world: World, context: TrialContext): Promise<voi
     if (isSick) applySickness(world, context, sickness);
     noteHealthy(world, nodeId, healthySinceMs);
     return false;
-  }).then(() => trial.cure());
-  trial.remedies.push(() => {
+  }).then(() => trial.heal());
+  trial.undoCallbacks.push(() => {
     nodeProcess.host.disk.heal();
     nodeProcess.stalls.clear();
   });
   const view: SicknessView = {
     kind: 'sickNode',
     nodeId,
-    get isOn() {
+    get isActive() {
       return world.trial === trial;
     },
-    strike() {
+    inject() {
       isSick = true;
-      world.log.note('sick', { nodeId }, { sickness });
+      world.log.record('sick', { nodeId }, { sickness });
       world.coverage[sickness] += 1;
       applySickness(world, context, sickness);
     },
-    isSoundSince(other, sinceMs) {
+    isHealthySince(other, sinceMs) {
       noteHealthy(world, nodeId, healthySinceMs);
-      return view.isOn && (healthySinceMs.get(other) ?? Infinity) <= sinceMs;
+      return view.isActive && (healthySinceMs.get(other) ?? Infinity) <= sinceMs;
     },
   };
-  if (world.activeModel?.examine !== undefined) return world.activeModel.examine(view);
-  view.strike();
+  if (world.activeModel?.checkTrial !== undefined) return world.activeModel.checkTrial(view);
+  view.inject();
   await pause(world, sickElections * world.settings.electionMs);
 }
 

@@ -20,7 +20,7 @@ export async function slowReadmission(
   const { fleet, ranges, settings } = world;
   if (fleet === undefined || ranges === undefined) return;
   fleetChanges.loseDisk(world, random);
-  const host = [...world.hosts.values()].find(({ expected }) => expected === 'readmission');
+  const host = [...world.hosts.values()].find(({ expectedLoss }) => expectedLoss === 'readmission');
   if (host === undefined) return;
   // Each write has its own delay, so some partitions finish the readmission before others.
   trial.delays.set(host.nodeId, ({ writes }) =>
@@ -28,8 +28,9 @@ export async function slowReadmission(
   );
   const isLearner = (): boolean =>
     [...fleet.configurations].some(
-      ([partitionId, { plain }]) =>
-        partitionId > 0 && plain.learners.some((id) => isFormerReplicaIdOf(host.replicaId, id)),
+      ([partitionId, { lastNonJoint }]) =>
+        partitionId > 0 &&
+        lastNonJoint.learners.some((id) => isFormerReplicaIdOf(host.replicaId, id)),
     );
   if (!(await waitUntil(world, { trial, elections: 30 }, isLearner))) return;
   for (let count = 0; count < 6 && world.trial === trial && isLearner(); count++) {

@@ -1,6 +1,6 @@
 // Runs trials. A trial is a long simulated fault during which most other faults are suppressed, so
 // that progress can be checked. Earlier faults are ended, the cluster settles, one node gets its
-// fault, and `cure` ends it. A trial that finds no suitable node is skipped.
+// fault, and `heal` ends it. A trial that finds no suitable node is skipped.
 
 import type { Random } from '../../../../base/random.ts';
 import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';
@@ -48,29 +48,29 @@ export const trials: Readonly<Record<TrialKind, (world: World, random: Random) =
 function trialOf(scenario: Scenario, choices: readonly (readonly FaultKind[])[]) {
   return (world: World, random: Random): void => {
     const trial = begin(world, oneOf(random, choices));
-    runScenario(world, { trial, random }, scenario).then(() => trial.cure(), failRun(world));
+    runScenario(world, { trial, random }, scenario).then(() => trial.heal(), failRun(world));
   };
 }
 
-function begin(world: World, companions: readonly FaultKind[]): Trial {
-  const { promise: cured, resolve } = Promise.withResolvers<void>();
+function begin(world: World, concurrentFaults: readonly FaultKind[]): Trial {
+  const { promise: whenHealed, resolve } = Promise.withResolvers<void>();
   const trial: Trial = {
-    companions,
+    concurrentFaults,
     paddings: new Map(),
     delays: new Map(),
-    cured,
-    remedies: [],
-    isUnjudged: false,
-    cure() {
+    whenHealed,
+    undoCallbacks: [],
+    isVerdictPending: false,
+    heal() {
       if (world.trial !== trial) return;
       world.trial = undefined;
-      world.log.note('trial-ended');
-      for (const remedy of trial.remedies) remedy();
+      world.log.record('trial-ended');
+      for (const remedy of trial.undoCallbacks) remedy();
       resolve();
     },
   };
   world.trial = trial;
-  world.machineTroubles = [];
+  world.machineFaults = [];
   world.network.heal(world.baseQuality);
   for (const host of world.hosts.values()) {
     host.disk.heal();

@@ -34,7 +34,7 @@ export async function wrongClock(
     await pause(world, elections * electionMs);
     return world.trial === trial;
   };
-  trial.remedies.push(correctClock);
+  trial.undoCallbacks.push(correctClock);
   world.clocksRightSinceMs = Infinity;
   world.coverage[byMs > 0 ? 'clockAhead' : 'clockBehind'] += 1;
   shiftWallClock(world, host, byMs);
@@ -56,7 +56,7 @@ export async function wrongClock(
 }
 
 function shiftWallClock(world: World, host: Host, byMs: number): void {
-  world.log.note('clock-set', { nodeId: host.nodeId }, { byMs });
+  world.log.record('clock-set', { nodeId: host.nodeId }, { byMs });
   host.wallOffsetMs += byMs;
   host.nodeProcess?.clock.jumpWall(byMs);
 }
