@@ -108,10 +108,15 @@ function withNumberedBuild(
   if (known?.build === proposed.build && known.cancelled.join() === proposed.cancelled.join())
     return undefined;
   const last = history.versions.at(-1);
-  if (lastKnownNumber !== (last?.number ?? 0) || (last !== undefined && proposed.number !== lastKnownNumber + 1))
+  if (
+    lastKnownNumber !== (last?.number ?? 0) ||
+    (last !== undefined && proposed.number !== lastKnownNumber + 1)
+  )
     return `another build has become version ${last?.number ?? 0} meanwhile`;
   // A changed migration keeps its position, because a `Map` keeps the order of first insertion.
-  const migrationsByName = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
+  const migrationsByName = new Map(
+    [...history.migrations, ...changed].map((each) => [each.name, each]),
+  );
   if (migrationsByName.size !== proposed.migrationCount || proposed.since > proposed.number)
     return `version ${proposed.number} does not fit the versions before it`;
   // Old versions are dropped, except the last `keptMax`, and those that a partition may still run:
@@ -127,8 +132,14 @@ function withNumberedBuild(
   const { build, commands: wanted = [] } = history.cancelling ?? {};
   const hasPendingCancellation =
     build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
-  const pendingCancellation = hasPendingCancellation || proposed.isFirst ? history.cancelling : undefined;
-  return { ...history, versions, migrations: [...migrationsByName.values()], cancelling: pendingCancellation };
+  const pendingCancellation =
+    hasPendingCancellation || proposed.isFirst ? history.cancelling : undefined;
+  return {
+    ...history,
+    versions,
+    migrations: [...migrationsByName.values()],
+    cancelling: pendingCancellation,
+  };
 }
 
 function withCancelledTimers(

@@ -42,7 +42,9 @@ export function systemRoles(
   for (const node of nodes) {
     const role = wanted.get(node.nodeId);
     const siblings = role === undefined ? [] : siblingsOf(node, nodes);
-    const votingSiblings = siblings.filter((each) => (wanted.get(each.nodeId) ?? each.role) === 'voter');
+    const votingSiblings = siblings.filter(
+      (each) => (wanted.get(each.nodeId) ?? each.role) === 'voter',
+    );
     if (votingSiblings.length === 0) continue;
     if (role === 'learner') {
       throw membersRefused(
@@ -53,7 +55,8 @@ export function systemRoles(
     const isVoter = voters.includes(node.nodeId);
     const hasSiblingVote = votingSiblings.some(({ nodeId }) => voters.includes(nodeId));
     if (role === 'voter' && !isVoter) {
-      const getsVote = !hasSiblingVote && !siblings.some(({ nodeId }) => isChosen(nodeId, node.nodeId));
+      const getsVote =
+        !hasSiblingVote && !siblings.some(({ nodeId }) => isChosen(nodeId, node.nodeId));
       if (!getsVote) roles.set(node.nodeId, 'learner');
     } else if (role === 'none' && isVoter && !hasSiblingVote) {
       const hasSuccessor = votingSiblings.some(({ nodeId }) => roles.get(nodeId) === 'voter');

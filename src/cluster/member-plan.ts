@@ -211,7 +211,10 @@ function wantedMembers(
   };
   const members = { voters: having('voter', voters), learners: having('learner', learners) };
   const votersBefore = [...voters, ...returning];
-  const votersAfter = [...members.voters, ...returning.filter((nodeId) => !wantedRoles.has(nodeId))];
+  const votersAfter = [
+    ...members.voters,
+    ...returning.filter((nodeId) => !wantedRoles.has(nodeId)),
+  ];
   for (const nodeId of members.voters.filter((each) => !votersBefore.includes(each))) {
     // A new voter must be the only one on its host. If the host has several voters already, it may
     // replace one of them.

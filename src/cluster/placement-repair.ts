@@ -38,7 +38,8 @@ export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | un
   const best = bestVoters(all, partition);
   const to = best.find((node) => !present.includes(node) && isAvailable(node));
   const withNewVoter = to === undefined ? present : [...present, to];
-  const surplus = withNewVoter.length > best.length ? present.filter((node) => !best.includes(node)) : [];
+  const surplus =
+    withNewVoter.length > best.length ? present.filter((node) => !best.includes(node)) : [];
   const siblings = to === undefined ? [] : siblingsOf(to, present);
   // A new voter replaces a voter on its own host, if there is one. Among the candidates,
   // unreachable nodes go first, and then those that vote in the most partitions.

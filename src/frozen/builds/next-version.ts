@@ -76,7 +76,10 @@ export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | 
     if (sql === undefined) return undefined;
     withNewlyStoredSql.push({ ...each, sql });
   }
-  const length = [...applied, ...withNewlyStoredSql].reduce((sum, { sql = '' }) => sum + sql.length, 0);
+  const length = [...applied, ...withNewlyStoredSql].reduce(
+    (sum, { sql = '' }) => sum + sql.length,
+    0,
+  );
   if (length > historyLimits.sqlLengthMax)
     throw new Error(
       `it lacks migrations of ${length} characters, of which the cluster can keep ${historyLimits.sqlLengthMax}. ${rollbackAdvice}`,

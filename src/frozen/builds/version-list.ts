@@ -191,7 +191,8 @@ export class Numbering {
     const { image, library } = this.#setting;
     // Whether the recorded history begins with this version (if `isFirst`), or directly after it.
     const leadsTo = (number: number): boolean =>
-      oldestRecorded === undefined || oldestRecorded.number === number + Number(!oldestRecorded.isFirst);
+      oldestRecorded === undefined ||
+      oldestRecorded.number === number + Number(!oldestRecorded.isFirst);
     if (image.numberedVersions !== undefined && oldestRecorded?.isFirst !== true) {
       const { definition, id, migrationNames } = image.numberedVersions;
       const { all, oldest, newest } = versionsOf(definition);
@@ -283,7 +284,12 @@ export class Numbering {
   #newStep(from: number, to: number): Version {
     const [former, target, meaning] = [this.at(from), this.at(to), this.#historyAt(to)];
     const isNumberedOrProposed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
-    if (former === undefined || target === undefined || meaning === undefined || !isNumberedOrProposed)
+    if (
+      former === undefined ||
+      target === undefined ||
+      meaning === undefined ||
+      !isNumberedOrProposed
+    )
       throw new Error(`this node lacks a build of the versions ${from} to ${to}`);
     const appliedNames = new Set(
       this.#isInBase(from)

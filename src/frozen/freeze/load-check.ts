@@ -123,7 +123,11 @@ export async function tryBuild(
     for (const previousBuild of order.replaced === undefined ? currentBuilds : []) {
       const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
       const migrations = previousBuild.migrations.map(knownOf);
-      const history = historyWith({ after: 0, version: plainVersion(previousBuild, 1), migrations });
+      const history = historyWith({
+        after: 0,
+        version: plainVersion(previousBuild, 1),
+        migrations,
+      });
       opened.hear({ space: 0, history });
       opened.check();
     }

@@ -156,7 +156,8 @@ function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
   for (const { partitionId, previousVersion, step } of loggedSteps.toReversed()) {
     const known = ranges.get(partitionId)?.get(step.version);
     const range = known && (step.kind === 'merge' ? rangeWithoutEnd : joined)(known, step.range);
-    if (previousVersion !== undefined) noteRanges(ranges, [{ partitionId, rangeVersion: previousVersion, range }]);
+    if (previousVersion !== undefined)
+      noteRanges(ranges, [{ partitionId, rangeVersion: previousVersion, range }]);
   }
 }
 

@@ -107,7 +107,8 @@ export async function readHere(
     checkServing(replicas, partition);
     const { consistency, mayForward, signal } = read;
     const isAborted = signal?.aborted === true;
-    const needsOtherLeader = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
+    const needsOtherLeader =
+      !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
     // The index that the read must see, if it is known without asking other nodes, as under a
     // lease. If that index is applied, the read is answered at once.
     const index = isAborted || needsOtherLeader ? undefined : knownIndex(replicas, partition, read);

@@ -82,9 +82,7 @@ export function moveTime({ time, observe }: Timed, toMs: number): void {
     // The high-water mark of the time that is stored with each write must never go back.
     keepMarksRising(time);
     // If the timestamps of earlier starts (`start.floor`) are not too far ahead, stay above them.
-    hybrid.setBack(
-      isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0,
-    );
+    hybridClock.setBack(isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0);
   }
   observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
 }

@@ -85,7 +85,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
     },
     stallEnd: () => world.trial?.whenHealed,
     // How the machine produces its snapshots.
-    giving: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
+    snapshotMode: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
       'whole',
       'inPieces',
       'concurrently',
