@@ -17,9 +17,15 @@ import { keyedTables, type Summary } from './own-tables.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { rowid, type Table } from './schema.ts';
 import { lastRowid, libraryPrefix, quoted } from './sql.ts';
+import { directCall, type RowListener, stagedCall } from './trigger-calls.ts';
 
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
+
+/** What the triggers of one statement may pass as arguments (`trigger-calls.ts`). */
+export const triggerLimits = { argumentBytesMax: 33_554_432 };
+/** About the memory that an argument takes beside its content. */
+const bytesPerArgument = 64;
 
 /**
  * Codes for the kinds of change. They are floats, which reach JavaScript more quickly than
@@ -36,37 +42,38 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   const known = new Map(summary.sums);
   summary.sums = tables.map(({ name }) => [name, known.get(name) ?? 0]);
   connection.changeHashSums = summary.sums.map(([, sum]) => sum);
-  const options = { varargs: true, useBigIntArguments: true };
-  connection.raw.function(
-    `${libraryPrefix}_changed`,
-    options,
-    (number, key, formerKey, ...values) => {
-      const at = number as number;
-      checkRow(connection, tables[at] as Table, key, values[1]);
-      if (formerKey !== null && formerKey !== connection.scope?.sources.key)
-        connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
-      connection.noteChange(1 + Math.floor(addValues(hash.reset(), values) / pageBytes));
-      connection.changeHashSums[at] = ((connection.changeHashSums[at] as number) + hash.high) | 0;
-      connection.changeSum = (connection.changeSum + hash.high) | 0;
-      return null;
-    },
-  );
+  const noteRow: RowListener = (number, key, formerKey, ...values) => {
+    const at = number as number;
+    checkRow(connection, tables[at] as Table, key, values[1]);
+    if (formerKey !== null && formerKey !== connection.scope?.sources.key)
+      connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
+    const byteCount = addValues(hash.reset(), values);
+    connection.noteChange(1 + Math.floor(byteCount / pageBytes));
+    connection.argumentBytes += byteCount + bytesPerArgument * values.length;
+    if (connection.argumentBytes > triggerLimits.argumentBytesMax) connection.requireStagedRows();
+    connection.changeHashSums[at] = ((connection.changeHashSums[at] as number) + hash.high) | 0;
+    connection.changeSum = (connection.changeSum + hash.high) | 0;
+    return null;
+  };
+  const callWith = (connection.stagesRows ? stagedCall : directCall)(connection, noteRow);
   for (const [at, table] of tables.entries()) {
     // In the library's own tables (timers and journal), only inserts count, and no key is checked.
     const isOwn = keyedTables.includes(table);
-    const qualifiedColumns = (row: string, columns: readonly string[]): string =>
-      columns.map((column) => `${row}.${column}`).join();
+    const qualifiedColumns = (row: string, columns: readonly string[]): string[] =>
+      columns.map((column) => `${row}.${column}`);
     const row = qualifiedColumns('NEW', hashedColumns(table));
     const [newKey, oldKey] = ['NEW', 'OLD'].map((each) => `CAST(${each}.${table.key} AS TEXT)`);
-    const [key, former] = [newKey, oldKey].map((each) =>
-      table.key === undefined || isOwn ? 'NULL' : `coalesce(${each}, 0)`,
-    );
-    // The arguments of the function above: the new key (NULL if there is none to check), the
-    // former key, the kind of change, and the values to hash.
+    const keyOrNull = (text: string | undefined): string =>
+      table.key === undefined || isOwn ? 'NULL' : `coalesce(${text}, 0)`;
+    const [key, former] = [keyOrNull(newKey), keyOrNull(oldKey)];
+    const changedKey =
+      key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`;
+    // The arguments of `noteRow` after the table's number: the new key (NULL if there is none to
+    // check), the former key, the kind of change, and the values to hash.
     const argumentsByChange = {
-      insert: `${key}, NULL, ${changes.insert}, ${row}`,
-      update: `${key === 'NULL' ? key : `iif(${newKey} IS ${oldKey} COLLATE BINARY, NULL, ${key})`}, ${former}, ${changes.update}, ${row}`,
-      delete: `NULL, ${former}, ${changes.delete}, ${qualifiedColumns('OLD', table.identity)}`,
+      insert: [key, 'NULL', changes.insert, ...row],
+      update: [changedKey, former, changes.update, ...row],
+      delete: ['NULL', former, changes.delete, ...qualifiedColumns('OLD', table.identity)],
     };
     for (const [change, values] of Object.entries(argumentsByChange).slice(
       0,
@@ -74,7 +81,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     ))
       connection.raw.exec(
         `CREATE TEMP TRIGGER ${libraryPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
-          BEGIN SELECT ${libraryPrefix}_changed(${at}.0, ${values}); END`,
+          BEGIN ${callWith([`${at}.0`, ...values])} END`,
       );
   }
 }
@@ -87,8 +94,9 @@ export function noteSums({ changeHashSums }: Connection, summary: Summary): void
 /** Ends `watch`, for a migration, a split or a merge. */
 export function unwatch(connection: Connection, summary: Summary): void {
   noteSums(connection, summary);
-  for (const { name } of connection.raw.prepare('SELECT name FROM temp.sqlite_schema').all())
-    connection.raw.exec(`DROP TRIGGER temp.${quoted(name as string)}`);
+  const objects = connection.raw.prepare('SELECT type, name FROM temp.sqlite_schema').all();
+  for (const { type, name } of objects)
+    connection.raw.exec(`DROP ${type as string} temp.${quoted(name as string)}`);
 }
 
 /** The hash of each watched table by its name. It yields empty chunks to let other work run. */

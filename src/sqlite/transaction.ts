@@ -126,10 +126,13 @@ export class Transaction {
         this.#entries.push(entry);
         this.#byteCount += entryBytes + entry.data.byteLength;
       }
-      // `#pace` decides whether the commit may wait. It may not while writes are paused (`hold`),
+      // `#pace` decides whether the commit may wait. It may not while writes are paused,
       // or after a change of the version: a query on another connection would then run the new code
-      // on the old tables.
-      const mustCommitNow = own.summary.header.version !== version || log.writePause !== undefined;
+      // on the old tables. Nor may it after a large statement, which is too costly to run again.
+      const mustCommitNow =
+        own.summary.header.version !== version ||
+        log.writePause !== undefined ||
+        connection.stagesRows;
       if (!this.#pace.tryPostpone() || mustCommitNow || this.#isLarge()) this.#commit();
       return outcomes;
     } catch (error) {
@@ -218,13 +221,15 @@ export class Transaction {
   }
 
   /**
-   * Runs one entry, and starts the transaction over if the entry spoils it. That has two causes,
-   * each of which occurs at most once for an entry, so three attempts suffice:
+   * Runs one entry, and starts the transaction over if the entry spoils it. That has three causes,
+   * each of which occurs at most once for an entry, so four attempts suffice:
    *
    * - A ranked search (ORDER BY rank) in a full-text index that does not match its content makes
    *   FTS5 report a damaged file, and SQLite then refuses to commit. In the next attempt, the
    *   entry's ranked searches fail without being run.
    * - A command is too large to keep its temporary data in memory. The next attempt uses files.
+   * - A statement changes more rows than the heap should hold. The next attempt stages them in a
+   *   temporary table (`trigger-calls.ts`).
    */
   #runWithRestarts(entry: CommittedEntry): unknown {
     for (let attempt = 1; ; attempt++) {
@@ -232,8 +237,12 @@ export class Transaction {
         return this.#runOne(entry, false);
       } catch (error) {
         const { failure } = this.#database.connection;
-        if (!(failure instanceof SpoiledTransaction) || attempt === 3) throw error;
+        if (!(failure instanceof SpoiledTransaction) || attempt === 4) throw error;
         if (failure.reason === 'a ranked search') this.#rankedSearchIndexes.add(entry.index);
+        if (failure.reason === 'a large statement') {
+          this.#rollBack();
+          open.setRowStaging(this.#database, true);
+        }
         this.#runAgain();
       }
     }
@@ -246,6 +255,7 @@ export class Transaction {
   #begin(): void {
     const { tempStore } = this.#database.connection;
     const usesMemory = this.#host.instance.home?.isRealTime === true && tempStore.shouldUseMemory();
+    open.setRowStaging(this.#database, false);
     open.beginWith(this.#database, usesMemory ? 'MEMORY' : 'FILE');
   }
 
