@@ -57,10 +57,17 @@ function lastOfConstantCall(tokens: readonly Token[], first: number): number | u
   for (let at = first + 1, depth = 0; at < tokens.length; at++) {
     const token = tokens[at] as Token;
     if (isSign(token, '(')) depth += 1;
-    if (isSign(token, ')') && --depth === 0) return at;
+    if (isSign(token, ')') && --depth === 0) return beginsCteBody(tokens, at + 1) ? undefined : at;
     const isNumberOrParameter = /^[\d:@$]/.test(wordOf(token));
     const isName = token.kind === 'quoted' || (token.kind === 'word' && !isNumberOrParameter);
     if (isName && !isTimeCall(tokens, at)) return undefined;
   }
   return undefined;
+}
+
+/** In `WITH date('x') AS (…)`, what looks like a call names a table and its column. */
+function beginsCteBody(tokens: readonly Token[], first: number): boolean {
+  let at = first + 1;
+  while (['not', 'materialized'].includes(wordOf(tokens[at]))) at += 1;
+  return wordOf(tokens[first]) === 'as' && isSign(tokens[at], '(');
 }

@@ -10,7 +10,6 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
-import { MalformedBytesError } from '../base/bytes.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
@@ -26,7 +25,7 @@ import {
 } from './files.ts';
 import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
-import { checkedPages, type FrozenFile } from './pages/checked-pages.ts';
+import { PageReader } from './pages/checked-pages.ts';
 import { isWriteLocked, lockLimits } from './write-lock.ts';
 
 export const walLimits = {
@@ -114,8 +113,7 @@ export class WriteAheadLog {
   #readingCount = 0;
   #isClosed = false;
   #areNamesSynced = false;
-  /** Whether `checkedPages` has refused the file. From then on, SQLite copies and checks it. */
-  #isSuspect = false;
+  readonly #pageReader = new PageReader();
   readonly #runningWork = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
 
@@ -323,7 +321,7 @@ export class WriteAheadLog {
       const uri = `${pathToFileURL(sourcePath).href}?immutable=1`;
       const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
       const byteCount = fstatSync(descriptor).size;
-      const progress = yield* this.#tryCheckedPages({ uri, descriptor, byteCount, read });
+      const progress = yield* this.#pageReader.tryRead({ uri, descriptor, byteCount, read });
       if (progress === 'all') return;
       const isCopied = await this.#tryCopy(uri);
       if (!isCopied) await this.#track(() => checkPages(diskForFullRead(files).copy, sourcePath));
@@ -409,23 +407,6 @@ export class WriteAheadLog {
   #fail(error: unknown): void {
     this.#connection.fail(error);
     this.listener?.onFailure();
-  }
-
-  /** @returns how much of the file it has given */
-  async *#tryCheckedPages(file: FrozenFile): AsyncGenerator<Uint8Array, 'none' | 'some' | 'all'> {
-    if (this.#isSuspect) return 'none';
-    let hasBegun = false;
-    try {
-      for await (const chunk of checkedPages(file)) {
-        hasBegun = true;
-        yield chunk;
-      }
-      return hasBegun ? 'all' : 'none';
-    } catch (error) {
-      if (!(error instanceof MalformedBytesError)) throw error;
-      this.#isSuspect = true;
-      return hasBegun ? 'some' : 'none';
-    }
   }
 
   /** @returns false if the pages must be sent as they are, mostly for lack of space */

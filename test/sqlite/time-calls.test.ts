@@ -11,6 +11,7 @@ import type { Role } from '../../src/sqlite/sql.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, at TEXT, due TEXT);
+  CREATE TABLE time (a);
   CREATE INDEX by_due ON t (due);
   CREATE TABLE date (time);
   CREATE VIEW counts AS SELECT due, count(*) AS n FROM t GROUP BY due;
@@ -63,6 +64,9 @@ test('columns keep their names, and a name is not taken for a call', () => {
     "SELECT 1 AS current_date, 'date()' AS b": { current_date: 1, b: 'date()' },
     "SELECT CAST('5' AS datetime(6)) AS a, date('never') AS b": { a: 5, b: null },
     'WITH date (time) AS (SELECT 7) SELECT time FROM date': { time: 7 },
+    "WITH time ('a') AS (SELECT 7) SELECT * FROM time": { a: 7 },
+    "WITH time ('a') AS NOT MATERIALIZED (SELECT 7) SELECT * FROM time": { a: 7 },
+    "WITH time ('a') AS MATERIALIZED (SELECT 7) SELECT * FROM time": { a: 7 },
   };
   for (const role of roles)
     for (const [sql, row] of Object.entries(rows))

@@ -4,6 +4,7 @@
 // files that are refused here. So a refusal says only that a file is not known to be intact.
 
 import { assert } from '../../base/assert.ts';
+import { MalformedBytesError } from '../../base/bytes.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { type Disk, inlineDisk } from '../disk.ts';
 import { columnsMax, pageBytes, requireRule } from './b-tree-page.ts';
@@ -40,6 +41,28 @@ const treesQuery = `
       WHERE owner.type = 'table' AND owner.name = tree.tbl_name COLLATE NOCASE
         AND list.name = tree.name AND NOT list.partial)
   )) AS trees FROM sqlite_schema AS tree WHERE rootpage > 0`;
+
+/** Reads one database for its snapshots, until its file is refused once. */
+export class PageReader {
+  #hasRefused = false;
+
+  /** Yields `checkedPages`. @returns how much of the file it has yielded */
+  async *tryRead(file: FrozenFile): AsyncGenerator<Uint8Array, 'none' | 'some' | 'all'> {
+    if (this.#hasRefused) return 'none';
+    let hasBegun = false;
+    try {
+      for await (const chunk of checkedPages(file)) {
+        hasBegun = true;
+        yield chunk;
+      }
+      return hasBegun ? 'all' : 'none';
+    } catch (error) {
+      if (!(error instanceof MalformedBytesError)) throw error;
+      this.#hasRefused = true;
+      return hasBegun ? 'some' : 'none';
+    }
+  }
+}
 
 /**
  * The bytes of the file, in chunks that share one buffer. They are valid only if the iteration ends

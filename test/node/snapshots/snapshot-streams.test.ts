@@ -210,6 +210,7 @@ test('a transfer goes on after a restart of the receiver with what is synced the
   await cluster.restart('c');
   await cluster.converge();
   assert.equal(all.machines.get('c')?.restoreCount, 1);
+  assert.ok(reported(cluster, 'c', 'snapshot-receiving'));
   assert.ok(reported(cluster, 'c', 'snapshot-resumed'));
   assert.ok(all.seen.pieces < pieces + 20, `${all.seen.pieces} pieces`);
 });

@@ -354,6 +354,14 @@ async function openFile(
   if (writer.byteLength > 0) {
     const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
     replicas.observe({ level: 'info', name: 'snapshot-resumed', fields });
+  } else if (receive.identity.byteLength > peerWindowBytes) {
+    // A large transfer takes long, and the replica would seem stuck meanwhile.
+    const fields = {
+      partitionId: partition.id,
+      from: receive.from,
+      bytes: receive.identity.byteLength,
+    };
+    replicas.observe({ level: 'info', name: 'snapshot-receiving', fields });
   }
   // The voters must keep the entries after this snapshot, because any of them may lead next.
   remindMembers(replicas, partition, receive);
