@@ -58,7 +58,7 @@ export interface Chain {
   readonly damagedSequence: number;
   readonly keepMs: number;
   readonly intervalMs: number;
-  /** The uploads of bases. `uploads.unused` are those that no layout refers to yet. */
+  /** The uploads of bases. `uploads.unreferenced` are those that no layout refers to yet. */
   readonly uploads: Uploads;
   /** Added to the monotonic time, it gives `runMs`: for how long the backup has run. */
   readonly runOffsetMs: number;

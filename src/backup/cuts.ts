@@ -3,7 +3,7 @@
 // writes the backup) makes an attempt to take one at every interval. If nothing was committed since
 // the last cut, the attempt adds no cut, and only notes that the last one is still current.
 //
-// Cuts are taken even while the backup store is down. `origin` is the cluster, and `origin.memory`
+// Cuts are taken even while the backup store is down. `origin` is the cluster, and `origin.localState`
 // is what its nodes keep about the backup on their own disks. It has a copy of the queued cuts,
 // each identified by a `stamp`. So the time of an outage can be restored afterwards, even if
 // another shipper shipper takes over.
@@ -67,7 +67,7 @@ export async function takeNextCut(
   const { length: formerCutCount } = origin.localState.cuts();
   cuts.newestCut = { ...origin.localState.addCut(cut), ...attempt, sinceMs };
   cuts.unwritten.push(cuts.newestCut);
-  // If the list in `origin.memory` has not grown with this cut, it has evicted others.
+  // If the list in `origin.localState` has not grown with this cut, it has evicted others.
   if (origin.localState.cuts().length <= formerCutCount) dropForgotten(origin, cuts);
   return cuts.newestCut;
 }

@@ -9,8 +9,8 @@
 //
 // A cut is dropped if a base or entries that it needs are no longer available. `chain` is the
 // writer's state of the backup. An upload runs in the background: it takes the copy (`holding`),
-// sends it (`uploading`) and ends as `stored`. It is in `chain.uploads.unused` until the layout
-// refers to it, and then in `chain.awaited` if it is not stored yet.
+// sends it (`uploading`) and ends as `stored`. It is in `chain.uploads.unreferenced` until the layout
+// refers to it, and then in `chain.awaitedUploads` if it is not stored yet.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
@@ -108,7 +108,7 @@ export function hasEndedUpload({ awaitedUploads }: Chain): boolean {
 /**
  * Begins the uploads of the partitions that have no base for this cut, and returns them. A base is
  * of no use if a split or merge has changed the partition's `rangeVersion` since, or if the
- * partition is `broken`: part of its base or tail is lost.
+ * partition is `brokenPartitions`: part of its base or tail is lost.
  */
 export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]

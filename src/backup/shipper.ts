@@ -9,7 +9,7 @@
 // store. An outage of the store is waited out. After any other failure, `keepWriting` and its loops
 // start over from what the store has, and from `origin.localState`.
 //
-// `origin` is the cluster that is backed up, and `origin.memory` is what its nodes keep about the
+// `origin` is the cluster that is backed up, and `origin.localState` is what its nodes keep about the
 // backup on their own disks. `chain.storedCut` is the newest cut newest
 // cut that can be restored.
 

@@ -20,10 +20,10 @@ interface WantedUpload extends WantedBase {
 }
 
 export interface Upload extends WantedUpload {
-  /** Resolves when `state` has left `holding`. */
+  /** Resolves when `state` has left `pinLimit`. */
   readonly whenPinned: Promise<void>;
   /**
-   * In order: `holding` (the copy is being taken), `uploading`, `stored`. An upload ends early as
+   * In order: `pinLimit` (the copy is being taken), `uploading`, `stored`. An upload ends early as
    * `failed`, or as `gone` if the partition's range or version changed before the copy was taken.
    */
   state: 'holding' | 'uploading' | 'stored' | 'gone' | 'failed';

@@ -5,7 +5,7 @@
 //
 // The backup (`chain`) is a series of numbered records. The newest is the `head`, whose `spans`
 // list the cuts that can be restored. Each record names a layout: the object that lists its bases.
-// `origin.memory` is what the nodes store about the backup on their own disks.
+// `origin.localState` is what the nodes store about the backup on their own disks.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';

@@ -6,7 +6,7 @@
 //    labels, hosts and zones).
 // 2. The other moves even out the nodes by four measures, in this order of priority: load of
 //    replicas, number of replicas, load of leaders, number of leaders. A partition's load is its
-//    `heat`, a whole number that is 0 for a quiet partition.
+//    `loadLevel`, a whole number that is 0 for a quiet partition.
 //
 // For each measure, take the sum over all nodes of its square, which is lowest when the nodes are
 // even. A move of the second sort lowers one such sum, and raises none of a higher priority. So
@@ -238,7 +238,7 @@ function bestMoveFor(
   const { load, number } = draft.tallies[kind];
   const loadGap = amountOf(load, from) - amountOf(load, to);
   const tolerated = loadTolerance * amountOf(load, from);
-  // Moving a load of `heat` changes the sum of squares by 2 × heat × (heat - loadGap). To even out
+  // Moving a load of `loadLevel` changes the sum of squares by 2 × heat × (heat - loadGap). To even out
   // load, that must be clearly negative, and the most negative is best. To even out numbers, it
   // must not be positive, and the quietest partition is best.
   const helps = ({ loadLevel }: LedPartition): boolean =>

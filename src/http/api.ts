@@ -1,5 +1,5 @@
 // Assembles the HTTP server of one node, and starts and ends it. A request can arrive in four ways:
-// at the server's own port, from the application's own HTTP server (`take`), as a standard
+// at the server's own port, from the application's own HTTP server (`handle`), as a standard
 // `Request` (`fetch`), or inside a WebSocket. All four lead to one `RouteServer`. It has the guard
 // authenticate the request (guard.ts), and then passes it to `Mounts`, which holds the groups of
 // routes: those for administrators, for services, and so on.

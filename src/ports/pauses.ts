@@ -21,7 +21,7 @@ export function backoffMs(
 /**
  * Resolves after `pauseMs`, or when `signal` is aborted.
  *
- * @param wakeable receives a function that ends the pause
+ * @param onWakeable receives a function that ends the pause
  */
 export async function pause(
   clock: Clock,

@@ -1,6 +1,6 @@
 // The store of a service whose state is in SQLite, for one replica. The service calls it as a
-// `ServiceStore`: `applying` takes a batch of committed entries, `running` runs one command of that
-// batch, and `reading` or `querying` runs a query. `methods` has what the node needs for snapshots,
+// `ServiceStore`: `applyBatch` takes a batch of committed entries, `runCommand` runs one command of that
+// batch, and `runQuery` or `runMovableQuery` runs a query. `methods` has what the node needs for snapshots,
 // splits and merges. A command is one savepoint in the transaction of `transaction.ts`.
 //
 // The file is created only by the first entry or snapshot. `#file.found()` opens it if it exists,
@@ -199,10 +199,10 @@ export class SqliteStore implements ServiceStore {
     const { log, transaction } = database;
     // An error in a query may have rolled the open transaction back. If so, this restores it.
     transaction.redoIfRolledBack();
-    // The batch must wait while writes are paused, as at the end of a checkpoint (`hold`), or while
-    // earlier entries wait for disk space for their commit (`stall`).
+    // The batch must wait while writes are paused, as at the end of a checkpoint (`writePause`), or while
+    // earlier entries wait for disk space for their commit (`diskFullWait`).
     const obstacle = log.writePause ?? transaction.diskFullWait;
-    // After the wait, start over at `applying`. It undoes a failed batch at once, before a query
+    // After the wait, start over at `applyBatch`. It undoes a failed batch at once, before a query
     // can see its partial changes.
     if (obstacle !== undefined) return obstacle.then(() => this.applyBatch(entries, outcomeOf));
     // A service step is an entry of the leader that fires timers or switches the version. It goes

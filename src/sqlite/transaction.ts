@@ -6,7 +6,7 @@
 // But SQLite may lose that transaction as a whole. It rolls it back on a full disk, even during a
 // query. And after a failed full-text search, it may refuse to commit: the transaction is
 // "spoiled". Answered writes must not vanish, so the entries are kept until the commit, and after
-// such a loss they run again before anything reads the state (`mend`).
+// such a loss they run again before anything reads the state (`redoIfRolledBack`).
 //
 // If the commit finds the disk full or the database locked, the transaction stalls: later entries
 // wait, and the commit is retried. So that queries can continue meanwhile, the answered entries run

@@ -2,7 +2,7 @@
 // Raft's: a commit appends pages to the log, and a checkpoint copies them into the database's file.
 // Checkpoints and syncs would block the event loop, so this class runs them on other threads.
 //
-// A checkpoint copies most pages while writes continue. For the last pages it sets `hold`, which
+// A checkpoint copies most pages while writes continue. For the last pages it sets `writePause`, which
 // makes Raft entries wait, and then lets SQLite reset the log. Between checkpoints the database's
 // file does not change, so a snapshot can read it during writes; the two take turns. The log is
 // "attached" unless another program has deleted it.

@@ -68,8 +68,8 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
 }
 
 function problemIn(replay: Replay): string | undefined {
-  // `mismatch()` says why the code cannot continue with the history, and `unclear()` names a signal
-  // whose receiver is ambiguous. `mistake` is a misuse of `flow`, which counts only if the run has
+  // `historyMismatch()` says why the code cannot continue with the history, and `stuckReason()` names a signal
+  // whose receiver is ambiguous. `usageError` is a misuse of `flow`, which counts only if the run has
   // not already failed or been cancelled (`stop`).
   const mistake = replay.records.stop === undefined ? replay.usageError : undefined;
   return (

@@ -9,7 +9,7 @@
 // attempt may have, not only the last one.
 //
 // A query of a service needs more care. Its server may be silent because the query blocks the event
-// loop, and hedging would then block one server after another. `request.holding` remembers the
+// loop, and hedging would then block one server after another. `request.slowQueryState` remembers the
 // silent server, and further attempts are "brief": the server stops the query after a short time
 // (slow-query-failover.ts).
 

@@ -1,5 +1,5 @@
 // Turns builds into the definitions that `defineMachine` takes. A build is a service's bundled code
-// with its migrations, and a version is a build that the cluster has numbered. A build's `written`
+// with its migrations, and a version is a build that the cluster has numbered. A build's `sourceDefinition`
 // is its definition as the application wrote it, and `hasFolder` says that its tables come from a
 // folder of SQL files.
 //
@@ -153,7 +153,7 @@ export function foreignKeysOf(
 
 /**
  * A migration that the state still lacks: an SQL file, or the `migrate` of the build `code`. For a
- * state in memory, `before` is the build that preceded `code`.
+ * state in memory, `previousBuild` is the build that preceded `code`.
  */
 export type DueMigration =
   | { readonly name: string; readonly sql: string }

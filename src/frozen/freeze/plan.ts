@@ -8,7 +8,7 @@
 // this freeze:
 //
 // - `stored` is what the folder contains. Its head names the current build; a Git merge leaves
-//   several heads, and so several `currents`. Its `record` lists the numbered versions that release
+//   several heads, and so several `currentBuilds`. Its `record` lists the numbered versions that release
 //   0.5.0 froze instead of builds.
 // - `frozen` are the migrations frozen so far, and `migrations` the same with today's SQL files.
 

@@ -1,7 +1,7 @@
 // `node.timestamp()` and `node.mergeTimestamp()`: the application's use of the hybrid logical
 // clock, whose timestamps are a millisecond and a counter. Timers, tickets and peers depend on that
 // clock, so nothing that the application does may move it ahead of the node's time of day
-// (`steady`). To merge a timestamp from the future, the call therefore waits until that time has
+// (`steadyClock`). To merge a timestamp from the future, the call therefore waits until that time has
 // come.
 
 import { KommanderError } from '../../base/errors.ts';

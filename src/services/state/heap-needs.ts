@@ -144,7 +144,7 @@ export function growthHeapOf(state: object, commandCount: number): number {
 }
 
 /** Estimates the number of objects from a breadth-first sample. An object's weight is how many
- * objects it stands for: each of 8 items taken from a list of 800 has the weight 100. `looked`
+ * objects it stands for: each of 8 items taken from a list of 800 has the weight 100. `inspected`
  * lists the objects */
 function sampleOf(
   state: object,

@@ -56,7 +56,7 @@ interface Rehearsal {
 export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
   const { connection, own, versions, log } = database;
-  // `log` is SQLite's write-ahead log. `lending` makes entries and WAL checkpoints wait while the
+  // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait while the
   // child process writes.
   return log.runExternalWrite(async (dropUncommitted) => {
     const rehearsal = runRehearsal(job, switchEntry);

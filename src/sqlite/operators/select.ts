@@ -1,5 +1,5 @@
 // Runs an administrator's SELECT on the tables of a service, on the node that the administrator
-// asks. `reading` names the partitions, each with a function `ask` that sends a request to one of
+// asks. `reading` names the partitions, each with a function `runSql` that sends a request to one of
 // its replicas. Rows travel as lines of JSON.
 //
 // With several partitions, the needed rows of all are copied into one database in memory, in a

@@ -7,7 +7,7 @@
 // In the order of the file, a page may come before the page that points to it. So `begin` first
 // reads the interior pages of all B-trees, and SQLite's pointer maps
 // (https://sqlite.org/fileformat2.html, 1.8), which give the kind and the parent of every page.
-// `pass` then takes the pages in order, and `end` checks the totals. The pointer maps are not
+// `checkChunk` then takes the pages in order, and `end` checks the totals. The pointer maps are not
 // trusted: each of their entries must be confirmed by exactly one pointer in another page.
 
 import { must } from '../../base/assert.ts';

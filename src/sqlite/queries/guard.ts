@@ -222,7 +222,7 @@ export class Guard implements SelectRunner {
   /**
    * Whether the statement may start on the event loop: it has ticks throughout, or is trusted, or
    * has some ticks and the database is small. It may not if it once ran far beyond its budget
-   * without being stopped (`overruns`).
+   * without being stopped (`overrunStatements`).
    */
   #mayBegin(guarded: Guarded, select: Select): boolean {
     const { overrunStatements } = this.quickStatements;

@@ -113,7 +113,7 @@ export class MovedQuery<Result> {
       // 1 / 2n of the time, and so pauses for 2n - 1 times the length of its run.
       assert(readers.runningCount > 0, 'a moved query has a reader');
       const pausing = runMs < 1 ? undefined : sleep(clock, runMs * (2 * readers.runningCount - 1));
-      // `wanted` is the statement for the reader. Without one, the query only has to run again.
+      // `request` is the statement for the reader. Without one, the query only has to run again.
       if (stop.request === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.request);
@@ -130,7 +130,7 @@ export class MovedQuery<Result> {
   /**
    * Runs the query's function from its beginning. `result` is valid only if `stop` is undefined.
    * @throws CannotMove the run has stopped at another statement or other values than an earlier run
-   * had there (`isInVain`), or the rows are too large to keep
+   * had there (`isNondeterministic`), or the rows are too large to keep
    */
   #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
     const { clock, runInScope } = this.#runner;

@@ -237,7 +237,7 @@ function areNextOutputsPossible<State, Input, Output>(
 /**
  * Whether to try an optional operation now. Of several with equal input and output ("twins"), it
  * suffices to try the one that was called first, so each waits until its earlier twin is placed. If
- * the model defines `avoids`, the operation must also help another one.
+ * the model defines `forbiddenMarks`, the operation must also help another one.
  */
 function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: number): boolean {
   const { task, current, marks } = search;

@@ -84,14 +84,14 @@ function mergeChanges(
     partition.hardStateAt = segmentNumber;
   }
   if (base !== undefined) partition.base = { ...base, segmentNumber };
-  // `dropped`: a new base in this segment has discarded the whole log before it.
+  // `discardedAt`: a new base in this segment has discarded the whole log before it.
   if (discardedAt !== undefined) partition.runs = [];
   const mark = compaction ?? discardedAt;
   if (mark !== undefined) {
     partition.compaction = mark;
     partition.compactionAt = segmentNumber;
   }
-  // This segment's own `runs` replace all older entries from `cutIndex` on. `moved` are the
+  // This segment's own `runs` replace all older entries from `cutIndex` on. `movedRuns` are the
   // cleaner's copies of older runs.
   if (cutIndex > 0) partition.runs.length = firstRunPositionFrom(partition.runs, cutIndex);
   if (movedRuns.length > 0) partition.runs = withMoved(partition.runs, movedRuns, segmentNumber);

@@ -6,7 +6,7 @@
 // left sparse (`holes.ts`). So the next file is created in advance. Besides the segments, there
 // are:
 //
-// - the prepared file (`store.prepared`): the next segment, still without records;
+// - the prepared file (`store.nextSegment`): the next segment, still without records;
 // - the draft: a new file under a temporary name, which is renamed when it is complete;
 // - the spare: the file of a retired (no longer needed) segment, kept for reuse;
 // - the reserve file: a short, allocated file that becomes the next segment on a full disk.
@@ -171,7 +171,7 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
   });
 }
 
-/** Makes sure that `store.prepared` is a file of at least `byteLength`. @throws DISK_FULL */
+/** Makes sure that `store.nextSegment` is a file of at least `byteLength`. @throws DISK_FULL */
 async function prepare(
   store: SegmentStore,
   byteLength: number,

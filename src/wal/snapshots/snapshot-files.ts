@@ -54,7 +54,7 @@ type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
  * The snapshots in `files`, which contain nothing else. The directory is claimed (`Files.claim`) on
  * first use.
  *
- * @param checkRoom throws DISK_FULL if there is no space for so many more bytes
+ * @param checkSpace throws DISK_FULL if there is no space for so many more bytes
  */
 export function fileSnapshots(
   files: Files,

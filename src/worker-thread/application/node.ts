@@ -3,7 +3,7 @@
 // whose methods work in one of three ways.
 //
 // - `thread.call` sends an asynchronous method to the node's thread.
-// - `thread.ask` blocks until that thread has answered, for a synchronous method.
+// - `thread.callSync` blocks until that thread has answered, for a synchronous method.
 // - `view` answers the frequent getters from its copies of the partition map and of the leaders.
 //
 // The copy of the map may be out of date. So a read or write by partition id carries the version of

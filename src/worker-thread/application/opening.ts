@@ -66,7 +66,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     throw error;
   });
 
-  // The view answers the node's synchronous getters. `picture` is a copy of the node's status,
+  // The view answers the node's synchronous getters. `cachedState` is a copy of the node's status,
   // metrics and partition map, from which they answer once the thread has ended.
   const view = new View(thread, picture);
   const observation = openTelemetry(settings, thread, view);

@@ -63,7 +63,7 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
     return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
   // Only from version 3 on does the service check what has followed an undone step.
   if (circumstances.version <= 2) return undefined;
-  // A follower has `kept` if it cannot run again, so that the retry would keep its outcome.
+  // A follower has `keptEffect` if it cannot run again, so that the retry would keep its outcome.
   const kept = followersIn(run, dropped, circumstances).find(
     ({ keptEffect }) => keptEffect !== undefined,
   );

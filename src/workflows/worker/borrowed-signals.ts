@@ -10,7 +10,7 @@
 // way, it has not acted on it. The history entry `unread` then requeues the signal.
 //
 // The function gets the outcomes of its steps and waits one at a time, and its reaction to each is
-// a numbered round. A loan's `isLost` says that its wait had lost a race. Its `answer` is set if
+// a numbered round. A loan's `isLost` says that its wait had lost a race. Its `reaction` is set if
 // that losing branch has reacted to the signal by asking for a step or wait: the request was either
 // `declined`, or has `begun`.
 

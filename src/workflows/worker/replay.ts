@@ -2,10 +2,10 @@
 // call such as `flow.step` or `flow.sleep` opens a task, and returns a pending promise. `advance`
 // settles these promises one at a time, in the order of the history, and lets the function run
 // until it waits again; so races end as they first did. Each such reaction is a round. The tasks
-// that have yet to begin collect in `fresh`: nothing here runs a step or writes.
+// that have yet to begin collect in `tasksToStart`: nothing here runs a step or writes.
 //
 // If the history has a name that the function never asks for, the code no longer fits the run
-// (`mismatch`). A guard is a call of `flow.hasPassed`, by which newer code skips an added step in
+// (`historyMismatch`). A guard is a call of `flow.hasPassed`, by which newer code skips an added step in
 // runs that are already past it. A note is a history entry that the function never sees, and an
 // undo is the compensation of a step.
 
@@ -102,7 +102,7 @@ export class Replay {
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
   readonly guards = new LazyMap<string, boolean>();
-  /** The guards that have answered false and have no note `reached` yet. The planner writes it. */
+  /** The guards that have answered false and have no note `reachedNames` yet. The planner writes it. */
   readonly unnotedGuards: string[] = [];
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
   onUpdate: (() => void) | undefined;
@@ -125,7 +125,7 @@ export class Replay {
   readonly #unawaited: RequestedTask[] = [];
   #lastFailed: string | undefined;
   #kindMismatch: string | undefined;
-  /** The guards that look passed, but answer false because the history has their note `reached`. */
+  /** The guards that look passed, but answer false because the history has their note `reachedNames`. */
   readonly #reachedGuards = new Set<string>();
   /** The `#reachedGuards` that were replayed with true, and whether that has fitted the history. */
   readonly #skippedGuards = new LazyMap<string, boolean>();
@@ -415,7 +415,7 @@ export class Replay {
   #hasPassed(name: string): boolean {
     const { records } = this;
     if (records.has(name)) return false;
-    // A note `reached` records that this guard has answered false before.
+    // A note `reachedNames` records that this guard has answered false before.
     const isReached = records.reachedNames.has(name);
     // The history has entries that the function has not asked for yet, so the run got further than
     // this point without the guarded step.

@@ -63,7 +63,7 @@ export class Steps {
   /** Begins all pending steps. All that the function has seen must be durable. */
   startPending(): void {
     const { tasksToStart, records } = this.#replay;
-    // A step under `flow.hasPassed` must first be listed by a write (see `#freshGuarded`).
+    // A step under `flow.hasPassed` must first be listed by a write (see `#pendingGuarded`).
     if (this.#pendingGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
     for (const task of tasksToStart) {
       assert(task.work !== undefined, 'every wait is recorded before a step begins');

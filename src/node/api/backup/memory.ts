@@ -4,7 +4,7 @@
 // - a summary, which identifies the last record uploaded, and the last cut in it (`storedStamp`);
 // - the cuts that are not uploaded yet.
 //
-// `remembered` is the copy in RAM, and `written` the one on disk. Only the shipper adds to the
+// `localState` is the copy in RAM, and `persistedState` the one on disk. Only the shipper adds to the
 // memory, and it gives each change a rising stamp (its term and
 // a counter). So two nodes' copies
 // are merged by keeping the later summary and the cuts of both. The memory

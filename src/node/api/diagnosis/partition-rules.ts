@@ -1,5 +1,5 @@
 // The rules of `kommander explain` for partitions: no leader, a lost quorum, and replicas that have
-// stopped or lag. They work on the reports of the nodes (`Facts`), in which `own` is that of the
+// stopped or lag. They work on the reports of the nodes (`Facts`), in which `ownReport` is that of the
 // node that was asked. The rules for nodes have run before, and the `faults` that they have found,
 // such as a node that is down, explain why a voter is missing.
 //

@@ -1,6 +1,6 @@
 // Runs all rules of `kommander explain` on the reports of the nodes (the `Facts`), and returns
 // their findings: problems, each with its evidence and the next step. The root causes on the nodes
-// come first, then what follows from them for the partitions. `own` is the report of the node that
+// come first, then what follows from them for the partitions. `ownReport` is the report of the node that
 // was asked.
 
 import { thresholds } from '../../../base/thresholds.ts';

@@ -302,7 +302,7 @@ class LiveQueries {
       // So the read waits for the next turn of the event loop.
       await this.#nextTurn();
       try {
-        // `patiently` repeats the read after retryable errors. One such error will not pass soon:
+        // `withRetries` repeats the read after retryable errors. One such error will not pass soon:
         // the service's switch to its next version is blocked. So that error is returned, not
         // thrown.
         const refusal = await journals.withRetries((limits) =>

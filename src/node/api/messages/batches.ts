@@ -247,7 +247,7 @@ async function write(
 }
 
 /**
- * Applies the receiver's report on a batch. `held` messages stay queued. For `answered` ones, the
+ * Applies the receiver's report on a batch. `held` messages stay queued. For `awaitingReplies` ones, the
  * receiver sends a message back, and they are settled only when that answer has run. All others are
  * delivered.
  *

@@ -110,7 +110,7 @@ export function tickRelays(api: Api): void {
     if (relay === undefined) continue;
     const { partition, waits, recipients, awaitingReplies, unsettledByKey, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
-    // Once per election timeout, look whether the answers to `answered` messages have run.
+    // Once per election timeout, look whether the answers to `awaitingReplies` messages have run.
     const isSweep = awaitingReplies.size > 0 && node.tickCount % settings.electionTicks === 0;
     if (relay.readState === 'failed' || isSweep) void readOutbox(api, relay, isSweep);
     for (const recipient of recipients.values())
@@ -140,7 +140,7 @@ export function isRelaying({ relays }: Api): boolean {
 
 /**
  * Reads the new messages of the journal, and sends them. Never rejects: the next tick tries again.
- * @param isSweep looks whether the journal still has the `answered` messages, even if no caller
+ * @param isSweep looks whether the journal still has the `awaitingReplies` messages, even if no caller
  * waits for them
  */
 export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promise<void> {

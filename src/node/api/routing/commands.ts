@@ -2,7 +2,7 @@
 // parses the input, the key in that input chooses the partition, and the encoded call is written to
 // its log. A `Method` is one command, with `access` to its service on this node.
 //
-// Most calls take the fast path (`direct.write`), straight to the pending writes of their
+// Most calls take the fast path (`directCalls.write`), straight to the pending writes of their
 // partition. The slow path (`writeWhenReady` in `waiting-commands.ts`) is for a call that has to
 // wait for something, such as its partition's version, for one with `retry: false`, and for a node
 // in another thread.

@@ -1,5 +1,5 @@
 // Calls a query of a service: validates its input, finds the partition by its key, and gets the
-// answer. There are two paths. On the fast one (`direct`), this thread has a replica, and the query
+// answer. There are two paths. On the fast one (`directCalls`), this thread has a replica, and the query
 // runs on it with a copy of the input. On the general one (`readRouted`), it is sent as bytes.
 //
 // The general path also covers what may make a query wait or repeat. The service's partitions may

@@ -1,7 +1,7 @@
 // The slow path of a service's commands (`commands.ts` has the fast one). A command waits here for
 // whichever of these it needs, in this order:
 //
-// 1. The partitions of its service have been created (`whenPlaced`).
+// 1. The partitions of its service have been created (`whenPartitionsExist`).
 // 2. Its key is in the partition that its retries will reach too. This matters if the schema
 //    generates ("draws") the key, say as a random default (`drawn-keys.ts`).
 // 3. Its partition is in a version of the service that accepts it.

@@ -228,7 +228,7 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     !(reportedVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
   // `rolesIn` is called many times for a partition, and should choose the same substitutes each
   // time, so that the steps taken match the plan. So its choice is cached for as long as the
-  // members and the states of the nodes (`facts`) are unchanged.
+  // members and the states of the nodes (`fingerprint`) are unchanged.
   const choices = new Map<
     PartitionId,
     { readonly fingerprint: string; readonly roles: Goal['roles'] }

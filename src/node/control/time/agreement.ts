@@ -2,7 +2,7 @@
 // timestamps from this time, and timers and expiry depend on those, so one wrong clock must not
 // decide it (docs/internals/cluster.md#the-time-of-the-log).
 //
-// The node's time (`time.steady`) follows the host's wall clock, but ignores its jumps; `leadMs` is
+// The node's time (`time.steadyClock`) follows the host's wall clock, but ignores its jumps; `leadMs` is
 // how far it is ahead of that clock. The node reads its peers' wall clocks once a minute, and once
 // per election timeout while they may disagree. If its time is too far from the median, it sets the
 // time to the median. Such a correction is called a step.

@@ -1,5 +1,5 @@
 // Compares the outcomes of commands that a peer has reported with this replica's recent ones (its
-// `trail`). Each outcome is a hash and a mark (status and flags), and is "told" if a caller got it.
+// `history`). Each outcome is a hash and a mark (status and flags), and is "told" if a caller got it.
 // A difference can count against either side:
 //
 // - Against this replica, it raises a doubt: the suspicion that this replica has diverged. The peer
@@ -145,7 +145,7 @@ function majorityLacksForgottenOutcome(
  *
  * - The peer is in doubt about a command, and this replica had the same outcome as the peer. Then
  *   the peer's dissenters count against this replica too.
- * - An SQL statement could not be prepared here (`misfitIndex`), and the peer has no outcome of
+ * - An SQL statement could not be prepared here (`unpreparedIndex`), and the peer has no outcome of
  *   that command.
  */
 function indirectEvidence({ history, unpreparedIndex }: Outcomes, reply: Reply): Evidence[] {

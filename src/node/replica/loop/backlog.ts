@@ -3,7 +3,7 @@
 // would have to wait for this node's state machine. So the partitions that have entries to apply
 // (`toApply`) may wait, in three ways:
 //
-// - A follower on which no caller waits is moved to `backlog.held` until
+// - A follower on which no caller waits is moved to `backlog.deferredPartitions` until
 // the running disk write
 //   ends.
 // - A large batch is postponed for a few turns.

@@ -8,7 +8,7 @@
 // the portions stay staggered from then on. On a short network, larger batches are worth more, and
 // everybody is answered at once.
 //
-// `answers.portionWrites` is the size of a portion, `leftWrites` is the room left in the current
+// `heldAnswers.portionWrites` is the size of a portion, `leftWrites` is the room left in the current
 // one, and `held` has the answers that wait for a later one.
 
 import type { CommitResult, Wait } from '../../shared/index.ts';

@@ -1,5 +1,5 @@
 // Runs queries of services directly on this node's replica, without encoding them. A query first
-// waits like any read until the replica is recent enough, and then joins `reads.readable`. The
+// waits like any read until the replica is recent enough, and then joins `reads.readyQueries`. The
 // queries that one read-index request has confirmed run together, in one pass after the main loop's
 // turn, so that no code of the application runs inside the loop.
 //

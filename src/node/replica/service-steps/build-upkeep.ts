@@ -4,7 +4,7 @@
 // builds that it no longer needs.
 //
 // `reviewVersion` passes the map's history of builds to a partition's machine, and notes what the
-// machine reports back in `versioning.facts`. Only a service with builds reports `facts._build`.
+// machine reports back in `versionState.facts`. Only a service with builds reports `facts._build`.
 // The partitions of one service share a hash space, so `space` identifies the service.
 
 import { isDeepStrictEqual } from 'node:util';

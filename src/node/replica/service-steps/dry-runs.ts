@@ -4,7 +4,7 @@
 // correction is being deployed.
 //
 // The leader asks for a dry run with `dryRunTopic`. The replica keeps the result in
-// `versioning.dryRun` for a limited time, because the state keeps changing. A dry run begins in a
+// `versionState.dryRun` for a limited time, because the state keeps changing. A dry run begins in a
 // pause of the applier, between two entries. If the migration is `blocking`, no entry is applied
 // until the dry run ends.
 

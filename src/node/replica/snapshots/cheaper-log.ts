@@ -5,7 +5,7 @@
 //
 // The options `trailingEntries` and `trailingBytes` alone would allow compaction up to
 // `trailingIndex`. This file sets the actual limit, `allowedIndex`, which may be lower. The entries
-// between the two are the extra log, of about `cheaperBytes`. Sizes are estimated from `marks`,
+// between the two are the extra log, of about `cheaperBytes`. Sizes are estimated from `byteMarks`,
 // samples of how many bytes had been applied at an index since the start: `bytesAt` turns an index
 // into that count, and `indexAt` does the reverse.
 

@@ -182,7 +182,7 @@ export function storedVersionOf(replicas: Replicas, partition: Partition): numbe
   const changedIndex = Math.max(versionState?.switchIndex ?? 0, keyRange.sinceIndex);
   // After a split or merge, a restart may also need the data of another partition: while this one's
   // state is stored only in the source's log (`isBorrowed`), or while a partition that has left the
-  // map still has data here (`retired`).
+  // map still has data here (`retiredPartitions`).
   const isStored =
     changedIndex <= storage.baseIndex &&
     !isBorrowed(storage.durableBase) &&

@@ -1,9 +1,9 @@
 // When a node may give timestamps, how it merges the timestamps of its peers, and how its time is
 // moved. `control/time` decides on the moves, by comparing the wall clocks.
 //
-// `time.steady` is the node's time of day, and `time.hybrid` the hybrid logical clock that issues
+// `time.steadyClock` is the node's time of day, and `time.hybridClock` the hybrid logical clock that issues
 // timestamps from it. `time.start` is present until a peer has confirmed the clock with which this
-// node started (`state.ts`). Its field `use` becomes `stamped` when the first entry gets a
+// node started (`state.ts`). Its field `usage` becomes `stamped` when the first entry gets a
 // timestamp.
 
 import { isKommanderError } from '../../../base/errors.ts';

@@ -93,7 +93,7 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
 }
 
 /**
- * Records a newer roster, and checks each removal. `wishes` has what the simulated administrator
+ * Records a newer roster, and checks each removal. `wantedRoles` has what the simulated administrator
  * wants for each member.
  */
 function followRoster(world: World, roster: Roster): void {

@@ -5,7 +5,7 @@
 //
 // The operations come from the user's workload. A write is identified by its `content`, which is
 // its type and data as one string. `history` is the input of the linearizability check, and its
-// times are numbers from the counter `world.nextMoment`.
+// times are numbers from the counter `world.nextLogicalTime`.
 
 import { type ErrorCode, isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';

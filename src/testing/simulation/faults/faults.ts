@@ -5,7 +5,7 @@
 // `world` is the simulated cluster. A host is a disk on which processes of one node start and end.
 // A process ends by `kill`, or by a loss of `power`, which may also lose unsynced data.
 // `clock.input` runs a callback inside a process: at once, after a pause of the process, or never
-// if it is dead. `host.expected` tells the checks which data loss a fault has caused, and
+// if it is dead. `host.expectedLoss` tells the checks which data loss a fault has caused, and
 // `world.coverage` counts the situations that the run has reached.
 
 import type { Random } from '../../../base/random.ts';

@@ -2,9 +2,9 @@
 // on hosts directly: a node starts, gets another address, or loses its disk. The others only record
 // what the simulated administrator (`fleet-operator.ts`) is to do:
 //
-// - `wishes` has, for each member, the role that the administrator wants it to have.
+// - `wantedRoles` has, for each member, the role that the administrator wants it to have.
 // - An order is the membership call that the administrator repeats until it succeeds.
-// - `entrances` says how each node is started: with the initial member list (`listed`), as a
+// - `joinMethods` says how each node is started: with the initial member list (`listed`), as a
 //   `founder` that forms the cluster without such a list, or by joining with a role.
 //
 // A change is left out if it would leave too few voters, or if a lost disk could then cost a

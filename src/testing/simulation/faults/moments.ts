@@ -9,7 +9,7 @@
 // - `changeCommitted`: it has committed a change of the members, and no other replica knows yet.
 // - `joint`: it has entered a joint configuration.
 //
-// `world.rush` sends a burst of client operations to one node.
+// `world.startBurst` sends a burst of client operations to one node.
 
 import type { Random } from '../../../base/random.ts';
 import type { Timer } from '../../../ports/clock.ts';

@@ -3,7 +3,7 @@
 // network and a clock of its own.
 //
 // A node may fail only for a reason that the simulation has given it, such as a failing disk or the
-// data loss noted in `host.expected`. It is then restarted, or its host is given up, as an
+// data loss noted in `host.expectedLoss`. It is then restarted, or its host is given up, as an
 // administrator would do. Any other failure is a violation, which ends the run.
 //
 // `world.coverage` counts the situations that the run has reached. `world.fleet` exists in runs
@@ -255,7 +255,7 @@ export function wipeHost(world: World, host: Host, random: Random): void {
   // The administrator may keep the stores of the state machines while wiping the log. In a run
   // whose partitions change, a node would refuse that, so they are always cleared.
   if (random.below(2) === 0 || world.ranges !== undefined) host.machineStores.clear();
-  // `durable` is the simulator's record of what the disk holds. Earlier commits have rightly
+  // `durableView` is the simulator's record of what the disk holds. Earlier commits have rightly
   // counted on that, so it is kept in `durableBefore`. But a node on an older image (`outdated`)
   // has acknowledged nothing, so the record from before that image stays there.
   if (host.expectedLoss !== 'outdated') {

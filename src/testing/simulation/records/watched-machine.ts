@@ -267,7 +267,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return source;
   }
 
-  /** @param isAlone no entry may be applied while the chunks are read */
+  /** @param isExclusive no entry may be applied while the chunks are read */
   async function* chunksOf(
     bytes: Uint8Array,
     {

@@ -1,6 +1,6 @@
 // The checks after every step of a simulated run. A step is one callback of the virtual clock, such
 // as a timer or the delivery of a frame. The checks cover the replicas of every process in which
-// something has happened (`world.touched`), and find processes and replicas that have failed
+// something has happened (`world.activeProcesses`), and find processes and replicas that have failed
 // without a reason.
 //
 // `layers` is the inside of a running node, and a `watch` the state of a replica at the last check.

@@ -3,7 +3,7 @@
 //
 // The view copies on write. The table calls `noteChange` before it changes a key, and if the
 // snapshot has not read that key yet, the view saves its old record. Saving the record's whole page
-// would double the table under random writes. `nextPiece` merges the saved records with the table's
+// would double the table under random writes. `nextChunk` merges the saved records with the table's
 // present ones; where both have a key, the saved record wins.
 
 import { lowestOf } from './cursor.ts';
