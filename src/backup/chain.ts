@@ -9,8 +9,8 @@
 // after that copy) up to the cut. Each record also names a layout, an object that lists the
 // partition map and the bases, and it lists the spans: the unbroken series of restorable cuts.
 //
-// `keep` is the retention period. `origin` is the cluster that is backed up, and `origin.localState` is
-// what its nodes store about the backup on their own disks.
+// `keep` is the retention period. `origin` is the cluster that is backed up, and
+// `origin.localState` is what its nodes store about the backup on their own disks.
 
 import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';

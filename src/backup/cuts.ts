@@ -3,10 +3,10 @@
 // writes the backup) makes an attempt to take one at every interval. If nothing was committed since
 // the last cut, the attempt adds no cut, and only notes that the last one is still current.
 //
-// Cuts are taken even while the backup store is down. `origin` is the cluster, and `origin.localState`
-// is what its nodes keep about the backup on their own disks. It has a copy of the queued cuts,
-// each identified by a `stamp`. So the time of an outage can be restored afterwards, even if
-// another shipper shipper takes over.
+// Cuts are taken even while the backup store is down. `origin` is the cluster, and
+// `origin.localState` is what its nodes keep about the backup on their own disks. It has a copy of
+// the queued cuts, each identified by a `stamp`. So the time of an outage can be restored
+// afterwards, even if another shipper shipper takes over.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';

@@ -9,8 +9,8 @@
 //
 // A cut is dropped if a base or entries that it needs are no longer available. `chain` is the
 // writer's state of the backup. An upload runs in the background: it takes the copy (`holding`),
-// sends it (`uploading`) and ends as `stored`. It is in `chain.uploads.unreferenced` until the layout
-// refers to it, and then in `chain.awaitedUploads` if it is not stored yet.
+// sends it (`uploading`) and ends as `stored`. It is in `chain.uploads.unreferenced` until the
+// layout refers to it, and then in `chain.awaitedUploads` if it is not stored yet.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';

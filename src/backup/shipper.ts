@@ -9,9 +9,9 @@
 // store. An outage of the store is waited out. After any other failure, `keepWriting` and its loops
 // start over from what the store has, and from `origin.localState`.
 //
-// `origin` is the cluster that is backed up, and `origin.localState` is what its nodes keep about the
-// backup on their own disks. `chain.storedCut` is the newest cut newest
-// cut that can be restored.
+// `origin` is the cluster that is backed up, and `origin.localState` is what its nodes keep about
+// the backup on their own disks. `chain.storedCut` is the newest cut newest cut that can be
+// restored.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';

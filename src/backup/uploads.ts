@@ -20,7 +20,7 @@ interface WantedUpload extends WantedBase {
 }
 
 export interface Upload extends WantedUpload {
-  /** Resolves when `state` has left `pinLimit`. */
+  /** Resolves when `state` has left `holding`. */
   readonly whenPinned: Promise<void>;
   /**
    * In order: `pinLimit` (the copy is being taken), `uploading`, `stored`. An upload ends early as

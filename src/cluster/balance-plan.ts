@@ -238,8 +238,8 @@ function bestMoveFor(
   const { load, number } = draft.tallies[kind];
   const loadGap = amountOf(load, from) - amountOf(load, to);
   const tolerated = loadTolerance * amountOf(load, from);
-  // Moving a load of `loadLevel` changes the sum of squares by 2 × heat × (heat - loadGap). To even out
-  // load, that must be clearly negative, and the most negative is best. To even out numbers, it
+  // Moving a load of `loadLevel` changes the sum of squares by 2 × heat × (heat - loadGap). To even
+  // out load, that must be clearly negative, and the most negative is best. To even out numbers, it
   // must not be positive, and the quietest partition is best.
   const helps = ({ loadLevel }: LedPartition): boolean =>
     measure === 'load'

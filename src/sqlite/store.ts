@@ -1,7 +1,8 @@
 // The store of a service whose state is in SQLite, for one replica. The service calls it as a
-// `ServiceStore`: `applyBatch` takes a batch of committed entries, `runCommand` runs one command of that
-// batch, and `runQuery` or `runMovableQuery` runs a query. `methods` has what the node needs for snapshots,
-// splits and merges. A command is one savepoint in the transaction of `transaction.ts`.
+// `ServiceStore`: `applyBatch` takes a batch of committed entries, `runCommand` runs one command of
+// that batch, and `runQuery` or `runMovableQuery` runs a query. `methods` has what the node needs
+// for snapshots, splits and merges. A command is one savepoint in the transaction of
+// `transaction.ts`.
 //
 // The file is created only by the first entry or snapshot. `#file.found()` opens it if it exists,
 // `created()` creates it if necessary, and `attached()` also waits for a repair if another program
@@ -199,8 +200,8 @@ export class SqliteStore implements ServiceStore {
     const { log, transaction } = database;
     // An error in a query may have rolled the open transaction back. If so, this restores it.
     transaction.redoIfRolledBack();
-    // The batch must wait while writes are paused, as at the end of a checkpoint (`writePause`), or while
-    // earlier entries wait for disk space for their commit (`diskFullWait`).
+    // The batch must wait while writes are paused, as at the end of a checkpoint (`writePause`), or
+    // while earlier entries wait for disk space for their commit (`diskFullWait`).
     const obstacle = log.writePause ?? transaction.diskFullWait;
     // After the wait, start over at `applyBatch`. It undoes a failed batch at once, before a query
     // can see its partial changes.

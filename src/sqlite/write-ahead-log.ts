@@ -2,10 +2,10 @@
 // Raft's: a commit appends pages to the log, and a checkpoint copies them into the database's file.
 // Checkpoints and syncs would block the event loop, so this class runs them on other threads.
 //
-// A checkpoint copies most pages while writes continue. For the last pages it sets `writePause`, which
-// makes Raft entries wait, and then lets SQLite reset the log. Between checkpoints the database's
-// file does not change, so a snapshot can read it during writes; the two take turns. The log is
-// "attached" unless another program has deleted it.
+// A checkpoint copies most pages while writes continue. For the last pages it sets `writePause`,
+// which makes Raft entries wait, and then lets SQLite reset the log. Between checkpoints the
+// database's file does not change, so a snapshot can read it during writes; the two take turns. The
+// log is "attached" unless another program has deleted it.
 
 import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
@@ -275,8 +275,8 @@ export class WriteAheadLog {
   }
 
   /**
-   * A snapshot begins with a checkpoint for which entries wait. So a long log is first copied beside
-   * the writes: its scattered pages can take seconds. @returns undefined if the log is short
+   * A snapshot begins with a checkpoint for which entries wait. So a long log is first copied
+   * beside the writes: its scattered pages can take seconds. @returns undefined if the log is short
    */
   prepareSnapshot(): Promise<unknown> | undefined {
     const isLong = !this.#isClosed && this.#committedBytes > fewPages * pageBytes;

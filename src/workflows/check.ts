@@ -68,9 +68,9 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
 }
 
 function problemIn(replay: Replay): string | undefined {
-  // `historyMismatch()` says why the code cannot continue with the history, and `stuckReason()` names a signal
-  // whose receiver is ambiguous. `usageError` is a misuse of `flow`, which counts only if the run has
-  // not already failed or been cancelled (`stop`).
+  // `historyMismatch()` says why the code cannot continue with the history, and `stuckReason()`
+  // names a signal whose receiver is ambiguous. `usageError` is a misuse of `flow`, which counts
+  // only if the run has not already failed or been cancelled (`stop`).
   const mistake = replay.records.stop === undefined ? replay.usageError : undefined;
   return (
     replay.historyMismatch() ??

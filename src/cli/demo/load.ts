@@ -233,7 +233,7 @@ async function outcomeOf(client: Client, key: string, sequence: number): Promise
   }
 }
 
-/** What a linearizable read of the key returns; `failedCount` when there was no answer. */
+/** What a linearizable read of the key returns; `failed` when there was no answer. */
 export async function readLinearizably(
   client: Client,
   key: string,

@@ -78,9 +78,8 @@ export interface Request<Result> {
    * Only for a query of a service. A slow query can block ("hold") a server's event loop, and
    * failing over would then block the next server too.
    * `slowQueryState` tracks the server that may be
-   * blocked. Further attempts use `withShortTimeout`, which returns the same request with a short time limit
-   * on the server
-   * (slow-query-failover.ts).
+   * blocked. Further attempts use `withShortTimeout`, which returns the same request with a short
+   * time limit on the server (slow-query-failover.ts).
    */
   readonly slowQueryState?: SlowQueryState | undefined;
   withShortTimeout?(): Request<Result>;

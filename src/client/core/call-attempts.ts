@@ -9,9 +9,9 @@
 // attempt may have, not only the last one.
 //
 // A query of a service needs more care. Its server may be silent because the query blocks the event
-// loop, and hedging would then block one server after another. `request.slowQueryState` remembers the
-// silent server, and further attempts are "brief": the server stops the query after a short time
-// (slow-query-failover.ts).
+// loop, and hedging would then block one server after another. `request.slowQueryState` remembers
+// the silent server, and further attempts are "brief": the server stops the query after a short
+// time (slow-query-failover.ts).
 
 import { must } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';

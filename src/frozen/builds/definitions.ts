@@ -1,7 +1,7 @@
 // Turns builds into the definitions that `defineMachine` takes. A build is a service's bundled code
-// with its migrations, and a version is a build that the cluster has numbered. A build's `sourceDefinition`
-// is its definition as the application wrote it, and `hasFolder` says that its tables come from a
-// folder of SQL files.
+// with its migrations, and a version is a build that the cluster has numbered. A build's
+// `sourceDefinition` is its definition as the application wrote it, and `hasFolder` says that its
+// tables come from a folder of SQL files.
 //
 // The written definition is not enough, because it knows neither its version number nor what the
 // cluster ran before. After a rollback, for example, the tables have been changed by migrations

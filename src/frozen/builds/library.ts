@@ -75,7 +75,9 @@ export class Library {
     this.#store?.persist(build);
   }
 
-  /** A best-effort `persist`, for a build that the node can use for now even if it is not stored. */
+  /**
+   * A best-effort `persist`, for a build that the node can use for now even if it is not stored.
+   */
   tryKeep(id: string): void {
     try {
       if (this.#store?.has(id) === false) this.keep(id);

@@ -11,9 +11,9 @@
 // 3. The candidate: the build that this node was deployed with, unless it is the last version
 //    already. It provisionally gets the next number.
 //
-// The `image` is the folder of builds that the node was deployed with, and `image.deployedBuild` its current
-// build. The The `library` finds builds there or on the node's disk. A version's `history` is what
-// defines it: its its entry in the history, and all migrations applied up to it.
+// The `image` is the folder of builds that the node was deployed with, and `image.deployedBuild`
+// its current build. The The `library` finds builds there or on the node's disk. A version's
+// `history` is what defines it: its its entry in the history, and all migrations applied up to it.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';

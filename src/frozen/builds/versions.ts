@@ -5,7 +5,8 @@
 // also stores the builds on the node's disk, because a partition may still need one that the next
 // deployment no longer carries.
 //
-// - The `image` is the folder of builds that the node was deployed with; `image.deployedBuild` is the current
+// - The `image` is the folder of builds that the node was deployed with; `image.deployedBuild` is
+// the current
 //   one.
 // - The `candidate` is that build while the cluster has not yet given it a number.
 // - The `base` is the versions that the cluster may have run before it had a history.

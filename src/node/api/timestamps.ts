@@ -1,8 +1,8 @@
 // `node.timestamp()` and `node.mergeTimestamp()`: the application's use of the hybrid logical
 // clock, whose timestamps are a millisecond and a counter. Timers, tickets and peers depend on that
 // clock, so nothing that the application does may move it ahead of the node's time of day
-// (`steadyClock`). To merge a timestamp from the future, the call therefore waits until that time has
-// come.
+// (`steadyClock`). To merge a timestamp from the future, the call therefore waits until that time
+// has come.
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';

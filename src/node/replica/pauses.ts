@@ -2,7 +2,7 @@
 // work is done.
 
 import type { Entry, LogIndex } from '../../raft/types.ts';
-import type { Applying, Pause } from './state/apply.ts';
+import type { ApplyState, Pause } from './state/apply.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 import { scheduleTurn } from './turns.ts';
@@ -16,7 +16,7 @@ export function addPause(replicas: Replicas, partition: Partition, pause: Pause)
 }
 
 /** Does nothing once the work has begun. */
-export function cancelPause(applying: Applying, pause: Pause): void {
+export function cancelPause(applying: ApplyState, pause: Pause): void {
   const rest = applying.pauses?.filter((each) => each !== pause) ?? [];
   applying.pauses = rest.length === 0 ? undefined : rest;
 }
@@ -35,7 +35,7 @@ export function runDuePause({ applyState, keyRange }: Partition): Promise<void> 
 }
 
 /** How many of these entries may be applied before the next pause. */
-export function countBeforePause({ pauses }: Applying, entries: readonly Entry[]): number {
+export function countBeforePause({ pauses }: ApplyState, entries: readonly Entry[]): number {
   const index: LogIndex | undefined = pauses?.[0]?.index;
   const count = index === undefined ? 0 : entries.findIndex((entry) => entry.index > index);
   return count > 0 ? count : entries.length;

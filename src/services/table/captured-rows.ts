@@ -32,9 +32,9 @@ import { tableOf, type WrittenTable } from './writer.ts';
 export function* capturedTableOf(capture: Capture): Steps<WrittenTable> {
   const rows = new CapturedRows(capture);
   const root = capture.objects.at(0);
-  // A capture does not validate plain objects, so `countSteps` does, on the live objects. One of them
-  // may have stopped being data only after a command removed it from the state. So if one fails,
-  // walk the live value, which throws only if the problem is real.
+  // A capture does not validate plain objects, so `countSteps` does, on the live objects. One of
+  // them may have stopped being data only after a command removed it from the state. So if one
+  // fails, walk the live value, which throws only if the problem is real.
   if (!(yield* rows.countSteps())) yield* withoutBytes(tableOf(root));
   return yield* tableOf(root, rows);
 }

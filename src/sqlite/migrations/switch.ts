@@ -56,8 +56,8 @@ interface Rehearsal {
 export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
   const { connection, own, versions, log } = database;
-  // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait while the
-  // child process writes.
+  // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait
+  // while the child process writes.
   return log.runExternalWrite(async (dropUncommitted) => {
     const rehearsal = runRehearsal(job, switchEntry);
     const seed = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };

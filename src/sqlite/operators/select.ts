@@ -1,6 +1,6 @@
 // Runs an administrator's SELECT on the tables of a service, on the node that the administrator
-// asks. `reading` names the partitions, each with a function `runSql` that sends a request to one of
-// its replicas. Rows travel as lines of JSON.
+// asks. `reading` names the partitions, each with a function `runSql` that sends a request to one
+// of its replicas. Rows travel as lines of JSON.
 //
 // With several partitions, the needed rows of all are copied into one database in memory, in a
 // child process of this node, and the statement runs there. So sums, joins and limits apply to all

@@ -1,5 +1,6 @@
 // The worker thread in which a node runs (option `worker`), as the application's thread sees it:
-// its start and end, asynchronous calls of the node's methods (`call`), and blocking calls (`callSync`).
+// its start and end, asynchronous calls of the node's methods (`call`), and blocking calls
+// (`callSync`).
 
 import { Worker } from 'node:worker_threads';
 import {

@@ -51,8 +51,8 @@ export class View {
     if (partitionId === 0 || this.map().entries.has(partitionId)) return;
     if (!this.#isLive) throw unknownPartition(this.#map, partitionId);
     // The node's thread may already know the partition. If it does not, this call throws.
-    // (`Thread.callSync` makes a blocking call, and the handler `'ask'` runs a synchronous method of the
-    // node.)
+    // (`Thread.callSync` makes a blocking call, and the handler `'ask'` runs a synchronous method
+    // of the node.)
     this.#thread.callSync('ask', 'isLeader', [partitionId]);
   }
 

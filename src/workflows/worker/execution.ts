@@ -256,7 +256,7 @@ export class Execution implements Hold {
 
   /**
    * After a takeover, the previous worker may have started the steps that are due now. Records for
-   * each a history entry of the kind `interruptedSteps`, which means "outcome unknown". Version 1 of the
+   * each a history entry of the kind `lost`, which means "outcome unknown". Version 1 of the
    * service cannot store such entries, so there they are kept only in memory.
    */
   async #recordInterruptedSteps(): Promise<void> {

@@ -79,8 +79,8 @@ export function unusedEffectsOf(replay: Replay, removed: readonly string[] = [])
 
 /** A sentence for each effect that should have been undone, and whose undo has not been tried. */
 export function untriedUndosOf({ records }: Replay): string[] {
-  // An account sums up what the history says of one effect. `childRemainder` is set for a child that has
-  // failed, was cancelled or was undone.
+  // An account sums up what the history says of one effect. `childRemainder` is set for a child
+  // that has failed, was cancelled or was undone.
   return [...accountsOf(records.entries)].flatMap(([name, account]) => {
     if (!account.hasUndo || account.childRemainder !== undefined || records.has(undoPrefix + name))
       return [];

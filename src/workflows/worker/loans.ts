@@ -32,7 +32,7 @@ export interface Loan {
   dueRound?: number;
   /**
    * Set if the branch that lost the race has reacted to the signal by asking for a step or wait.
-   * `declinedWaits`: that request is refused, and the signal is requeued at once. `begun`: the request
+   * `declined`: that request is refused, and the signal is requeued at once. `begun`: the request
    * stands, so the signal can never be requeued.
    */
   reaction?: 'declined' | 'begun';

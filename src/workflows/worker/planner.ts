@@ -1,15 +1,15 @@
 // Decides what a workflow run does next on its worker. `execution.ts` calls `plan` whenever the
-// workflow's function has advanced, and `releaseStatus` to learn whether it can release the run. A run is
-// in one of three phases:
+// workflow's function has advanced, and `releaseStatus` to learn whether it can release the run. A
+// run is in one of three phases:
 //
 // - It goes forward: new waits are recorded in the history, and new steps may begin.
 // - Its function has returned: the steps that still run are given up, and the run completes.
 // - It has stopped (failed or was cancelled): once nothing is under way, its undos (compensations)
 //   run.
 //
-// Nothing here waits or writes: new history entries go into the buffer `unsaved`. `replay.tasksToStart`
-// has the steps and waits that are yet to begin, `hold` is the worker's lease on the run, and a
-// note is a history entry that the function never sees.
+// Nothing here waits or writes: new history entries go into the buffer `unsaved`.
+// `replay.tasksToStart` has the steps and waits that are yet to begin, `hold` is the worker's lease
+// on the run, and a note is a history entry that the function never sees.
 
 import { KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';

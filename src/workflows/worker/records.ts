@@ -34,7 +34,7 @@ export class Records {
   readonly lateResults = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
   readonly unansweredCalls = new LazyMap<string, Change>();
-  /** The names for which `flow.hasPassed` has answered false, as a note `reachedNames` records. */
+  /** The names for which `flow.hasPassed` has answered false, as a note `reached` records. */
   readonly reachedNames = new LazySet<string>();
   /**
    * The waits that had lost a race, and whose signal was requeued because their code would have

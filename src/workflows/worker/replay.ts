@@ -5,9 +5,9 @@
 // that have yet to begin collect in `tasksToStart`: nothing here runs a step or writes.
 //
 // If the history has a name that the function never asks for, the code no longer fits the run
-// (`historyMismatch`). A guard is a call of `flow.hasPassed`, by which newer code skips an added step in
-// runs that are already past it. A note is a history entry that the function never sees, and an
-// undo is the compensation of a step.
+// (`historyMismatch`). A guard is a call of `flow.hasPassed`, by which newer code skips an added
+// step in runs that are already past it. A note is a history entry that the function never sees,
+// and an undo is the compensation of a step.
 
 import { types } from 'node:util';
 import * as v from 'valibot';
@@ -102,7 +102,9 @@ export class Replay {
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
   readonly guards = new LazyMap<string, boolean>();
-  /** The guards that have answered false and have no note `reachedNames` yet. The planner writes it. */
+  /**
+   * The guards that have answered false and have no note `reachedNames` yet. The planner writes it.
+   */
   readonly unnotedGuards: string[] = [];
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
   onUpdate: (() => void) | undefined;
@@ -125,7 +127,10 @@ export class Replay {
   readonly #unawaited: RequestedTask[] = [];
   #lastFailed: string | undefined;
   #kindMismatch: string | undefined;
-  /** The guards that look passed, but answer false because the history has their note `reachedNames`. */
+  /**
+   * The guards that look passed, but answer false because the history has their note
+   * `reachedNames`.
+   */
   readonly #reachedGuards = new Set<string>();
   /** The `#reachedGuards` that were replayed with true, and whether that has fitted the history. */
   readonly #skippedGuards = new LazyMap<string, boolean>();

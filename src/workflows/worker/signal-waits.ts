@@ -2,8 +2,8 @@
 // "has lost" if a `Promise.race` was decided without it; it stays open nevertheless. The replay
 // tells this class of every step or wait that the function asks for, and of every outcome. The
 // class passes that on to two parts: `listeners.ts` decides which waits may take a signal, and
-// `signalLoans.ts` tracks the signals that went to a wait which was not awaited, so that they can be
-// requeued.
+// `signalLoans.ts` tracks the signals that went to a wait which was not awaited, so that they can
+// be requeued.
 //
 // Sometimes nobody can tell which wait a signal is meant for (`stuckReason`). The run then gets the
 // status `stuck`, but none of its steps is compensated. A round is the function's reaction to one

@@ -144,8 +144,8 @@ export class Steps {
   }
 
   /**
-   * The pending steps under `flow.hasPassed`, which a deployment has added. A worker that takes a run
-   * over derives from its own code which steps may have begun, and older code lacks these. So a
+   * The pending steps under `flow.hasPassed`, which a deployment has added. A worker that takes a
+   * run over derives from its own code which steps may have begun, and older code lacks these. So a
    * write must list them in the lease before they begin.
    */
   #pendingGuarded(): Task[] {

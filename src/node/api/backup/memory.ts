@@ -4,13 +4,10 @@
 // - a summary, which identifies the last record uploaded, and the last cut in it (`storedStamp`);
 // - the cuts that are not uploaded yet.
 //
-// `localState` is the copy in RAM, and `persistedState` the one on disk. Only the shipper adds to the
-// memory, and it gives each change a rising stamp (its term and
-// a counter). So two nodes' copies
-// are merged by keeping the later summary and the cuts of both. The memory
-// is not kept in a Raft
-// log: a write there would wake a partition, and earlier releases could not
-// read the entry.
+// `localState` is the copy in RAM, and `persistedState` the one on disk. Only the shipper adds to
+// the memory, and it gives each change a rising stamp (its term and a counter). So two nodes'
+// copies are merged by keeping the later summary and the cuts of both. The memory is not kept in a
+// Raft log: a write there would wake a partition, and earlier releases could not read the entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';

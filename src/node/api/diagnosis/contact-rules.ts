@@ -3,7 +3,8 @@
 //
 // Each peer that a node has no contact with gives a `Complaint`, whose cause is read from the error
 // of the last attempt to connect. The rules then decide who is at fault:
-// - the asked node (the one that runs the diagnosis, `facts.ownReport`), if it fails with all its peers
+// - the asked node (the one that runs the diagnosis, `facts.ownReport`), if it fails with all its
+// peers
 //   in the same way;
 // - the network between two nodes, if a peer does not answer one node but another reaches it;
 // - otherwise the peer.

@@ -1,7 +1,7 @@
 // The rules of `kommander explain` for partitions: no leader, a lost quorum, and replicas that have
-// stopped or lag. They work on the reports of the nodes (`Facts`), in which `ownReport` is that of the
-// node that was asked. The rules for nodes have run before, and the `faults` that they have found,
-// such as a node that is down, explain why a voter is missing.
+// stopped or lag. They work on the reports of the nodes (`Facts`), in which `ownReport` is that of
+// the node that was asked. The rules for nodes have run before, and the `faults` that they have
+// found, such as a node that is down, explain why a voter is missing.
 //
 // Each rule gives the symptoms of one partition. Symptoms with the
 // same cause and node become one finding, with the evidence of the first few.

@@ -1,7 +1,7 @@
 // Runs all rules of `kommander explain` on the reports of the nodes (the `Facts`), and returns
 // their findings: problems, each with its evidence and the next step. The root causes on the nodes
-// come first, then what follows from them for the partitions. `ownReport` is the report of the node that
-// was asked.
+// come first, then what follows from them for the partitions. `ownReport` is the report of the node
+// that was asked.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';

@@ -23,7 +23,7 @@ import {
   trustedSources,
 } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
-import type { Api, Healing } from '../state/context.ts';
+import type { Api, RebuildState } from '../state/context.ts';
 import { verifyOne } from './comparison-on-demand.ts';
 import { writeDivergedStateFile } from './diverged-state-file.ts';
 import { notRebuiltError, rebuildFrom, rebuildMsMax } from './rebuild.ts';
@@ -110,7 +110,7 @@ function sourcesOf(api: Api, partition: Partition): NodeId[] {
 async function heal(
   api: Api,
   partition: Partition,
-  { from, rebuildState }: { readonly from: NodeId; readonly rebuildState: Healing },
+  { from, rebuildState }: { readonly from: NodeId; readonly rebuildState: RebuildState },
 ): Promise<void> {
   const partitionId = partition.id;
   const attempt = rebuildState.count + 1;

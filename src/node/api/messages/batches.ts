@@ -247,9 +247,9 @@ async function write(
 }
 
 /**
- * Applies the receiver's report on a batch. `held` messages stay queued. For `awaitingReplies` ones, the
- * receiver sends a message back, and they are settled only when that answer has run. All others are
- * delivered.
+ * Applies the receiver's report on a batch. `held` messages stay queued. For `awaitingReplies`
+ * ones, the receiver sends a message back, and they are settled only when that answer has run. All
+ * others are delivered.
  *
  * @throws the failure of a batch that the receiver has not understood
  */

@@ -140,8 +140,8 @@ export function isRelaying({ relays }: Api): boolean {
 
 /**
  * Reads the new messages of the journal, and sends them. Never rejects: the next tick tries again.
- * @param isSweep looks whether the journal still has the `awaitingReplies` messages, even if no caller
- * waits for them
+ * @param isSweep looks whether the journal still has the `awaitingReplies` messages, even if no
+ * caller waits for them
  */
 export async function readOutbox(api: Api, relay: Relay, isSweep = false): Promise<void> {
   // One read runs at a time. `again` makes the running loop read once more.

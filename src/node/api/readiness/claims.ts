@@ -5,9 +5,9 @@
 // the
 // other replicas know, so this file asks for their reports. Asking wakes no sleeping partition.
 //
-// A claim (in `readiness.pendingVoters`) is a partition for which this question is open. The answer goes
-// into its `isVoteExpected`. `isFromStart` says that the node had no replica when it started; otherwise it
-// has begun to get one since.
+// A claim (in `readiness.pendingVoters`) is a partition for which this question is open. The answer
+// goes into its `isVoteExpected`. `isFromStart` says that the node had no replica when it started;
+// otherwise it has begun to get one since.
 
 import { assert } from '../../../base/assert.ts';
 import { memberNamed } from '../../../cluster/roster.ts';

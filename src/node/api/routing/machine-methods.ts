@@ -1,8 +1,8 @@
 // The methods of a node that take a state machine in place of a partition's id, or beside a key, as
 // in `node.splitPartition(wallet)` or `node.route(key, wallet)`. Each finds the machine's
-// partitions (`MachineKeys`), and waits for them if they are not created yet (`callWhenPartitionsExist`).
-// Without a machine, it calls the plain form of the method. They are the same for a node in this
-// thread and for one in a worker thread.
+// partitions (`MachineKeys`), and waits for them if they are not created yet
+// (`callWhenPartitionsExist`). Without a machine, it calls the plain form of the method. They are
+// the same for a node in this thread and for one in a worker thread.
 
 import { must } from '../../../base/assert.ts';
 import { partitionRefused } from '../../../cluster/map-commands.ts';

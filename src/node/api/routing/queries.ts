@@ -1,6 +1,7 @@
 // Calls a query of a service: validates its input, finds the partition by its key, and gets the
-// answer. There are two paths. On the fast one (`directCalls`), this thread has a replica, and the query
-// runs on it with a copy of the input. On the general one (`readRouted`), it is sent as bytes.
+// answer. There are two paths. On the fast one (`directCalls`), this thread has a replica, and the
+// query runs on it with a copy of the input. On the general one (`readRouted`), it is sent as
+// bytes.
 //
 // The general path also covers what may make a query wait or repeat. The service's partitions may
 // not exist yet (they are not "placed"). During a deployment, a partition may run an earlier

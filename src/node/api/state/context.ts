@@ -18,7 +18,7 @@ import { newOwnSessions, type OwnSessions } from './sessions.ts';
  * The attempts to rebuild one damaged replica. Times are on the monotonic clock.
  * @owner api/divergence
  */
-export interface Healing {
+export interface RebuildState {
   count: number;
   /** The states that were replaced because they may have diverged. */
   replacedCount: number;
@@ -41,7 +41,7 @@ export interface Api extends Shared {
   /** The partitions whose replica on this node is being rebuilt. @owner api/divergence */
   readonly rebuildingIds: Set<PartitionId>;
   /** @owner api/divergence */
-  readonly autoRebuilds: Map<PartitionId, Healing>;
+  readonly autoRebuilds: Map<PartitionId, RebuildState>;
   /** @owner api/messages */
   readonly relays: Map<PartitionId, Relay>;
 }

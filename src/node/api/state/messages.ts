@@ -34,7 +34,8 @@ export interface Relay {
   readState: 'idle' | 'busy' | 'again' | 'failed';
   /**
    * The messages that are not settled, by the key that has sent them, each in order. A message is
-   * settled when it has been received or, if it is in `awaitingReplies`, when it has left the journal.
+   * settled when it has been received or, if it is in `awaitingReplies`, when it has left the
+   * journal.
    */
   readonly unsettledByKey: Map<string, Set<Relayed>>;
   /**

@@ -2,7 +2,7 @@
 //
 // With the option `bootstrapExpect`, newcomers found a cluster by choosing its bootstrap record
 // (the first members and partitions) with single-decree Paxos. This file is the acceptor's side: it
-// answers `prepare` and `accept`, and learns the result from `chosenRecord`. `bootstrap.ts` is the
+// answers `prepare` and `accept`, and learns the result from `chosen`. `bootstrap.ts` is the
 // proposer. The messages are direct requests, which need no connection between members.
 
 import { utf8Bytes } from '../../../base/bytes.ts';

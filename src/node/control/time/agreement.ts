@@ -2,17 +2,18 @@
 // timestamps from this time, and timers and expiry depend on those, so one wrong clock must not
 // decide it (docs/internals/cluster.md#the-time-of-the-log).
 //
-// The node's time (`time.steadyClock`) follows the host's wall clock, but ignores its jumps; `leadMs` is
-// how far it is ahead of that clock. The node reads its peers' wall clocks once a minute, and once
-// per election timeout while they may disagree. If its time is too far from the median, it sets the
-// time to the median. Such a correction is called a step.
+// The node's time (`time.steadyClock`) follows the host's wall clock, but ignores its jumps;
+// `leadMs` is how far it is ahead of that clock. The node reads its peers' wall clocks once a
+// minute, and once per election timeout while they may disagree. If its time is too far from the
+// median, it sets the time to the median. Such a correction is called a step.
 //
 // A node that has just started has only its own clock, which may be hours off. Until a peer
 // confirms the time, `time.start` is set, with these fields:
 //
 // - `check`: `undisputed` at first, `disputed` once the timestamp of a peer's message has
 //   disagreed, and `compared` once clocks were read without a majority for this time.
-// - `usage`: `unused` at first, `held` while proposals wait for the comparison, and `stamped` once an
+// - `usage`: `unused` at first, `held` while proposals wait for the comparison, and `stamped` once
+// an
 //   entry has got its timestamp from this time.
 // - `floor`: a timestamp that is not below any from before the restart.
 

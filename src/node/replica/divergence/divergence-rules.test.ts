@@ -16,10 +16,10 @@ import {
 } from '../../../../test/support/compared-replica.ts';
 import {
   type Difference,
-  type Doubt,
   differences,
   newOutcomes,
   type Outcomes,
+  type SuspectedDivergence,
 } from '../state/outcomes.ts';
 import {
   differenceOf,
@@ -42,7 +42,11 @@ function circleOf(voters: string, more: Partial<ReplicaGroup> = {}): ReplicaGrou
 }
 
 /** A caller got another outcome from "b". @param groups by digests, if they were compared */
-function doubtOf(difference: Difference, groups?: string, more: Partial<Doubt> = {}): Doubt {
+function doubtOf(
+  difference: Difference,
+  groups?: string,
+  more: Partial<SuspectedDivergence> = {},
+): SuspectedDivergence {
   return {
     ...newDoubt(replicas, { difference, index: 5, sinceIndex: 5 }),
     dissenters: new Set('b'),
@@ -55,7 +59,7 @@ function doubtOf(difference: Difference, groups?: string, more: Partial<Doubt> =
 }
 
 function rulingOf(
-  doubt: Doubt,
+  doubt: SuspectedDivergence,
   more: Partial<Outcomes & ReplicaGroup & { ageMs: number }> = {},
 ): string {
   return judge({ ...newOutcomes(), ...more }, doubt, { ...circleOf('abc'), ageMs: 0, ...more });
@@ -170,7 +174,11 @@ test('a replica waits for a third outcome only while a third replica is in reach
 });
 
 /** @param weight of what speaks against "b" */
-function isBOverruled(doubt: Doubt, weight: number | undefined, circle = circleOf('abc')): boolean {
+function isBOverruled(
+  doubt: SuspectedDivergence,
+  weight: number | undefined,
+  circle = circleOf('abc'),
+): boolean {
   const weights = new Map(weight === undefined ? [] : [['b', weight]]);
   return isOverruled({ weights }, doubt, { ...circle, dissenter: 'b' });
 }
@@ -196,7 +204,11 @@ test('a learner does not count against a majority of the voters', () => {
 });
 
 /** The sources for a fenced replica whose last success for a caller was at index 4. */
-function sourcesWith(doubt: Partial<Doubt>, more: Partial<Outcomes> = {}, voters = 'abc'): string {
+function sourcesWith(
+  doubt: Partial<SuspectedDivergence>,
+  more: Partial<Outcomes> = {},
+  voters = 'abc',
+): string {
   const outcomes: Outcomes = {
     ...newOutcomes(),
     suspectedDivergence: doubtOf('lacking', 'bc a', { isFenced: true, ...doubt }),

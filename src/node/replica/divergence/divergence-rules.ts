@@ -14,7 +14,12 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
 import type { Verdict } from '../../shared/index.ts';
-import { type Difference, type Doubt, differences, type Outcomes } from '../state/outcomes.ts';
+import {
+  type Difference,
+  differences,
+  type Outcomes,
+  type SuspectedDivergence,
+} from '../state/outcomes.ts';
 
 type Groups = Verdict['groups'];
 
@@ -79,7 +84,7 @@ export function isWorse(one: Difference, other: Difference | undefined): boolean
  * The severity of a doubt, which decides between replicas that doubt each other: a missing write is
  * stronger evidence than a different value.
  */
-export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
+export function weightOf({ difference }: Pick<SuspectedDivergence, 'difference'>): number {
   return Math.max(1, differences.indexOf(difference) - differences.indexOf('effects'));
 }
 
@@ -92,12 +97,15 @@ export function doAllDiffer(groups: Groups): boolean {
  * Groups the replicas by their digests if there are any, and otherwise by their outcomes of the
  * command.
  */
-function groupsOf({ groups, outcomes }: Doubt): Groups {
+function groupsOf({ groups, outcomes }: SuspectedDivergence): Groups {
   const byOutcome = Map.groupBy(outcomes.keys(), (nodeId) => outcomes.get(nodeId));
   return groups ?? [...byOutcome.values()];
 }
 
-function majorityOf(doubt: Doubt, { voters }: ReplicaGroup): readonly NodeId[] | undefined {
+function majorityOf(
+  doubt: SuspectedDivergence,
+  { voters }: ReplicaGroup,
+): readonly NodeId[] | undefined {
   return groupsOf(doubt).find(
     (group) => 2 * group.filter((nodeId) => voters.includes(nodeId)).length > voters.length,
   );
@@ -114,7 +122,7 @@ function majorityOf(doubt: Doubt, { voters }: ReplicaGroup): readonly NodeId[] |
  */
 export function isOverruled(
   { weights }: Pick<Outcomes, 'weights'>,
-  doubt: Doubt,
+  doubt: SuspectedDivergence,
   { dissenter, ...replicaGroup }: ReplicaGroup & { readonly dissenter: NodeId },
 ): boolean {
   if (!doubt.isChecked) return false;
@@ -135,7 +143,7 @@ export function isOverruled(
  */
 export function judge(
   { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
-  doubt: Doubt,
+  doubt: SuspectedDivergence,
   { ageMs, ...replicaGroup }: ReplicaGroup & { readonly ageMs: number },
 ): 'dropped' | 'open' | 'fenced' {
   const { difference, isChecked } = doubt;

@@ -8,7 +8,7 @@ import {
   refusal,
 } from '../../../../test/support/compared-replica.ts';
 import { metaKeys } from '../../shared/index.ts';
-import type { Difference, Doubt } from '../state/outcomes.ts';
+import type { Difference, SuspectedDivergence } from '../state/outcomes.ts';
 import { isInDoubt } from '../state/partition.ts';
 import {
   type Evidence,
@@ -43,7 +43,7 @@ function review({ replicas, partition }: ComparedReplica): string {
   return `${state}: ${doubt.difference} at ${doubt.index} by ${[...doubt.dissenters].join('')}`;
 }
 
-function doubtOf({ partition }: ComparedReplica): Doubt {
+function doubtOf({ partition }: ComparedReplica): SuspectedDivergence {
   return outcomesOf(partition).suspectedDivergence ?? assert.fail('there is no doubt');
 }
 

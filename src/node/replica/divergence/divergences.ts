@@ -28,7 +28,7 @@ import { settleReads } from '../reads/reads.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { comparisonsOf } from '../state/divergence.ts';
-import type { Difference, Doubt } from '../state/outcomes.ts';
+import type { Difference, SuspectedDivergence } from '../state/outcomes.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 import {
@@ -112,8 +112,8 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
 
 export function newDoubt(
   replicas: Replicas,
-  fields: Pick<Doubt, 'difference' | 'index' | 'sinceIndex'>,
-): Doubt {
+  fields: Pick<SuspectedDivergence, 'difference' | 'index' | 'sinceIndex'>,
+): SuspectedDivergence {
   return {
     ...fields,
     lastIndex: fields.sinceIndex,
@@ -195,7 +195,7 @@ export function trustedSources(replicas: Replicas, partition: Partition): NodeId
   return sources;
 }
 
-export function doubtText({ difference, index, dissenters }: Doubt): string {
+export function doubtText({ difference, index, dissenters }: SuspectedDivergence): string {
   const others = listed([...dissenters].sort());
   const how: Readonly<Record<Difference, string>> = {
     untold: `had another outcome here than on ${others}`,
@@ -233,7 +233,11 @@ function replicaGroupOf(replicas: Replicas, partition: Partition): ReplicaGroup 
  * replica's digest are no longer dissenters, and their kind of difference counts as harmless. If a
  * dissenter has another digest, the doubt keeps the groups as its proof.
  */
-function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
+function learnFromVerdict(
+  replicas: Replicas,
+  partition: Partition,
+  doubt: SuspectedDivergence,
+): void {
   const outcomes = outcomesOf(partition);
   const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
   const ownGroup = groups.find((group) => group.includes(replicas.settings.nodeId));
@@ -267,7 +271,7 @@ function learnFromVerdict(replicas: Replicas, partition: Partition, doubt: Doubt
 async function compareStates(
   replicas: Replicas,
   partition: Partition,
-  doubt: Doubt,
+  doubt: SuspectedDivergence,
 ): Promise<void> {
   const outcomes = outcomesOf(partition);
   assert(!outcomes.isComparisonPending, 'a replica asks for one comparison at a time');
@@ -319,7 +323,7 @@ export function endDoubt(replicas: Replicas, partition: Partition): void {
 function setFenced(
   replicas: Replicas,
   partition: Partition,
-  { doubt, isFenced }: { readonly doubt: Doubt; readonly isFenced: boolean },
+  { doubt, isFenced }: { readonly doubt: SuspectedDivergence; readonly isFenced: boolean },
 ): void {
   if (doubt.isFenced === isFenced) return;
   doubt.isFenced = isFenced;
@@ -334,7 +338,11 @@ function setFenced(
  * preferably a dissenter. A fenced replica is not barred from elections instead, because it may be
  * the only one whose log is complete enough to win.
  */
-function handOver(replicas: Replicas, partition: Partition, { dissenters }: Doubt): void {
+function handOver(
+  replicas: Replicas,
+  partition: Partition,
+  { dissenters }: SuspectedDivergence,
+): void {
   const { raft, outcomes } = partition;
   if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;
   const nodeOf = (id: number): NodeId => replicas.peers.nodeIds.get(id) ?? '';

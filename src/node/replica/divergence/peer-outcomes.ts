@@ -1,6 +1,6 @@
 // Compares the outcomes of commands that a peer has reported with this replica's recent ones (its
-// `history`). Each outcome is a hash and a mark (status and flags), and is "told" if a caller got it.
-// A difference can count against either side:
+// `history`). Each outcome is a hash and a mark (status and flags), and is "told" if a caller got
+// it. A difference can count against either side:
 //
 // - Against this replica, it raises a doubt: the suspicion that this replica has diverged. The peer
 //   becomes a dissenter of that doubt. If the doubt holds, the replica is fenced: it answers no

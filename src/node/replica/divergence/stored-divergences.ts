@@ -19,20 +19,20 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { decodeMetadata, metaKeys } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { type Doubt, differences, newOutcomes } from '../state/outcomes.ts';
+import { differences, newOutcomes, type SuspectedDivergence } from '../state/outcomes.ts';
 import { storeMeta } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
 import { newDoubt } from './divergences.ts';
 import { hasOutcomes, outcomesOf } from './outcome-history.ts';
 
 /** What a fenced replica stores of its doubt, and tells its peers. */
-export interface DoubtFacts extends Pick<Doubt, 'difference' | 'index' | 'isTold'> {
+export interface DoubtFacts extends Pick<SuspectedDivergence, 'difference' | 'index' | 'isTold'> {
   readonly dissenters: readonly NodeId[];
   /** The fenced replica's own outcome of the command. */
   readonly outcome: string;
 }
 
-interface StoredDoubt extends Pick<Doubt, 'sinceIndex'> {
+interface StoredDoubt extends Pick<SuspectedDivergence, 'sinceIndex'> {
   readonly partitionId: PartitionId;
   readonly facts: DoubtFacts;
   readonly contradicted: readonly NodeId[];
@@ -56,7 +56,7 @@ export const doubtsCodec: Codec<readonly StoredDoubt[]> = list(
   partitionIdMax,
 );
 
-export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
+export function factsOf({ settings }: Replicas, doubt: SuspectedDivergence): DoubtFacts {
   const { difference, index, isTold, dissenters, outcomes } = doubt;
   const outcome = outcomes.get(settings.nodeId) ?? '';
   return { difference, index, isTold, dissenters: [...dissenters], outcome };

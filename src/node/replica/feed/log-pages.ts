@@ -20,7 +20,7 @@ import { isFollowing } from '../lag/lagging-replica.ts';
 import { rangeStepIn } from '../range-versions.ts';
 import { entriesAfterSkips } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Feeding } from '../state/feed.ts';
+import type { FeedState } from '../state/feed.ts';
 import { within } from '../state/log-pages.ts';
 import { isLogDropped, type Partition } from '../state/partition.ts';
 
@@ -204,7 +204,7 @@ export async function untilApplied(
  * Returns the partition's feed state, and notes that a feed reads the partition now. `overdueCount`
  * counts the disk reads that have timed out and still hang.
  */
-function feedingOf(replicas: Replicas, partition: Partition): Feeding {
+function feedingOf(replicas: Replicas, partition: Partition): FeedState {
   partition.feedState ??= { wakeCallbacks: new Set(), keptUntilMs: 0, overdueCount: 0 };
   partition.feedState.keptUntilMs =
     nowMs(replicas) + feedLimits.keptElections * replicas.settings.electionMs;

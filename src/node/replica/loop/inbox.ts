@@ -115,7 +115,8 @@ function receiveMessage(
     noteCandidate(replicas, partition, message.from);
     if (tryOutbid(replicas, partition, message)) return;
   }
-  // A busy leader times the acknowledgements of the followers on which callers wait (`callingFollowers`).
+  // A busy leader times the acknowledgements of the followers on which callers wait
+  // (`callingFollowers`).
   if (message.type === 'appendEntriesResponse' && partition.batching?.callingFollowers.size)
     noteAcknowledged(replicas, partition, message);
   // The follower keeps rejecting appends after an entry that it has acknowledged.

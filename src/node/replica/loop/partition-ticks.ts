@@ -1,7 +1,8 @@
 // What a tick of the node's timer does for the partitions: it ticks their Raft cores, and expires
 // the deadlines of their callers. A node may have thousands of partitions, so two things save work:
 //
-// - An idle partition sleeps (`quiescence.sleep`): its core gets no ticks, so it sends no heartbeats and
+// - An idle partition sleeps (`quiescence.sleep`): its core gets no ticks, so it sends no
+// heartbeats and
 //   starts no elections. A tick visits only the watched partitions. Whatever touches a partition
 //   makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
 // - Only a limited number of campaigns begin in one tick. The other partitions wait in a queue

@@ -8,8 +8,8 @@
 // the portions stay staggered from then on. On a short network, larger batches are worth more, and
 // everybody is answered at once.
 //
-// `heldAnswers.portionWrites` is the size of a portion, `leftWrites` is the room left in the current
-// one, and `held` has the answers that wait for a later one.
+// `heldAnswers.portionWrites` is the size of a portion, `leftWrites` is the room left in the
+// current one, and `held` has the answers that wait for a later one.
 
 import type { CommitResult, Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';

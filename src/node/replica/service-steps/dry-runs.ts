@@ -19,7 +19,7 @@ import { addPause, cancelPause } from '../pauses.ts';
 import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
-import type { DryRun, Versioning } from '../state/service-steps.ts';
+import type { DryRun, VersionState } from '../state/service-steps.ts';
 import { blocksWritesForDryRun, codeIdAt, reviewVersion } from '../versions/own-version.ts';
 import { migrationKindOf, runExclusiveDryRun } from './migration-cost.ts';
 
@@ -128,7 +128,7 @@ export function tryMigration(
 function tryFromPause(
   replicas: Replicas,
   partition: Partition,
-  versioning: Versioning,
+  versioning: VersionState,
   version: number,
 ): Promise<void> {
   const { clock, electionMs } = replicas.settings;

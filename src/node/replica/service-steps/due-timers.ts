@@ -3,9 +3,9 @@
 // that are due at the entry's time and removes them. So a step that is lost or repeated does no
 // harm, and a new leader needs nothing but its state.
 //
-// `serviceSteps` has three collections of the partitions that this node leads. Those in `changedPartitions`
-// must be asked for their agenda again. `agendas` has the last agenda of those that have timers.
-// Those in `busyPartitions` are being asked, or have a step under way.
+// `serviceSteps` has three collections of the partitions that this node leads. Those in
+// `changedPartitions` must be asked for their agenda again. `agendas` has the last agenda of those
+// that have timers. Those in `busyPartitions` are being asked, or have a step under way.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
 import { Role } from '../../../raft/types.ts';

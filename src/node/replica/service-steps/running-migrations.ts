@@ -2,10 +2,11 @@
 // real switches to a later version. From that they know whose turn it is to make a dry run, how
 // long a dry run takes, and that a node which falls silent is busy and not down.
 //
-// `serviceSteps` keeps this node's `migrations`, the last report of each peer (`peerMigrations`), and the
-// peers that must still be told when this node's migrations have ended (`informedPeers`). A migration's
-// `silentMsMax` is how long it may keep its node from answering. Its `step` is what it is doing, in
-// a few words, and `stayCount` counts the consecutive checks that found it at that step.
+// `serviceSteps` keeps this node's `migrations`, the last report of each peer (`peerMigrations`),
+// and the peers that must still be told when this node's migrations have ended (`informedPeers`). A
+// migration's `silentMsMax` is how long it may keep its node from answering. Its `step` is what it
+// is doing, in a few words, and `stayCount` counts the consecutive checks that found it at that
+// step.
 
 import { choice, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';

@@ -7,8 +7,8 @@
 // A member is asked with up to three calls. `versionsTopic` gets its `Facts` about each partition.
 // For versions that `kommander freeze` has bundled, `codeIdsTopic` gets ids that show whether two
 // nodes mean the same code by a number. `offersTopic` gets the build that the member was deployed
-// with, which it "offers" as the newest version. `versionState.facts` is what this node's own machine
-// has last reported.
+// with, which it "offers" as the newest version. `versionState.facts` is what this node's own
+// machine has last reported.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';

@@ -10,8 +10,8 @@
 // 4. If the service is deployed as builds (bundled code), the cluster commits the build's version
 //    number. Then the leader appends `switch`.
 //
-// `versionState.facts` is what the machine has last reported about its versions. It has `_build` only
-// for a service with builds, and `isBuiltIn` for a machine that comes with Kommander.
+// `versionState.facts` is what the machine has last reported about its versions. It has `_build`
+// only for a service with builds, and `isBuiltIn` for a machine that comes with Kommander.
 
 import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -197,7 +197,8 @@ async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Pro
   const { first, partitions, version } = group;
   const { isAllowed, dueDryRuns } = planFirstSwitch(await surveyMachine(replicas, first), version);
   if (isAllowed) return true;
-  // `dueDryRuns` has the dry runs that have not passed yet. Those that have failed are asked for first.
+  // `dueDryRuns` has the dry runs that have not passed yet. Those that have failed are asked for
+  // first.
   const failed = dueDryRuns.filter(({ hasFailed }) => hasFailed);
   for (const { partitionId, nodeId } of failed) {
     if (await askForDryRun(replicas, nodeId, { partitionId, version })) continue;

@@ -8,10 +8,10 @@
 // 3. Once the file is complete and synced, the core gets the announcement, and installs the
 //    snapshot in order with appends.
 //
-// An unfinished file (the `draftName`) survives lost connections, leader changes and restarts: a later
-// transfer of the same bytes resumes it. A new leader may announce a snapshot with other bytes.
-// Starting over at every change of leader might never end, so the replica may instead fetch the
-// remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`).
+// An unfinished file (the `draftName`) survives lost connections, leader changes and restarts: a
+// later transfer of the same bytes resumes it. A new leader may announce a snapshot with other
+// bytes. Starting over at every change of leader might never end, so the replica may instead fetch
+// the remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`).
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';

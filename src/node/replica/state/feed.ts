@@ -1,6 +1,6 @@
 // The state that a partition keeps once a feed (an application's reader of the log) has read it.
 
-export interface Feeding {
+export interface FeedState {
   /**
    * Each function wakes one feed, on this node or on a peer, that waits for the next entry. There
    * are at most `queuedEntriesMax`.
@@ -18,6 +18,6 @@ export interface Feeding {
 }
 
 /** Lets the waiting feeds look at the replica again, after the present turn. */
-export function wakeFeeds({ feedState }: { readonly feedState: Feeding | undefined }): void {
+export function wakeFeeds({ feedState }: { readonly feedState: FeedState | undefined }): void {
   if (feedState !== undefined) for (const wake of feedState.wakeCallbacks) wake();
 }

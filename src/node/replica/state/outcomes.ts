@@ -49,7 +49,7 @@ export type Difference = (typeof differences)[number];
  * of its dissenters, or is replaced.
  * @owner replica/divergence
  */
-export interface Doubt {
+export interface SuspectedDivergence {
   readonly difference: Difference;
   /** The index of the command whose outcome differs. */
   readonly index: LogIndex;
@@ -109,7 +109,7 @@ export interface Outcomes {
    * restart.
    */
   contradictedIndex: LogIndex | undefined;
-  suspectedDivergence: Doubt | undefined;
+  suspectedDivergence: SuspectedDivergence | undefined;
   /** A comparison of states has been requested, and has not ended. */
   isComparisonPending: boolean;
   /** No comparison of states is asked for before this time on the monotonic clock. */

@@ -9,7 +9,7 @@ import type { RangeState } from '../../shared/index.ts';
 export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isEmptied: false };
 
 /** A replica's key range, and its part in a running split or merge. */
-export interface Ranging {
+export interface KeyRangeState {
   /** The version of the range as applied, and whether it is frozen for a merge or emptied. */
   applied: RangeState;
   /** The log index from which `applied` is known to be valid. */
@@ -41,7 +41,7 @@ export interface Ranging {
   askAtTick: number;
 }
 
-export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
+export function newRanging(applied: RangeState, sinceIndex: LogIndex): KeyRangeState {
   return {
     applied,
     sinceIndex,
@@ -55,7 +55,7 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
 }
 
 /** Notes the range that the replica's state has from `sinceIndex` on. */
-export function noteRange(ranging: Ranging, applied: RangeState, sinceIndex: LogIndex): void {
+export function noteRange(ranging: KeyRangeState, applied: RangeState, sinceIndex: LogIndex): void {
   ranging.applied = applied;
   ranging.sinceIndex = sinceIndex;
 }
@@ -100,6 +100,6 @@ export function newNodeRanges<Partition>(
  * Resets the range of a split's target after an administrator has skipped the split. After a
  * restart, that target has no state, and must not be read.
  */
-export function closeForReads({ keyRange }: { readonly keyRange: Ranging }): void {
+export function closeForReads({ keyRange }: { readonly keyRange: KeyRangeState }): void {
   noteRange(keyRange, firstRangeState, keyRange.sinceIndex);
 }

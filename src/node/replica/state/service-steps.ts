@@ -109,7 +109,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
 }
 
 /** What a replica knows of the versions of its machine, without asking the machine. */
-export interface Versioning {
+export interface VersionState {
   /**
    * The machine's answer to `agenda()` after the last entry or snapshot that could change the
    * version. @owner replica/versions

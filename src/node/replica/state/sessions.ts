@@ -10,7 +10,7 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
 import type { Commands, TicketTerms, WriteId } from '../../shared/index.ts';
-import type { Applying } from './apply.ts';
+import type { ApplyState } from './apply.ts';
 import { CachedResponses, type Receipt } from './cached-responses.ts';
 
 export interface Ticket extends Commands, Omit<TicketTerms, 'ticketMs'> {
@@ -73,7 +73,8 @@ export interface SessionTable {
   /** The size of the results in all receipts, as far as it counts against their limit. */
   resultBytes: number;
   /**
-   * The number of sessions of each owner (`ownerOf`): those in `writes`, and those in `newSessions`.
+   * The number of sessions of each owner (`ownerOf`): those in `writes`, and those in
+   * `newSessions`.
    */
   readonly sessionCounts: LazyMap<string, number>;
   /**
@@ -138,7 +139,7 @@ export function isSessionTableInUse(
  * placeholder.
  */
 export function deliveredIndex(partition: {
-  readonly applyState: Applying;
+  readonly applyState: ApplyState;
   readonly sessionTable: SessionTable | undefined;
 }): LogIndex {
   const { lastApplied } = partition.applyState;

@@ -22,7 +22,9 @@ export interface Snapshots {
   readonly pinnedNames: string[];
   /** Settles when the snapshot in progress is stored or abandoned. */
   pendingSnapshot: Promise<void> | undefined;
-  /** Set while the machine prepares a snapshot (`_prepareSnapshot`): why that snapshot is wanted. */
+  /**
+   * Set while the machine prepares a snapshot (`_prepareSnapshot`): why that snapshot is wanted.
+   */
   preparingFor: 'peer' | 'checkpoint' | undefined;
   /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
   isCheckpointDue: boolean;

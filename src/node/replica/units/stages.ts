@@ -8,7 +8,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { stopPartition } from '../failure.ts';
-import type { ApplierStage, Applying, HoldReason } from '../state/apply.ts';
+import type { ApplierStage, ApplyState, HoldReason } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
@@ -40,7 +40,7 @@ export function pauseApplying(
   return resumeAfter(replicas, partition, work());
 }
 
-export function enterStage(applying: Applying, stage: ApplierStage): void {
+export function enterStage(applying: ApplyState, stage: ApplierStage): void {
   assert(nextStages[applying.stage].includes(stage), 'the applier waits for one thing at a time');
   applying.stage = stage;
 }

@@ -1,9 +1,9 @@
 // Tracks which version of its service a replica's state has, and which versions this node has the
 // code of. The state machine knows both, but may run in another thread. So whenever they may have
-// changed, the replica calls the machine's `agenda()`, and caches the answer as `versionState.facts`.
-// Version 0 means that no entry has chosen a version yet. A *switch* is the entry at which the
-// state migrates to a later version. A *build* is a bundle of a service's code, to which the
-// cluster gives a version number.
+// changed, the replica calls the machine's `agenda()`, and caches the answer as
+// `versionState.facts`. Version 0 means that no entry has chosen a version yet. A *switch* is the
+// entry at which the state migrates to a later version. A *build* is a bundle of a service's code,
+// to which the cluster gives a version number.
 
 import { isThenable } from '../../../base/thenables.ts';
 import { historyOf } from '../../../cluster/builds.ts';
@@ -26,7 +26,7 @@ import { spaceHere } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
-import type { Versioning } from '../state/service-steps.ts';
+import type { VersionState } from '../state/service-steps.ts';
 import { markDirty } from '../turns.ts';
 import { ungatedVersionMax } from './switch-plan.ts';
 
@@ -70,7 +70,7 @@ export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
 }
 
 /** The id of a version's code. Only the latest versions made by `kommander freeze` have one. */
-export function codeIdAt(facts: Versioning['facts'], version: number): string | undefined {
+export function codeIdAt(facts: VersionState['facts'], version: number): string | undefined {
   return facts.codeIds?.[facts.newestVersion - version];
 }
 

@@ -1,10 +1,10 @@
 // When a node may give timestamps, how it merges the timestamps of its peers, and how its time is
 // moved. `control/time` decides on the moves, by comparing the wall clocks.
 //
-// `time.steadyClock` is the node's time of day, and `time.hybridClock` the hybrid logical clock that issues
-// timestamps from it. `time.start` is present until a peer has confirmed the clock with which this
-// node started (`state.ts`). Its field `usage` becomes `stamped` when the first entry gets a
-// timestamp.
+// `time.steadyClock` is the node's time of day, and `time.hybridClock` the hybrid logical clock
+// that issues timestamps from it. `time.start` is present until a peer has confirmed the clock with
+// which this node started (`state.ts`). Its field `usage` becomes `stamped` when the first entry
+// gets a timestamp.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -82,7 +82,9 @@ export function moveTime({ time, observe }: Timed, toMs: number): void {
     // The high-water mark of the time that is stored with each write must never go back.
     keepMarksRising(time);
     // If the timestamps of earlier starts (`start.floor`) are not too far ahead, stay above them.
-    hybridClock.setBack(isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0);
+    hybridClock.setBack(
+      isUnused && timestampWallMs(start.floor) - toMs <= driftMsMax ? start.floor : 0,
+    );
   }
   observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
 }

@@ -93,8 +93,8 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
 }
 
 /**
- * Records a newer roster, and checks each removal. `wantedRoles` has what the simulated administrator
- * wants for each member.
+ * Records a newer roster, and checks each removal. `wantedRoles` has what the simulated
+ * administrator wants for each member.
  */
 function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);

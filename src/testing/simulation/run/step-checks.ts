@@ -1,7 +1,7 @@
 // The checks after every step of a simulated run. A step is one callback of the virtual clock, such
 // as a timer or the delivery of a frame. The checks cover the replicas of every process in which
-// something has happened (`world.activeProcesses`), and find processes and replicas that have failed
-// without a reason.
+// something has happened (`world.activeProcesses`), and find processes and replicas that have
+// failed without a reason.
 //
 // `layers` is the inside of a running node, and a `watch` the state of a replica at the last check.
 // `world.ranges` exists in runs whose partitions split and merge, and `world.fleet` in runs whose

@@ -11,7 +11,7 @@ import type { LogPosition } from '../../../../raft/log.ts';
 import type { LogIndex, ReplicaId } from '../../../../raft/types.ts';
 
 /** Whether one replica sleeps, is about to, or waits to campaign. */
-export interface Quiet {
+export interface Quiescence {
   /** Present while the core gets no ticks. */
   sleep: Sleep | undefined;
   /** Whether the partition is in `campaigners`. */
@@ -76,7 +76,7 @@ export interface NodeQuiet<Partition> {
   readonly pulseExchanges: Map<ReplicaId, PulseExchange>;
 }
 
-export function newQuiet(): Quiet {
+export function newQuiet(): Quiescence {
   return { sleep: undefined, isQueued: false, idleTicks: 0, idleIndex: 0 };
 }
 
