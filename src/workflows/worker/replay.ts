@@ -103,7 +103,7 @@ export class Replay {
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
   readonly guards = new LazyMap<string, boolean>();
   /**
-   * The guards that have answered false and have no note `reachedNames` yet. The planner writes it.
+   * The guards that have answered false and have no note `reached` yet. The planner writes it.
    */
   readonly unnotedGuards: string[] = [];
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
@@ -420,7 +420,7 @@ export class Replay {
   #hasPassed(name: string): boolean {
     const { records } = this;
     if (records.has(name)) return false;
-    // A note `reachedNames` records that this guard has answered false before.
+    // A note `reached` records that this guard has answered false before.
     const isReached = records.reachedNames.has(name);
     // The history has entries that the function has not asked for yet, so the run got further than
     // this point without the guarded step.

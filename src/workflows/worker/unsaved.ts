@@ -52,7 +52,7 @@ export class Unsaved {
       return { ...change, error: { ...error, fields: undefined, causes: undefined } };
     if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
     // The start of a step is not recorded in the history, but a retry must know which outcomes
-    // preceded it. So from version 3 of the service on, the step's entry stores `historyLength`:
+    // preceded it. So from version 3 of the service on, the step's entry stores `since`:
     // the length of the history that the function had seen when it called the step. It is left out
     // if no outcome has been recorded since then. `open` has the calls that have no outcome yet.
     const { open, records } = this.#replay;
