@@ -6,7 +6,7 @@
 // Cuts are taken even while the backup store is down. `origin` is the cluster, and
 // `origin.localState` is what its nodes keep about the backup on their own disks. It has a copy of
 // the queued cuts, each identified by a `stamp`. So the time of an outage can be restored
-// afterwards, even if another shipper shipper takes over.
+// afterwards, even if another shipper takes over.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';

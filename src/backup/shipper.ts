@@ -10,7 +10,7 @@
 // start over from what the store has, and from `origin.localState`.
 //
 // `origin` is the cluster that is backed up, and `origin.localState` is what its nodes keep about
-// the backup on their own disks. `chain.storedCut` is the newest cut newest cut that can be
+// the backup on their own disks. `chain.storedCut` is the newest cut that can be
 // restored.
 
 import { must } from '../base/assert.ts';

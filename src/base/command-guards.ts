@@ -7,9 +7,9 @@ import { sharedValue } from './copies.ts';
 const guards = sharedValue('commandGuards', new Set<(command: string) => void>());
 
 /**
- * Has `guard` called in the caller's context whenever this thread calls a command of a service. The
- * call rejects with what `guard` throws. A client learns only from the first answer that a name is
- * a command, so the guard cannot keep that first call from running.
+ * Registers `guard`, which is called in the caller's context whenever this thread calls a command
+ * of a service. The call rejects with what `guard` throws. A client learns only from the first
+ * answer that a name is a command, so the guard cannot keep that first call from running.
  *
  * @returns what removes the guard
  */

@@ -43,7 +43,7 @@ export function addUpgradeCommand(program: Command): void {
     name: 'cancel-timers',
     summary: 'cancel the timers that block the switch to a build',
     description:
-      'Has the pending switch of a frozen service cancel all timers of one command, also those that are set until then. ' +
+      'Makes the pending switch of a frozen service cancel all timers of one command, also those that are set until then. ' +
       'All members must have the same build. This cannot be undone.',
     examples: {
       'Roll back to a build without the command remind':

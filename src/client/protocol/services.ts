@@ -15,7 +15,9 @@ export const originPath = '/v1/origin';
 
 interface IdempotencyFields {
   readonly idempotencyKey?: string | undefined;
+  /** Numbers the commands that use one key in turn. */
   readonly sequence?: number | undefined;
+  /** The time since the client's first attempt of this command. */
   readonly ageMs?: number | undefined;
 }
 
@@ -31,11 +33,19 @@ export interface ServiceOperation
   readonly name: string;
   readonly input: string;
   readonly waitForMessages?: boolean | undefined;
-  /** The query may be blocking another node already, so this node must end it after a moment. */
+  /**
+   * Set by the client when an earlier attempt of this query got no answer. The query may be
+   * blocking that node's event loop, so this node ends it after a moment rather than be blocked
+   * too.
+   */
   readonly isBrief?: boolean | undefined;
 }
 
-/** Commands that take effect as one list, in one version of one range. */
+/**
+ * One operation of a batch: concurrent commands for one partition, which share an idempotency key
+ * and are written to its log together. The group names the partition's range of key hashes, and
+ * that range's version. A split or merge raises the version, and the group then has no effect.
+ */
 export interface CommandGroup extends IdempotencyFields {
   readonly op: 'commands';
   readonly service: string;

@@ -12,8 +12,8 @@
 //    already. It provisionally gets the next number.
 //
 // The `image` is the folder of builds that the node was deployed with, and `image.deployedBuild`
-// its current build. The The `library` finds builds there or on the node's disk. A version's
-// `history` is what defines it: its its entry in the history, and all migrations applied up to it.
+// its current build. The `library` finds builds there or on the node's disk. A version's
+// `history` is what defines it: its entry in the history, and all migrations applied up to it.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';

@@ -5,9 +5,9 @@
 // migration that stays in the source does not run twice.
 //
 // A `FreezeBaseline` is the state before this freeze: `order` is the service with its command-line
-// options, `stored` the contents of its folder, and `currentBuilds` the the last frozen build
+// options, `stored` the contents of its folder, and `currentBuilds` the last frozen build
 // (several after a Git merge). `isFirst` says that the new build is the service's first. The
-// folder's `record` lists the numbered versions versions that release 0.5.0 froze instead of
+// folder's `record` lists the numbered versions that release 0.5.0 froze instead of
 // builds.
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';

@@ -130,7 +130,7 @@ export interface OutcomeExchange<Partition> {
 
 /** @owner replica/divergence */
 export interface NodeOutcomes<Partition> {
-  /** The chunks of all trails, oldest first, and their bytes. */
+  /** The chunks of every replica's `history`, oldest first, and their bytes. */
   readonly chunks: Chunk[];
   byteCount: number;
   /** The partitions that have new outcomes since the last exchange. */

@@ -106,7 +106,7 @@ export function enqueueTrailing({ writer: { trailingRequests } }: Replicas): voi
   while (trailingRequests.length > 0) trailingRequests.shift()?.();
 }
 
-/** Has the loop return to the partition's queued proposals when the running write has ended. */
+/** Makes the loop return to the partition's queued proposals when the running write has ended. */
 export function proposeAfterWrite({ writer }: Replicas, partition: Partition): void {
   writer.waitingProposers.add(partition);
 }

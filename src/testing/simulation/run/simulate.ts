@@ -228,7 +228,7 @@ async function runFaultPhase(
     });
   }
   world.activeModel?.start();
-  // Has the nodes compare their replicas now and then.
+  // Makes the nodes compare their replicas now and then.
   keepVerifying(world);
   const clientCount = world.activeModel?.hasMachine ? 0 : settings.clients;
   for (let client = 0; client < clientCount; client++) {
