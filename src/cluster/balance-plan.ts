@@ -47,7 +47,7 @@ interface LayoutDraft extends Nodes {
   /** The movable partitions that may break a rule. */
   readonly unchecked: Record<MoveKind, Set<LedPartition>>;
   /** Combinations of members and placement that need no repair. Many partitions share one. */
-  readonly sound: Set<string>;
+  readonly validCombinations: Set<string>;
   /** The four measures, each as an amount per node. */
   readonly tallies: Record<MoveKind, Record<Measure, Tally>>;
 }
