@@ -25,7 +25,7 @@ export function directCall({ raw }: Connection, listener: RowListener): TriggerB
 
 /** Creates a temporary table for each number of values. Its columns convert no value. */
 export function stagedCall(connection: Connection, listener: RowListener): TriggerBody {
-  const tableFor = (width: SQLOutputValue): string => `${libraryPrefix}_row_${width}`;
+  const tableFor = (width: SQLOutputValue): string => `${libraryPrefix}_row_${Number(width)}`;
   connection.raw.function(`${libraryPrefix}_staged`, (width) => {
     const statement = connection.prepareInternal(`SELECT * FROM temp.${tableFor(width)}`);
     statement.setReadBigInts(true);

@@ -171,7 +171,7 @@ streamRule(
   'the bytes of a piece may be overwritten once its callback was called',
   {},
   async (bench) => {
-    const [a, b] = await bench.connected('a', 'b');
+    const [a, b] = await bench.connectedPair('a', 'b');
     const [pieceCount, pieceBytes] = [24, 262_144];
     const snapshot = { index: 1, byteLength: pieceCount * pieceBytes, checksum: 0 };
     for (let at = 0; at < pieceCount; at++) {

@@ -20,7 +20,8 @@ const expected = [
 ];
 
 test('a state machine may keep the pieces that it iterates over', async () => {
-  const pieces = await Array.fromAsync(storedData(reader, range));
+  const pieces: Uint8Array[] = [];
+  for await (const piece of storedData(reader, range)) pieces.push(piece);
   assert.deepEqual(
     pieces.map((piece) => [piece[0], piece.byteLength]),
     expected,

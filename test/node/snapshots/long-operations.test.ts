@@ -2,6 +2,7 @@
 // due, and the follower must still get by with one snapshot.
 
 import assert from 'node:assert/strict';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -89,7 +90,7 @@ test('entries are applied while a machine prepares a snapshot, which then serves
   await cluster.open('c');
   await cluster.run(5 * electionMs);
   assert.deepEqual(calls, ['prepare']);
-  const backup = Array.fromAsync(cluster.node('a').backup());
+  const backup = buffer(cluster.node('a').backup());
   await cluster.run(electionMs);
   const { index } = await write();
   preparation.resolve();
