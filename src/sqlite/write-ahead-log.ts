@@ -276,7 +276,8 @@ export class WriteAheadLog {
 
   /**
    * A snapshot begins with a checkpoint for which entries wait. So a long log is first copied
-   * beside the writes: its scattered pages can take seconds. @returns undefined if the log is short
+   * beside the writes. Copying is slow if its pages are scattered. @returns undefined if the log is
+   * short
    */
   prepareSnapshot(): Promise<unknown> | undefined {
     const isLong = !this.#isClosed && this.#committedBytes > fewPages * pageBytes;
