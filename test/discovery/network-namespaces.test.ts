@@ -203,15 +203,15 @@ test('a machine with very many interfaces hears 64 of them, and leaves those of 
     import { multicastDiscovery } from '${multicast}';
     import { systemClock as clock } from '${clock}';
     const choice = { family: 4, named: undefined, ownHost: '10.99.0.35' };
-    const { interfaces, leftOut } = interfacesFor(choice, () => {});
-    console.log(interfaces[0].name, leftOut.length, leftOut.every((name) => /^veth/.test(name)));
+    const { interfaces, skipped } = interfacesFor(choice, () => {});
+    console.log(interfaces[0].name, skipped.length, skipped.every((name) => /^veth/.test(name)));
     const heard = new Set();
-    const failed = (where, error) => console.log(where, error);
-    const received = (_, from) => {
+    const onError = (where, error) => console.log(where, error);
+    const onDatagram = (_, from) => {
       if (heard.add(from).size === 64) void sockets.close().then(() => console.log('all heard'));
     };
-    const place = { group: '239.0.0.222', port: 1_900, family: 4, isNamed: false };
-    const sockets = await openMulticastSockets({ ...place, interfaces, received, failed });
+    const place = { group: '239.0.0.222', port: 1_900, family: 4, isExplicit: false };
+    const sockets = await openMulticastSockets({ ...place, interfaces, onDatagram, onError });
     sockets.send(Uint8Array.of(1));
     const self = { nodeId: 'a', endpoint: '10.99.0.35:8001', startId: 'one' };
     const discovery = multicastDiscovery({ port: 1_901, intervalMs: 20 });

@@ -120,9 +120,9 @@ test('a rejection that a function leaves unhandled fails its run, and not the pr
       await flow.sleep('nap', 1);
     };
     const replay = new Replay({ body }, { run: 'w/a' });
-    replay.note({ name: 'a', kind: 'step', state: 'failed', error: { name: 'Error', message: 'no' } });
+    replay.addEntry({ name: 'a', kind: 'step', state: 'failed', error: { name: 'Error', message: 'no' } });
     await replay.advance();
-    console.log(replay.mistake.error.message, process.listenerCount('unhandledRejection'));`;
+    console.log(replay.usageError.error.message, process.listenerCount('unhandledRejection'));`;
   const { stdout } = await promisify(execFile)(process.execPath, [
     quickStart,
     '--input-type=module',
