@@ -109,8 +109,26 @@ export function compile() {
   if (!quietly(process.execPath, args, { cwd: root })) process.exit(1);
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
+  removeHeaderComments();
   includeDevalue();
   includeDashboard();
+}
+
+/**
+ * V8 keeps the text of every loaded module in the heap, so users would pay for these comments. The
+ * compiler's `removeComments` would also remove the hints for bundlers, and the types'
+ * documentation.
+ */
+function removeHeaderComments() {
+  const dist = path.join(root, 'dist');
+  for (const name of readdirSync(dist, { recursive: true, encoding: 'utf8' })) {
+    // The headers of copied and generated code may name its source.
+    if (!name.endsWith('.js') || name.startsWith(devalueFolder) || name.includes('generated'))
+      continue;
+    const file = path.join(dist, name);
+    const text = readFileSync(file, 'utf8');
+    if (text.startsWith('//')) writeFileSync(file, text.replace(/^(?:\/\/.*\n)+/, ''));
+  }
 }
 
 /** Puts the texts of the dashboard's files into a module, which any bundler takes along. */
