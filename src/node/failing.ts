@@ -15,6 +15,7 @@ export function failNode(layers: Layers, error: KommanderError): void {
     layers.observe({ level: 'warn', name: 'node-removed', fields: { reason: error.message } });
   else layers.observe({ level: 'error', name: 'node-failed', fields: { error } });
   layers.stopTimer();
+  layers.replicas.stores.failStart?.(error);
   failCalls(layers.peers);
   for (const partition of layers.replicas.partitions.values()) {
     if (!isRemoval) layers.events.emit('replicationError', { partitionId: partition.id, error });

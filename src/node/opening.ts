@@ -24,7 +24,7 @@ import {
   measureMemory,
   noteStoreTrouble,
   resumeDoubts,
-  startUnlessFull,
+  runStart,
   stopReplica,
 } from './replica/index.ts';
 import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
@@ -102,10 +102,12 @@ export async function openLayers(
     // A replica that was suspected of having diverged stays so after a restart.
     resumeDoubts(layers.replicas, contents.meta);
     for (const damage of damages) stopReplica(layers.replicas, ...damage);
-    // The start fails if a service's deployed code cannot work on its state, or if the disk is full
-    // while the states are restored.
-    await checkBuilds(layers.replicas);
-    await startUnlessFull(layers.replicas, () => restoreMachines(layers));
+    // The start fails if a service's deployed code cannot work on its state, or if the disk fails
+    // or is full while the states are restored.
+    await runStart(layers.replicas, async () => {
+      await checkBuilds(layers.replicas);
+      await restoreMachines(layers);
+    });
     checkMachineStores(layers);
     measureMemory(layers.replicas, true);
     openedResources.add(options.transport);

@@ -159,7 +159,7 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
       nodeId,
       listen: seat.endpoint,
       ...(isListed ? { members, partitions, discovery: staticDiscovery(members) } : {}),
-      wal: seat.disk.attach(clock),
+      wal: ownSettings.wal ?? seat.disk.attach(clock),
       transport,
       clock,
       seed: seed * 1_000 + lives,

@@ -110,13 +110,11 @@ export function damageOf(partition: Partition): KommanderError {
 }
 
 /**
- * Runs a node's start, and fails it if a store is full: the store itself would wait for free space.
- * @throws DISK_FULL
+ * Runs a node's start, and ends it early through `failStart` where it would wait without end: a
+ * full store waits for free space, and a failed node replays nothing more.
+ * @throws DISK_FULL, WAL_FAILED
  */
-export async function startUnlessFull(
-  { stores }: Replicas,
-  start: () => Promise<void>,
-): Promise<void> {
+export async function runStart({ stores }: Replicas, start: () => Promise<void>): Promise<void> {
   const { promise: failure, reject } = Promise.withResolvers<never>();
   stores.failStart = reject;
   try {
