@@ -8,7 +8,7 @@ import process from 'node:process';
 import { parseArgs } from 'node:util';
 import type { SeededBug } from '../test/seeded-bugs/bug.ts';
 import { seededBugs } from '../test/seeded-bugs/catalogue.ts';
-import { findBug } from '../test/seeded-bugs/find.ts';
+import { findBug, violationWithout } from '../test/seeded-bugs/find.ts';
 import { fail } from './bootstrap.mjs';
 
 const usage = `npm run seeded-bugs -- [options]
@@ -38,6 +38,9 @@ const missed: string[] = [];
 for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
   const known = await findBug(bug, bug.seed);
   const found = known ?? (await findBug(bug, 1, seedCount));
+  // A seed that is not in the catalogue may have met a real bug, which says nothing of this one.
+  const real = known === undefined && found && (await violationWithout(bug, found.seed));
+  if (real) fail(`seed ${real.seed} of ${bug.profile} fails without ${bug.id} too: ${real.rule}`);
   if (found === undefined) missed.push(bug.id);
   else if (values.write && known === undefined) writeSeed(bug, found.seed);
   const moved = known === undefined ? ` (no longer ${bug.seed})` : '';

@@ -8,7 +8,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A backup lacks the entries from its snapshots to its cut.',
     profile: 'calm',
     model: 'backups',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'contentOf', beside: 'backUp', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -35,7 +35,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A cut does not compare the ranges of the leaders with its map.',
     profile: 'ranges',
     model: 'backups',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'cutAt', beside: 'takeCut', change: { condition: 'never', at: 3 } }],
   },
   {

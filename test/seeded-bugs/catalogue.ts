@@ -131,7 +131,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'probe-never-resumed',
     says: 'A lost append, or its lost answer, holds a replica back until the next term.',
     profile: 'quick',
-    seed: 2,
+    seed: 4,
     places: [{ function: 'handleHeartbeatResponse', change: { without: 'isPaused' } }],
   },
   {
@@ -168,7 +168,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'replacement-counts-as-durable',
     says: 'Entries that replaced others count as durable because the others were.',
     profile: 'quick',
-    seed: 2,
+    seed: 5,
     places: [{ function: 'truncateFrom', change: { without: 'stableIndex' } }],
   },
   {
@@ -359,7 +359,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'vote-before-catching-up',
     says: 'A learner gets its vote whatever it has stored.',
     profile: 'fleet',
-    seed: 3,
+    seed: 1,
     places: [{ function: 'hasCaughtUp', change: { returns: 'true' } }],
   },
   {
@@ -402,7 +402,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'lost-write-answered-as-committed',
     says: 'A write that another leader replaced is answered as committed.',
     profile: 'quick',
-    seed: 12,
+    seed: 15,
     places: [{ function: 'trySettle', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -425,21 +425,21 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 34,
+    seed: 21,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
     id: 'any-range-version',
     says: 'A replica serves what was routed by another version of its range.',
     profile: 'ranges',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'isAtVersion', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 25,
+    seed: 41,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
@@ -482,7 +482,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'borrowed-base-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
-    seed: 8,
+    seed: 18,
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
@@ -496,7 +496,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 69,
+    seed: 75,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

@@ -24,7 +24,7 @@ export const databaseBugs: readonly SeededBug[] = [
     says: 'A replica that runs undone entries again counts their events twice.',
     profile: 'pauses',
     model: 'databases',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'reload', beside: 'keepResult', change: { without: 'forgetTally' } }],
   },
   {

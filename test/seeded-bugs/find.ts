@@ -21,15 +21,27 @@ export interface Finding {
 }
 
 /** The first violation among `count` seeds from `firstSeed` on; undefined when there is none. */
-export async function findBug(
-  { id, profile, model, isCompared }: SeededBug,
+export function findBug(
+  bug: SeededBug,
   firstSeed: number,
   count = 1,
 ): Promise<Finding | undefined> {
   const hook = path.join(import.meta.dirname, 'apply.ts');
+  return simulate(bug, { firstSeed, count, nodeOptions: [`--import=${hook}`] });
+}
+
+/** The violation of the same run on the unchanged sources, which is a real bug. */
+export function violationWithout(bug: SeededBug, seed: number): Promise<Finding | undefined> {
+  return simulate(bug, { firstSeed: seed, count: 1, nodeOptions: [] });
+}
+
+async function simulate(
+  { id, profile, model, isCompared }: SeededBug,
+  { firstSeed, count, nodeOptions }: { firstSeed: number; count: number; nodeOptions: string[] },
+): Promise<Finding | undefined> {
   const durationMs = profile === 'everything' ? withTrialsMs : usualMs;
   const seeds = ['--seed', `${firstSeed}`, '--seeds', `${count}`, '--duration', `${durationMs}`];
-  const args = [quickStart, `--import=${hook}`, 'scripts/sim.ts', '--profile', profile, ...seeds];
+  const args = [quickStart, ...nodeOptions, 'scripts/sim.ts', '--profile', profile, ...seeds];
   if (model !== undefined) args.push('--model', model);
   if (isCompared !== true) args.push('--no-compare');
   const child = spawn(process.execPath, args, {

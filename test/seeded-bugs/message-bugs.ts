@@ -24,7 +24,7 @@ export const messageBugs: readonly SeededBug[] = [
     says: 'The target of a merge does not know which messages its source has received.',
     profile: 'ranges',
     model: 'bank',
-    seed: 1,
+    seed: 5,
     places: [
       {
         function: 'mergedMessageMarks',

@@ -45,7 +45,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
@@ -245,7 +245,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A restart ends the promises of a voter.',
     profile: 'leases',
     model: 'reads',
-    seed: 2,
+    seed: 3,
     places: [{ function: 'isPromised', change: { only: 'left', of: '||' } }],
   },
   {
@@ -305,7 +305,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 6,
+    seed: 8,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -334,7 +334,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 3,
+    seed: 2,
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -370,7 +370,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal goes on for ever if the notice of its end is lost.',
     profile: 'quick',
     model: 'memory',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'tickMemory', change: { without: 'delete' } }],
   },
   {
