@@ -161,6 +161,9 @@ function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
     } else if (leader === replicaId) {
       wake(replicas, partition);
       if (isSilent) guard(replicas, partition, () => reportSilentLeader(replicas, raft, replicaId));
+    } else if (quiescence.sleep?.partners.includes(exchange)) {
+      // The follower was removed from the partition since the leader's last tick.
+      wake(replicas, partition);
     }
   }
 }
