@@ -1,6 +1,6 @@
-// What does a statement cost in a service, beside plain `node:sqlite`? The CPU time of a query of 20
-// rows, and of a command that compares 50,000 rows with the present time. Each side has one node in
-// this process. The sides take turns, and the median of the rounds' ratios counts.
+// What does a statement cost in a service, beside plain `node:sqlite`? The CPU time of a query of
+// 20 rows, and of a command that compares 50,000 rows with the present time. Each side has one node
+// in this process. The sides take turns, and the median of the rounds' ratios counts.
 //
 //   npm run bench -- statements [--repeat 9] [--compare COMMIT|PACKAGE.tgz]
 
