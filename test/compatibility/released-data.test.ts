@@ -8,6 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { releases } from './upgrades/releases.ts';
+import { assertBuildsWhole } from './upgrades/stored-builds.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertPostingsWhole } from './upgrades/stored-postings.ts';
@@ -32,6 +33,8 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   '7c0c24c/library-sqlite': assertPostingsWhole,
   '9068625/library-segment': assertSalesWhole,
   '9068625/library-sqlite': (t, directory) => assertSalesWhole(t, directory, { endsRuns: true }),
+  'df12ee8/library-segment': assertBuildsWhole,
+  'df12ee8/library-sqlite': (t, directory) => assertBuildsWhole(t, directory, { goesOn: true }),
 };
 
 /** The one archive of each release that every run of the tests opens. */
@@ -41,6 +44,7 @@ const quickNames = [
   'e6bd94c/library-segment',
   '7c0c24c/library-segment',
   '9068625/library-segment',
+  'df12ee8/library-segment',
 ];
 
 test('every release has one archive in the quick tests, and every archive has a check', () => {

@@ -14,6 +14,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['e6bd94c', 6],
   ['7c0c24c', 7],
   ['9068625', 8],
+  ['df12ee8', 9],
 ]);
 
 const root = join(import.meta.dirname, '../../..');

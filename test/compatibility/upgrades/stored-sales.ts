@@ -7,16 +7,15 @@
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { pathToFileURL } from 'node:url';
 import { must } from '../../../src/base/assert.ts';
 import { type KommanderNode, restoreBackup } from '../../../src/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { openWorkflows, type Workflows } from '../../../src/workflows/index.ts';
 import type { AnyService } from '../../frozen/project.ts';
 import { eventually } from '../../server/support.ts';
+import { byId, call, loadProject } from './frozen-projects.ts';
 import { expectedIn, openStored, patient } from './openings.ts';
 import { plain } from './postings.ts';
 import { tripsOf } from './trips.ts';
@@ -56,7 +55,6 @@ interface Moment {
   readonly kept: Readonly<Record<string, { answers: readonly unknown[]; dropped: string[] }>>;
 }
 
-type Operation = (input: unknown, options: object) => Promise<unknown>;
 type Frozen = Readonly<Record<'shop' | 'tally', AnyService>>;
 type Application = ReturnType<typeof tripsOf> & Frozen;
 type Contents = Pick<Moment, 'sales' | 'items' | 'tally' | 'postings'>;
@@ -89,7 +87,7 @@ export async function assertSalesWhole(
   const trips = tripsOf((run, step, { idempotencyKey: key }) => {
     calls.push({ run, step, key });
   });
-  const frozen = await loadProject(join(directory, 'project'));
+  const frozen = await loadProject<Frozen>(join(directory, 'project'));
   const application = { ...trips, ...frozen };
   const options = { machines: { ...trips.machines, ...frozen }, sessionMs: 2 * 86_400_000 };
   const open = (place: string, members: Record<string, string>): Promise<KommanderNode[]> =>
@@ -117,30 +115,6 @@ export async function assertSalesWhole(
       code: 'READ_ONLY',
     });
   }
-}
-
-/** The project imports `kommander`, which here stands for the sources. */
-async function loadProject(project: string): Promise<Frozen> {
-  const folder = join(project, 'node_modules/kommander');
-  mkdirSync(folder);
-  for (const [entry, path] of Object.entries({ index: '.', sqlite: 'sqlite', frozen: 'frozen' })) {
-    const source = new URL(`../../../src/${path}/index.ts`, import.meta.url).href;
-    writeFileSync(join(folder, `${entry}.mjs`), `export * from ${JSON.stringify(source)};\n`);
-  }
-  const exports = { '.': './index.mjs', './*': './*.mjs' };
-  writeFileSync(join(folder, 'package.json'), JSON.stringify({ exports }));
-  return { ...((await import(pathToFileURL(join(project, 'machines.ts')).href)) as Frozen) };
-}
-
-function call(
-  node: KommanderNode,
-  service: AnyService,
-  name: string,
-  input?: unknown,
-  options?: object,
-): Promise<unknown> {
-  const operation = Reflect.get(node.service(service), name) as Operation;
-  return operation(input, { ...patient, ...options });
 }
 
 async function contentsOf(
@@ -247,8 +221,4 @@ async function driveOn(workflows: Workflows, stage: string): Promise<void> {
   assert.partialDeepStrictEqual(await resultOf('trip', 'confirmed'), [ofRelease, ofRelease]);
   await assert.rejects(resultOf('trip', 'cancelled'), { code: 'WORKFLOW_FAILED' });
   await assert.rejects(resultOf('trip', 'gives up'), /sold out/);
-}
-
-function byId<Item extends { readonly id: string }>(items: readonly Item[]): Item[] {
-  return items.toSorted((one, other) => (one.id < other.id ? -1 : 1));
 }
