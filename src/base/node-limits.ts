@@ -32,6 +32,7 @@ type ServedRows = Record<
   | 'quotaBytes',
   IntegerRule & { readonly byDefault: number }
 > & {
+  voters: IntegerRule;
   joinAs: Choice<(typeof memberRoles)[number]>;
   keyRouting: ChoiceRule<(typeof keyRoutings)[number]>;
   snapshotsFrom: Choice<'leader' | 'followers'>;
@@ -40,6 +41,7 @@ type ServedRows = Record<
 export const servedRows: Readonly<ServedRows> = {
   joinAs: { choices: memberRoles, byDefault: 'voter' },
   bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
+  voters: { min: 1, max: memberCountMax },
   partitions: { min: 1, max: 65_535, byDefault: 1 },
   keyRouting: { choices: keyRoutings },
   replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },

@@ -6,6 +6,7 @@ import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
+import { standbyTopic } from './standbys/survey.ts';
 import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
@@ -17,5 +18,6 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   splitObstacleTopic,
   machinesTopic,
   clockTopic,
+  standbyTopic,
   ...balanceTopics,
 ];

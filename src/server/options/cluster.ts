@@ -22,6 +22,8 @@ interface ClusterOptions {
   readonly join?: readonly Endpoint[] | true | undefined;
   readonly joinAs?: MemberRole | undefined;
   readonly bootstrapExpect?: number | undefined;
+  readonly voters?: number | undefined;
+  readonly replicationFactor?: number | undefined;
   readonly partitions?: number | undefined;
   readonly machines?: string | undefined;
 }
@@ -38,6 +40,11 @@ export function clusterProblem(
   const { nodeId, members, join, joinAs, bootstrapExpect } = options;
   if (joinAs !== undefined && join === undefined && bootstrapExpect === undefined)
     return { name: 'joinAs', problem: `${shown('joinAs')} has no effect without --join` };
+  const { voters = Infinity, replicationFactor = 0 } = options;
+  if (voters < replicationFactor) {
+    const problem = `${shown('voters')} is ${voters}, but each partition needs ${replicationFactor} voters: raise it, or lower ${shown('replicationFactor')}`;
+    return { name: 'voters', problem };
+  }
   if (members === undefined) return joinOrBootstrapProblem(options, shown);
   const conflictingOption = (['join', 'bootstrapExpect'] as const).find(
     (name) => options[name] !== undefined,

@@ -90,6 +90,12 @@ export const serveOptionTable = {
     help: 'instead of --members: this many nodes form a cluster, unless --join or --discovery leads to one',
     note: 'the same on every node',
   },
+  voters: {
+    value: integer('N', node.voters.min, node.voters.max),
+    help: 'keep this many voters: further nodes stand by, and replace those that are gone',
+    note: 'the same on every node',
+    otherwise: 'members change only on request',
+  },
   listen: {
     value: listenEndpoint(1),
     help: 'address on which this node listens for other nodes',

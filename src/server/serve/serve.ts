@@ -48,6 +48,7 @@ const flushMsMax = 500;
 const standardOutput = 1;
 /** Options that are passed to `openNode` under the same name, with its defaults. */
 const passedOnNames = [
+  'voters',
   'keyRouting',
   'replicationFactor',
   'balance',

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import { lostElections } from '../../../src/node/control/balance/survey.ts';
+import { lostElections } from '../../../src/cluster/placement.ts';
 import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
 import { hasty, placesOf } from '../../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../../support/changing-cluster.ts';

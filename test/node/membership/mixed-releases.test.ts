@@ -103,6 +103,7 @@ test('the status names the generation of each node, and who holds each feature b
       'workflows3 bcde',
       'importCycles bcde',
       'builds bcde',
+      'standbys bcde',
     ],
   );
 });

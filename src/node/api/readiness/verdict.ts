@@ -11,6 +11,7 @@
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import { Role } from '../../../raft/types.ts';
+import { standbyProblem } from '../../control/index.ts';
 import { connectedIds, isGettingReplicas } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
@@ -60,6 +61,8 @@ export function unreadyReasons(api: Api): string[] {
     reasons.unshift(
       isDiskFull(replicas) ? 'the disk is full' : 'the node does not keep up with its peers',
     );
+  const voteProblem = standbyProblem(api.control);
+  if (voteProblem !== undefined) reasons.unshift(voteProblem);
   if (reasons.length === 0 && !readiness.isFound)
     reasons.push('a member has not found this node yet');
   return reasons.slice(0, readinessReasonsMax);
@@ -82,7 +85,7 @@ export function isServing(api: Api): boolean {
   const awaitsPeers =
     readiness.seenPartitions === undefined && !readiness.isFound && !isFirstStart(api);
   if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
-  if (buildReasons(api).length > 0) return false;
+  if (buildReasons(api).length > 0 || standbyProblem(api.control) !== undefined) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopError !== undefined) return lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;

@@ -7,7 +7,7 @@ import type { Move } from '../../../cluster/balance-layout.ts';
 import { planBalance } from '../../../cluster/balance-plan.ts';
 import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
-import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
+import { lostElections, nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
 import { placementShortage, votersOf } from '../../../cluster/placement-repair.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -17,7 +17,7 @@ import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { nowElections } from './reports.ts';
 import { roundLimits, stepOf } from './rounds.ts';
-import { lostElections, type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
+import { type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
 
 const problemsMax = 32;
 /** Partitions that one problem names. */

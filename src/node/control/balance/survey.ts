@@ -16,7 +16,7 @@ import {
 } from '../../../cluster/load.ts';
 import { lastingMembers } from '../../../cluster/member-plan.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
-import { demandOf, type PlacedNode } from '../../../cluster/placement.ts';
+import { demandOf, lostElections, type PlacedNode } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
@@ -28,11 +28,6 @@ import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, nowElections, placedNodes, type Reports } from './reports.ts';
 
-/**
- * Election timeouts without an answer after which a node's replicas go to others. A restart should
- * take less.
- */
-export const lostElections = 300;
 /** The shortest samples, in election timeouts. */
 export const sampleElectionsMin = { partition: 0.5, node: 2 } as const;
 

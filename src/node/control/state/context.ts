@@ -11,6 +11,7 @@ import { type Gossip, newGossip } from './gossip.ts';
 import type { Joining } from './joining.ts';
 import { type MapWork, newMapWork } from './map.ts';
 import { newPartitionWork, type PartitionWork } from './partitions.ts';
+import { newStandbyWork, type StandbyWork } from './standbys.ts';
 import { type ClockComparison, newClockComparison } from './time.ts';
 
 /** The state machine of partition 0. @owner control/system-machine */
@@ -33,6 +34,7 @@ export interface Control extends Shared {
   readonly clocks: ClockComparison;
   readonly partitionWork: PartitionWork;
   readonly balance: BalanceWork;
+  readonly standbys: StandbyWork;
   /**
    * The cluster knows this node by another data directory: all callers are answered, and the node
    * waits to be readmitted.
@@ -59,5 +61,6 @@ export function newControl(
     clocks: newClockComparison(nowMs(shared)),
     partitionWork: newPartitionWork(),
     balance: newBalanceWork(),
+    standbys: newStandbyWork(),
   };
 }

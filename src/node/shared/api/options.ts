@@ -52,6 +52,12 @@ export interface NodeOptions {
    */
   readonly joinTimeoutMs?: number;
   /**
+   * The cluster [keeps this many voters](docs/operate/members.md#replace-machines-automatically):
+   * further nodes stand by, take the votes of those that are gone, and are removed if they stay
+   * away. The same on every node. Range: 1 to 1,024. Default: members change only on request.
+   */
+  readonly voters?: number;
+  /**
    * How many partitions a new cluster begins with, for `stateMachine` and each of the `machines`
    * that can be split. The same on every node, also after splits; one that joins or restarts may
    * omit it. Range: 1 to 65,535. Default: 1.
@@ -197,7 +203,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 9. Default: 9.
+   * Range: 1 to 10. Default: 10.
    */
   readonly holdGeneration?: number;
   /**

@@ -148,12 +148,15 @@ function noteAdmitted(world: World, { nodeId }: RosterMember): void {
 }
 
 /** Records a partition's configuration if it is the newest so far, and checks the change. */
-function checkConfiguration(world: World, { id: partitionId, raft }: Partition): void {
+function checkConfiguration(world: World, { id: partitionId, raft, stopError }: Partition): void {
   const fleet = fleetOf(world);
   const { confIndex: index, confState } = raft;
   const former = fleet.configurations.get(partitionId);
   if (former !== undefined && index <= former.index) return;
   if (confState.voters.length === 0 || isPartitionRetired(world, partitionId)) return;
+  // Without the option `stateMachine`, the first partitions never run, and so need nobody's vote.
+  if (world.ranges?.names?.hasStateMachine === false && stopError?.code === 'UNKNOWN_PARTITION')
+    return;
   const addedAt = new Map(membersOf(confState).map((id) => [id, former?.addedAt.get(id) ?? index]));
   const votedUntil = new Map(former?.votedUntil);
   for (const id of former === undefined ? [] : votersOf(former.confState))

@@ -1,0 +1,39 @@
+// Finds the first partitions of a cluster of services. They are meant for the option
+// `stateMachine`, so their replicas are stopped and never elect a leader. The first service removes
+// them, but only once all members have agreed (`named-partitions.ts`). A change of the members must
+// not wait for them, or a member that is lost before that could never be removed.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Operation } from '../operation.ts';
+import { askMachines, type GivenMachines, localMachineOptions } from './machine-calls.ts';
+
+/**
+ * The partitions that have never committed an entry, and that no running member serves. A node that
+ * does not serve them starts only if its logs of them are empty, so the answers of a majority show
+ * that.
+ *
+ * @throws ABORTED
+ */
+export async function unusedPartitionIds(operation: Operation): Promise<Set<PartitionId>> {
+  const { control } = operation;
+  const { map, roster } = control.cluster;
+  if (!hasUnnamedKeys(map) || servesThem(localMachineOptions(control))) return new Set();
+  const answers = await Promise.all(
+    roster.members.map(({ nodeId }) =>
+      askMachines(operation, nodeId).catch((error: unknown) => {
+        if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+        return undefined;
+      }),
+    ),
+  );
+  if (answers.some((options) => options !== undefined && servesThem(options))) return new Set();
+  const emptyCount = answers.filter((options) => options !== undefined).length;
+  return new Set(2 * emptyCount > answers.length ? partitionsOfSpace(map, 0) : []);
+}
+
+/** A node without any machine runs them as plain logs. */
+function servesThem({ hasStateMachine, names }: GivenMachines): boolean {
+  return hasStateMachine || names.length === 0;
+}

@@ -1,0 +1,51 @@
+// What a node with the option `voters` keeps. None of it is stored.
+
+import type { NodeId } from '../../../ports/transport.ts';
+
+/** What a member says about its part in keeping the voters. */
+export interface StandbyReport {
+  /** Its option `voters`. */
+  readonly wantedCount: number | undefined;
+  /** Its options allow it to take a vote. */
+  readonly isWilling: boolean;
+  /** One of its replicas has stopped, lags, or receives a snapshot. */
+  readonly isBehind: boolean;
+  readonly isStopping: boolean;
+}
+
+export interface StandbyWork {
+  /** Ends the round that is under way; undefined while there is none. */
+  round: AbortController | undefined;
+  /** Ends the removal that is under way; undefined while there is none. */
+  removal: AbortController | undefined;
+  /** When the next round is due. */
+  dueTick: number;
+  /** The last tick at which this node had no quorum of partition 0 in reach. */
+  cutOffAtTick: number;
+  /** The last answer of each member. */
+  readonly reports: Map<NodeId, StandbyReport>;
+  /** Since when each member has answered none of this node's surveys. */
+  readonly missedSinceTicks: Map<NodeId, number>;
+  /**
+   * Whether the node is not ready, because it has started without a vote and has not yet seen that
+   * no vote is about to move. Undefined before the first tick.
+   */
+  isAwaitingVotes: boolean | undefined;
+  isStopping: boolean;
+  /** Why the last round failed, as it was logged. */
+  problem: string | undefined;
+}
+
+export function newStandbyWork(): StandbyWork {
+  return {
+    round: undefined,
+    removal: undefined,
+    dueTick: 0,
+    cutOffAtTick: 0,
+    reports: new Map(),
+    missedSinceTicks: new Map(),
+    isAwaitingVotes: undefined,
+    isStopping: false,
+    problem: undefined,
+  };
+}

@@ -1,0 +1,246 @@
+// Clusters of real nodes with the option `voters`, whose machines are replaced with nobody
+// watching.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { lostElections } from '../../../src/cluster/placement.ts';
+import { replacedElections } from '../../../src/cluster/standbys.ts';
+import { beginWrites, membersOf, rosterOf } from '../../support/changing-cluster.ts';
+import { electionMs } from '../../support/node-cluster.ts';
+import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
+
+const replacedMs = replacedElections * electionMs;
+const lostMs = lostElections * electionMs;
+const replacements = Object.entries({ a: 'd', b: 'e', c: 'f' });
+
+function votersOf(cluster: StandbyCluster, nodeId: string): string[] {
+  return [...new Set(membersOf(cluster, nodeId).map((each) => each.split('/')[0] ?? ''))];
+}
+
+for (const ending of ['close', 'crash'] as const) {
+  for (const order of ['new', 'old'] as const) {
+    test(`all machines are replaced, the ${order} one first, when each ends by ${ending}`, async () => {
+      await using cluster = await standbyCluster();
+      await cluster.write('a');
+      for (const [old, fresh] of replacements) {
+        if (order === 'new') await cluster.launch(fresh);
+        await cluster[ending](old);
+        if (order === 'old') await cluster.launch(fresh);
+      }
+      await cluster.write('f');
+      await cluster.reach('def/abc', 'f');
+    });
+  }
+}
+
+test('further nodes stand by, and a voter that closes has given its vote away when it exits', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('de');
+  await cluster.reach('abc/de', 'd');
+  await cluster.makeLeader('a', 0);
+  const writes = beginWrites(cluster, 'b');
+  await cluster.close('a');
+  assert.deepEqual(votersOf(cluster, 'b'), ['bcd']);
+  await writes.end();
+  await cluster.open('a');
+  await cluster.ready('a');
+  await cluster.run(2 * replacedMs);
+  await cluster.reach('bcd/ae', 'a');
+});
+
+test('all voters close at once, and the standbys take over', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('def');
+  await cluster.drive(Promise.all(['a', 'b', 'c'].map((nodeId) => cluster.node(nodeId).close())));
+  await cluster.write('d');
+  await cluster.reach('def/abc', 'd');
+});
+
+test('a single voter gives its vote to a standby', async () => {
+  await using cluster = await standbyCluster({ firstMembers: 1, settings: { voters: 1 } });
+  await cluster.launch('b');
+  await cluster.close('a');
+  await cluster.write('b');
+  await cluster.reach('b/a', 'b');
+});
+
+test('a voter keeps its vote through a short absence, and loses it in one joint change after a long one', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('d');
+  await cluster.makeLeader('b', 0);
+  const sizes = new Set<number>();
+  cluster.node('b').on('membershipChanged', ({ confState }) => sizes.add(confState.voters.length));
+  await cluster.crash('a');
+  await cluster.run(replacedMs - electionMs);
+  assert.deepEqual(votersOf(cluster, 'b'), ['abc']);
+  assert.deepEqual(await cluster.unready('d'), []);
+  await cluster.reach('bcd/a', 'b');
+  assert.deepEqual([...sizes], [3]);
+  await cluster.open('a');
+  await cluster.ready('a');
+  await cluster.reach('bcd/a', 'a');
+});
+
+test('a new node is not ready until the vote of an absent voter has moved in every partition', async () => {
+  await using cluster = await standbyCluster({ partitions: 20 });
+  await cluster.crash('a');
+  await cluster.launch('d');
+  assert.deepEqual(votersOf(cluster, 'b'), ['bcd']);
+});
+
+test('a cluster grows to the wanted number of voters, and shrinks to it', async () => {
+  await using small = await standbyCluster({ firstMembers: 1 });
+  await small.launch('bcd');
+  assert.equal(votersOf(small, 'a').join().length, 3);
+  await using large = await standbyCluster({ firstMembers: 5 });
+  await large.until(() => votersOf(large, 'a').join().length === 3, 'three nodes vote');
+});
+
+test('a standby that stays away is removed, and is told so when it returns; a voter is kept (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 1 });
+  await cluster.launch('d');
+  await cluster.crash('d');
+  await cluster.crash('c');
+  await cluster.run(lostMs - 2 * electionMs);
+  assert.equal(rosterOf(cluster), 'a b c d');
+  await cluster.until(() => rosterOf(cluster) === 'a b c', 'd is removed', 20 * electionMs);
+  await cluster.run(replacedMs);
+  await cluster.reach('abc/', 'a');
+  await cluster.start('d');
+  while (cluster.node('d').status().state === 'running') {
+    assert.notDeepEqual(await cluster.unready('d'), []);
+    await cluster.run(5);
+  }
+  assert.equal(cluster.node('d').status().state, 'removed');
+  await cluster.crash('d');
+  await assert.rejects(cluster.start('d'), { code: 'NODE_REMOVED', message: /empty data dir/ });
+});
+
+test('a minority changes nothing, and the time without a quorum is not held against anybody (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 1 });
+  await cluster.launch('de');
+  await cluster.makeLeader('a', 0);
+  await cluster.crash('b');
+  await cluster.crash('c');
+  await cluster.crash('e');
+  await cluster.run(lostMs + replacedMs);
+  assert.deepEqual(membersOf(cluster, 'd'), ['abc/de', 'abc/de']);
+  await cluster.open('b', { electionPriority: 0 });
+  await cluster.run(replacedMs - 2 * electionMs);
+  assert.deepEqual(membersOf(cluster, 'd'), ['abc/de', 'abc/de']);
+  await cluster.reach('abd/ce', 'a');
+  await cluster.run(replacedMs);
+  assert.equal(rosterOf(cluster), 'a b c d e');
+});
+
+test('a voter that is cut off with a standby is replaced only by the majority', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('de');
+  await cluster.makeLeader('a', 0);
+  cluster.isolate(['a', 'd']);
+  await cluster.reach('bce/ad', 'b');
+  assert.deepEqual(votersOf(cluster, 'd'), ['abc']);
+  cluster.network.heal();
+  await cluster.reach('bce/ad', 'a');
+});
+
+test('a voter that closes does not wait without a standby, and not for ever for one that is behind', async () => {
+  await using cluster = await standbyCluster();
+  const closingMs = async (nodeId: string): Promise<number> => {
+    const startMs = cluster.time.monotonicMs();
+    await cluster.close(nodeId);
+    return cluster.time.monotonicMs() - startMs;
+  };
+  assert.ok((await closingMs('a')) < electionMs);
+  await cluster.open('a');
+  await cluster.launch('d');
+  await cluster.makeLeader('b', 0);
+  cluster.network.setLink('b', 'd', 'drop');
+  await cluster.drive(cluster.node('b').checkpoint(0));
+  await cluster.run(2 * electionMs);
+  const waitedMs = await closingMs('a');
+  assert.ok(waitedMs >= 9 * electionMs && waitedMs <= 14 * electionMs, `${waitedMs}`);
+  assert.deepEqual(votersOf(cluster, 'b'), ['abc']);
+});
+
+test('a read replica takes no vote, and is ready while a voter is absent', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.crash('a');
+  await cluster.launch('d', { joinAs: 'learner' });
+  await cluster.run(2 * replacedMs);
+  await cluster.reach('abc/d', 'b');
+});
+
+test('the standby of the same zone is preferred, and takes the vote back from another zone', async () => {
+  const zones = { a: 'x', b: 'y', c: 'z', d: 'y', e: 'x', f: 'z' };
+  const own = Object.fromEntries(Object.entries(zones).map(([id, zone]) => [id, { zone }]));
+  await using cluster = await standbyCluster({}, own);
+  await cluster.launch('de');
+  await cluster.close('a');
+  await cluster.reach('bce/ad', 'b');
+  await cluster.close('c');
+  await cluster.reach('bde/ac', 'b');
+  await cluster.launch('f');
+  assert.match(votersOf(cluster, 'f').join(), /^[bd]ef$/);
+});
+
+test('a host gets no second vote', async () => {
+  const hosts = { a: 'x', b: 'y', c: 'z', d: 'y', e: 'w' };
+  const own = Object.fromEntries(Object.entries(hosts).map(([id, host]) => [id, { host }]));
+  await using cluster = await standbyCluster({}, own);
+  await cluster.launch('d');
+  await cluster.crash('a');
+  await cluster.run(2 * replacedMs);
+  assert.match(`${membersOf(cluster, 'b')[0]}`, /^abc\//);
+  await cluster.launch('e');
+  for (const voters of votersOf(cluster, 'e')) assert.match(voters, /^(bce|cde)$/);
+});
+
+test('every partition keeps its replication factor, also while the balancer is paused', async () => {
+  const settings = { voters: 5, replicationFactor: 3 };
+  await using cluster = await standbyCluster({ firstMembers: 5, partitions: 8, settings });
+  const counts = (): number[] =>
+    cluster
+      .node('f')
+      .partitionIds()
+      .map((id) => {
+        const nodes = ['c', 'd', 'e', 'f', 'g'].map((nodeId) => cluster.seat(nodeId).node);
+        const leader = nodes.find((node) => node?.isLeader(id));
+        const voters = leader?.status().roster.filter(({ voterOf }) => voterOf.includes(id)) ?? [];
+        return voters.some(({ nodeId }) => nodeId < 'c') ? 0 : voters.length;
+      });
+  await cluster.run(60 * electionMs);
+  await cluster.drive(cluster.node('a').setBalance({ paused: true }));
+  await cluster.launch('f');
+  await cluster.close('a');
+  await cluster.crash('b');
+  await cluster.launch('g');
+  assert.deepEqual(counts(), [5, 3, 3, 3, 3, 3, 3, 3, 3]);
+});
+
+test('the highest value counts, and one node does not shrink a cluster that lacks the option', async () => {
+  await using mixed = await standbyCluster({}, { d: { voters: 5 }, e: { voters: 1 } });
+  await mixed.launch('de');
+  await mixed.reach('abcde/', 'a');
+  await using plain = await standbyCluster({ settings: {} });
+  await plain.launch('d', { voters: 1 });
+  await plain.run(2 * replacedMs);
+  await plain.reach('abc/d', 'a');
+});
+
+test('the deployment that introduces the option replaces the machines that lack it', async () => {
+  await using cluster = await standbyCluster({ settings: {} });
+  await cluster.makeLeader('c', 0);
+  for (const [old, fresh] of replacements) {
+    await cluster.launch(fresh, { voters: 3 });
+    await cluster.close(old);
+  }
+  await cluster.reach('def/abc', 'f');
+});
+
+test('a voter that an administrator removes is replaced by a standby', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('d');
+  await cluster.drive(cluster.node('b').setMembers({ a: 'removed' }));
+  await cluster.reach('bcd/', 'b');
+});
