@@ -3,8 +3,9 @@
 
 import { Resolver } from 'node:dns/promises';
 import { formatEndpoint } from '../base/endpoint.ts';
-import { errorCodeOf, messageOf } from '../base/thrown.ts';
+import type { Clock } from '../ports/clock.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
+import { type Ask, newLookups } from './dns/lookups.ts';
 import {
   checkedDnsOptions,
   type DnsDiscoveryOptions,
@@ -31,17 +32,20 @@ export function dnsDiscovery(options: DnsDiscoveryOptions): Discovery {
   const { holdMs, ...settings } = checkedDnsOptions(options);
   return registryDiscovery({
     ttlMs: holdMs,
-    timeoutMs: settings.timeoutMs,
-    connect: async () => dnsRegistry(settings),
+    // The lookups have a timeout of their own, after which they still return what they have found.
+    timeoutMs: 2 * settings.timeoutMs,
+    connect: async ({ clock }) => dnsRegistry(clock, settings),
   });
 }
 
 const noSearchRules: SearchRules = { domains: [], dotsMin: 1 };
 
-function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
+function dnsRegistry(clock: Clock, parts: Omit<DnsSettings, 'holdMs'>): Registry {
   const { name, port, servers, pollMs, timeoutMs } = parts;
   /** The resolver is reused, because it remembers which name servers do not answer. */
   let resolver = resolverOf(servers, timeoutMs);
+  const lookups = newLookups();
+  let whyIncomplete: string | undefined;
   return {
     name: `dns name ${name}`,
     pauseMs: pollMs,
@@ -50,22 +54,26 @@ function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
       const freshResolver = resolverOf(servers, timeoutMs);
       if (`${freshResolver.getServers()}` !== `${resolver.getServers()}`) resolver = freshResolver;
       const currentResolver = resolver;
-      const cancel = (): void => currentResolver.cancel();
-      signal.addEventListener('abort', cancel);
       try {
         const rules = servers === undefined ? await machineSearchRules() : noSearchRules;
-        return await firstFound(
+        const { found, problems } = await lookups.search(
           searchedNames(name, rules),
-          describeServers(currentResolver, rules),
-          (each) =>
+          { clock, timeoutMs, signal },
+          (each, ask) =>
             port === undefined
-              ? servicesOf(currentResolver, each)
-              : addressesOf(currentResolver, each, port),
+              ? servicesOf({ resolver: currentResolver, ask }, each)
+              : addressesOf({ resolver: currentResolver, ask }, each, port),
         );
+        const text = `${problems.join(', ')} (${describeServers(currentResolver, rules)})`;
+        // Without any record the last answer stays valid.
+        if (found === undefined) throw new Error(text);
+        whyIncomplete = problems.length === 0 ? undefined : text;
+        return found;
       } finally {
-        signal.removeEventListener('abort', cancel);
+        currentResolver.cancel();
       }
     },
+    whyIncomplete: () => whyIncomplete,
     close: () => {},
   };
 }
@@ -85,25 +93,9 @@ function resolverOf(servers: readonly string[] | undefined, timeoutMs: number): 
   return resolver;
 }
 
-/**
- * Like the system's resolver: continues with the next name when one does not exist or its domain
- * fails.
- */
-async function firstFound<Result>(
-  names: readonly string[],
-  asked: string,
-  lookUp: (name: string) => Promise<Result>,
-): Promise<Result> {
-  const problems: string[] = [];
-  for (const name of names) {
-    try {
-      return await lookUp(name);
-    } catch (error) {
-      problems.push(messageOf(error));
-      if (!hasCode(error, ['ENOTFOUND', 'ENODATA', 'ESERVFAIL'])) break;
-    }
-  }
-  throw new Error(`${problems.join(', ')} (${asked})`);
+interface Asker {
+  readonly resolver: Resolver;
+  readonly ask: Ask;
 }
 
 /**
@@ -111,16 +103,15 @@ async function firstFound<Result>(
  * of a Kubernetes StatefulSet. If two records have the same id, the one with the lower priority
  * value wins, and then the one with more weight.
  */
-async function servicesOf(resolver: Resolver, name: string): Promise<DiscoveredNode[]> {
-  const records = (await resolver.resolveSrv(name)).map((record) => ({
-    ...record,
-    name: withoutClosingDot(record.name),
-  }));
+async function servicesOf(asker: Asker, name: string): Promise<DiscoveredNode[]> {
+  const answer = await asker.ask('Srv', name, () => asker.resolver.resolveSrv(name));
+  if (answer.length === 0) return [];
+  const records = answer.map((record) => ({ ...record, name: withoutClosingDot(record.name) }));
   const isBelow = (target: string, domain: string): boolean =>
     target.slice(target.indexOf('.') + 1).toLowerCase() === domain;
   let domain = domainOf(name);
   if (!records.some((record) => isBelow(record.name, domain))) {
-    domain = domainOf(await realNameOf(resolver, name));
+    domain = domainOf(await realNameOf(asker, name));
   }
   return records
     .sort((a, b) => a.priority - b.priority || b.weight - a.weight || (a.name < b.name ? -1 : 1))
@@ -138,37 +129,26 @@ function domainOf(service: string): string {
 const aliasesMax = 8;
 
 /** The name that `name` is an alias of (CNAME), or `name` itself. */
-async function realNameOf(resolver: Resolver, name: string): Promise<string> {
+async function realNameOf({ resolver, ask }: Asker, name: string): Promise<string> {
   let real = name;
   for (let count = 0; count < aliasesMax; count += 1) {
-    try {
-      [real = real] = await resolver.resolveCname(real);
-    } catch (error) {
-      // A later lookup may succeed; until then the last answer stays valid.
-      if (hasCode(error, ['ETIMEOUT', 'ECONNREFUSED', 'ECANCELLED'])) throw error;
-      break;
-    }
+    const [target] = await ask('Cname', real, () => resolver.resolveCname(real));
+    if (target === undefined) break;
+    real = target;
   }
   return real;
 }
 
 async function addressesOf(
-  resolver: Resolver,
+  { resolver, ask }: Asker,
   name: string,
   port: number,
 ): Promise<DiscoveredNode[]> {
-  const [v4, v6] = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
-  const hosts: string[] = [];
-  for (const outcome of [v4, v6]) {
-    if (outcome.status === 'fulfilled') hosts.push(...outcome.value);
-    // The name may have records of the other type.
-    else if (!hasCode(outcome.reason, ['ENODATA'])) throw outcome.reason;
-  }
-  // Without any address the last answer stays valid.
-  if (hosts.length === 0 && v4.status === 'rejected') throw v4.reason;
-  return hosts.map((host) => ({ nodeId: undefined, endpoint: formatEndpoint({ host, port }) }));
-}
-
-function hasCode(error: unknown, codes: readonly string[]): boolean {
-  return codes.includes(errorCodeOf(error) ?? '');
+  const families = await Promise.all([
+    ask('A', name, () => resolver.resolve4(name)),
+    ask('Aaaa', name, () => resolver.resolve6(name)),
+  ]);
+  return families
+    .flat()
+    .map((host) => ({ nodeId: undefined, endpoint: formatEndpoint({ host, port }) }));
 }
