@@ -3,7 +3,14 @@
 // to open a store of 1,000,000 entries. Every part of a batch carries a hard state, as a busy
 // leader's does; logs are compacted as they grow.
 //
-//   npm run bench -- wal [--seconds 0.5] [--path DIR] [--only rocksdb,sqlite] [--question write,open] [--json]
+//   npm run bench -- wal [--seconds 0.5] [--path DIR] [--only rocksdb,sqlite] [--json]
+//     [--question write,open,growth,blocking]
+//
+// `growth` compares the CPU time of a batch in logs of 1,000 and 50,000 runs. `blocking` gives the
+// share of the time for which synced batches block the event loop; strace can make the disk slow:
+//
+//   strace -f --seccomp-bpf -o /dev/null -e trace=/sync$ -e inject=/sync$:delay_exit=20ms \
+//     npm run bench -- wal --question blocking --seconds 5
 //
 // The figures are in docs/reference/performance.md.
 
@@ -18,7 +25,7 @@ import { memoryWal } from '../src/wal/memory.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';
 import { segmentWal } from '../src/wal/segment.ts';
 import { sqliteWal } from '../src/wal/sqlite.ts';
-import { rounded } from './support/statistics.ts';
+import { median, rounded } from './support/statistics.ts';
 
 interface Engine {
   readonly name: string;
@@ -34,7 +41,7 @@ const engines: readonly Engine[] = [
   { name: 'segment', isDurable: true, wal: (path) => segmentWal({ path }) },
   { name: 'sqlite', isDurable: true, wal: (path) => sqliteWal({ path }) },
 ];
-const questions = ['write', 'open'];
+const questions = ['write', 'open', 'growth', 'blocking'];
 
 const { values } = parseArgs({
   options: {
@@ -235,6 +242,71 @@ async function measureOpening(engine: Engine, directory: string, entries: number
   });
 }
 
+/** Each batch has two parts for one partition, as when a follower gets two appends in one sync. */
+async function measureGrowth(engine: Engine, directory: string): Promise<void> {
+  const shape = { entriesPerSync: 1, payloadBytes: 16, partitionCount: 1 };
+  const sides = [];
+  for (const runCount of [1_000, 50_000]) {
+    const wal = engine.wal(join(directory, `store-${runCount}`));
+    await wal.open();
+    const parts: PartitionWrite[] = [];
+    const addPart = walStep(
+      { ...wal, write: async ({ writes }) => void parts.push(...writes) },
+      { ...shape, keptEntries: Number.POSITIVE_INFINITY },
+    );
+    const write = async (partCount: number): Promise<void> => {
+      while (parts.length < partCount) await addPart();
+      await wal.write({ writes: parts.splice(0), meta: new Map(), sync: false });
+    };
+    for (let count = 0; count < runCount; count += 100) await write(100);
+    sides.push({ wal, write, micros: [] as number[] });
+  }
+  const batchCount = 50;
+  for (let round = 0; round < 15; round++) {
+    for (const { write, micros } of round % 2 === 0 ? sides : sides.toReversed()) {
+      const before = process.cpuUsage();
+      for (let count = 0; count < batchCount; count++) await write(2);
+      const { user, system } = process.cpuUsage(before);
+      micros.push((user + system) / batchCount);
+    }
+  }
+  for (const { wal } of sides) await wal.close();
+  const [short = [], long = []] = sides.map(({ micros }) => micros);
+  print({
+    engine: engine.name,
+    question: 'growth',
+    cpuMicrosAt1000Runs: rounded(median(short)),
+    cpuMicrosAt50000Runs: rounded(median(long)),
+    ratio: rounded(median(long.map((micros, round) => micros / (short[round] ?? Number.NaN)))),
+  });
+}
+
+/**
+ * From the first batch on, the event loop's time in calls that wait for the disk, its CPU time, and
+ * all the time in which it is not idle. On a busy machine, the last includes its waits for a core.
+ */
+async function measureBlocking(engine: Engine, directory: string): Promise<void> {
+  const wal = engine.wal(join(directory, 'store'));
+  await wal.open();
+  const shape = { entriesPerSync: 10, payloadBytes: 128, partitionCount: 1 };
+  const step = walStep(wal, { ...shape, keptEntries: keptEntriesMax });
+  const before = performance.eventLoopUtilization();
+  const cpuBefore = process.threadCpuUsage();
+  const { syncsPerSecond } = await measured(shape, step, measureMs);
+  const { user, system } = process.threadCpuUsage(cpuBefore);
+  const { utilization, idle, active } = performance.eventLoopUtilization(before);
+  const blockedMs = wal.blockedMs?.() ?? 0;
+  await wal.close();
+  print({
+    engine: engine.name,
+    question: 'blocking',
+    msPerBatch: rounded(1_000 / syncsPerSecond),
+    blockedPercent: rounded((100 * blockedMs) / (idle + active)),
+    computingPercent: rounded((user + system) / 10 / (idle + active)),
+    busyPercent: rounded(100 * utilization),
+  });
+}
+
 /** Of this process, without what is only waiting to be collected. */
 function residentBytes(): number {
   globalThis.gc?.();
@@ -282,7 +354,12 @@ async function measureWriting(engine: Engine): Promise<void> {
 for (const engine of engines) {
   if (!chosenEngines.includes(engine.name)) continue;
   if (chosenQuestions.includes('write')) await measureWriting(engine);
-  if (!chosenQuestions.includes('open') || !engine.isDurable) continue;
+  if (!engine.isDurable) continue;
+  if (chosenQuestions.includes('growth'))
+    await inDirectory((directory) => measureGrowth(engine, directory));
+  if (chosenQuestions.includes('blocking'))
+    await inDirectory((directory) => measureBlocking(engine, directory));
+  if (!chosenQuestions.includes('open')) continue;
   // A quarter first: what is only needed once is then there, and memory that grows with the log
   // shows.
   for (const entries of [250_000, 1_000_000])

@@ -68,10 +68,10 @@ const optionTable: OptionTable<{ reserveBytes: number }> = {
 /**
  * Creates a log store on RocksDB; `open` opens it.
  *
- * A sync blocks the calling thread, because the binding offers nothing else. There is one per
- * batch, for all partitions. If there is no space for a batch, it fails with DISK_FULL and nothing
- * is written. After any other failed write the store is WAL_FAILED: create a new one on the same
- * directory to continue.
+ * There is one sync per batch, for all partitions. Only small batches on a quick disk block the
+ * calling thread; a worker thread writes the others. If there is no space for a batch, it fails
+ * with DISK_FULL and nothing is written. After any other failed write the store is WAL_FAILED:
+ * create a new one on the same directory to continue.
  *
  * @throws INVALID_OPTION `reserveBytes` is not a number of bytes
  * @throws MISSING_DEPENDENCY (from `open`, before anything is written) `@nxtedition/rocksdb` is not

@@ -55,8 +55,13 @@ const engines: readonly Engine[] = [
 ];
 
 /** Stores that only find out during a write that the disk is full. */
-const greedyStores: readonly { readonly wal: string; readonly open: (path: string) => Wal }[] = [
+const greedyStores: readonly {
+  readonly wal: string;
+  readonly open: (path: string) => Wal;
+  readonly isSlow?: true;
+}[] = [
   { wal: 'rocksdb', open: greedyRocksDb },
+  { wal: 'rocksdb in its thread', open: greedyRocksDb, isSlow: true },
   { wal: 'segment', open: greedySegments },
   { wal: 'sqlite', open: (path) => sqliteWal({ path }) },
 ];
@@ -136,10 +141,13 @@ async function allApplied(nodes: readonly NodeProcess[]): Promise<void> {
   });
 }
 
-for (const { wal, open } of greedyStores) {
+for (const { wal, open, isSlow } of greedyStores) {
   test(`${wal}: a store that finds the disk full during a write loses nothing, and continues once there is space`, async (t) => {
     const disk = smallDisk(t, 32);
     if (disk === undefined) return;
+    // Every sync then seems to take 20 ms.
+    let nowMs = 0;
+    if (isSlow) t.mock.method(performance, 'now', () => (nowMs += 20));
     const model = emptyModel();
     /** More than the disk has room for. */
     const batchesMax = 5_000;

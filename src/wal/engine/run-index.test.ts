@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { seededRandom } from '../../base/random.ts';
 import {
   addRun,
-  copyRunIndex,
   emptyRunIndex,
   lastRun,
   positionsOf,
@@ -67,10 +66,8 @@ test('an index of runs answers like a plain list of them', () => {
     }
     const { firstIndex } = runs.columns;
     assert.ok(firstIndex.length < plain.length * 2 + 2_100, 'what is removed is forgotten');
-    const copy = copyRunIndex(runs);
     assert.deepEqual(removeFrom(runs, 0), indexed(plain));
     assert.equal(lastRun(runs), undefined);
-    assert.deepEqual(removeFrom(copy, 0), indexed(plain), 'a copy keeps what it had');
   }
 });
 

@@ -55,13 +55,6 @@ export function emptyRunIndex<Place extends string = never>(
   return { names, columns: columns as unknown as RunIndex<Place>['columns'], head: 0 };
 }
 
-/** An independent copy. */
-export function copyRunIndex<Place extends string>(runs: RunIndex<Place>): RunIndex<Place> {
-  const columns = { ...runs.columns };
-  for (const name of runs.names) columns[name] = columns[name].slice();
-  return { ...runs, columns };
-}
-
 /** Adds a run at the end. */
 export function addRun<Place extends string>(runs: RunIndex<Place>, run: IndexedRun<Place>): void {
   assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');

@@ -4,7 +4,8 @@
 // becomes slow, the calls move to the pool, so that the node can report the slow disk and transfer
 // leadership.
 //
-// A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync.
+// A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync. Only
+// RocksDB, whose binding cannot write in the pool, has a worker in its place.
 
 /**
  * Syncs move to the thread pool if even the fastest recent ones (`quickMs`) exceed the first limit,
@@ -18,6 +19,8 @@ const averageMsMax = 4;
 const lastSyncWeight = 1 / 8;
 /** After so much time in calls, the event loop gets a turn. */
 const turnMsMax = 2;
+/** A sync of more bytes runs in the thread pool, and says nothing about the time of a short one. */
+export const inlineSyncBytesMax = 262_144;
 
 /** How long the calls on the files of one store take. */
 export interface DiskPace {

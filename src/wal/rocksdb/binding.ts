@@ -1,6 +1,13 @@
 // Types for the parts of `@nxtedition/rocksdb` that are used here: the package has none. It is a
 // RocksDB binding with the API of abstract-level 1.x.
 
+/** One put or delete of an atomic write. */
+export interface RocksDbOperation {
+  readonly key: Uint8Array;
+  /** `undefined` deletes the key. */
+  readonly value: Uint8Array | undefined;
+}
+
 export interface RocksBatch {
   put(key: Uint8Array, value: Uint8Array): RocksBatch;
   del(key: Uint8Array): RocksBatch;
@@ -18,6 +25,8 @@ export interface RocksIterator {
 export interface RocksLevel {
   /** The UUID of the store. Only available while it is open. */
   readonly identity: string;
+  /** The address of the native store, by which another thread can use it while it is open. */
+  readonly handle?: bigint;
   open(): Promise<void>;
   close(): Promise<void>;
   batch(): RocksBatch;

@@ -157,12 +157,17 @@ function cpuFeatures(): ReadonlySet<string> | undefined {
   return flags === undefined ? undefined : new Set(flags.trim().split(/\s+/));
 }
 
+/** The main file of the package. Throws if it is not installed. */
+export function packagePath(): string {
+  // A bundle in the format CommonJS has no `import.meta.url`.
+  const here = (import.meta.url as string | undefined) ?? __filename;
+  return createRequire(here).resolve(packageName);
+}
+
 function packageBuild(): Machine['packageBuild'] {
   let directory: string;
   try {
-    // A bundle in the format CommonJS has no `import.meta.url`.
-    const here = (import.meta.url as string | undefined) ?? __filename;
-    directory = dirname(createRequire(here).resolve(packageName));
+    directory = dirname(packagePath());
   } catch {
     return 'missing';
   }

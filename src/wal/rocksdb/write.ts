@@ -19,6 +19,7 @@ import { scanStore } from './scan.ts';
 import type { OpenStore } from './store.ts';
 import { batchMark, indexOf } from './store.ts';
 import { dropTails } from './tails.ts';
+import { bytesOf } from './writer-thread.ts';
 
 /**
  * Writes one batch. Once the index in memory is changed, every failure is final, because the index
@@ -81,12 +82,6 @@ async function interrupt(store: OpenStore, batchNumber: number): Promise<void> {
   }
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();
   store.interruption = { batchNumber, isClosed: false, ended, end };
-}
-
-function bytesOf(operations: readonly RocksDbOperation[]): number {
-  let bytes = 0;
-  for (const { key, value } of operations) bytes += key.byteLength + (value?.byteLength ?? 0);
-  return bytes;
 }
 
 function newPartition(partitionId: PartitionId): IndexedPartition {

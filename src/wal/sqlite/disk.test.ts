@@ -9,9 +9,9 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { batchOf, entriesFrom, inDirectory, opened } from '../../../test/support/sqlite-files.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import type { WalBatch } from '../../ports/wal.ts';
+import type { PartitionWrite, WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { entryText, laidOut, numbered } from '../../testing/contracts/wal/model.ts';
+import { entryText, laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
 import { sqliteWal } from '../sqlite.ts';
 import {
   closeDatabase,
@@ -113,6 +113,55 @@ test('a batch that the disk has no room for is refused whole, and can be handed 
           [2, 1],
         ],
       );
+      await wal.close();
+    } finally {
+      spawnSync('umount', ['--lazy', path]);
+    }
+  });
+});
+
+test('a refused batch is undone whatever its parts do to each other and to the log (slow)', async (t) => {
+  await inDirectory(async (path) => {
+    if (!smallDisk(t, path, 1_024)) return;
+    try {
+      const wal = await opened(join(path, 'store'));
+      const stored = [1, 4, 7].map((index) => entriesFrom(index, 1, 3));
+      for (const entries of stored) await wal.write(batchOf({ entries }, true));
+      const payload = { kind: EntryKind.normal, bytes: new Uint8Array(1_500_000) };
+      const tooLarge = {
+        partitionId: 2,
+        entries: numbered(laidOut([payload]), { index: 1, term: 1 }),
+      };
+      const baseAt = (index: number) => ({
+        index,
+        term: 1,
+        confState: membersOf([1]),
+        data: undefined,
+      });
+      const appended = { entries: entriesFrom(10, 1, 3) };
+      const cases: Partial<PartitionWrite>[][] = [
+        ...[13, 11, 10, 8, 7, 2, 1].map((index) => [
+          appended,
+          { entries: entriesFrom(index, 2, 2) },
+        ]),
+        [{ entries: entriesFrom(8, 2, 1) }, { entries: entriesFrom(9, 2, 4) }],
+        ...[3, 5, 12].map((index) => [
+          appended,
+          { base: baseAt(index), compactThroughIndex: index },
+        ]),
+        [{ base: baseAt(4), compactThroughIndex: 4 }, { entries: entriesFrom(7, 2, 1) }],
+        [appended, { base: baseAt(20), resetLog: true, entries: entriesFrom(21, 2, 1) }],
+      ];
+      const range = { partitionId: 1, fromIndex: 1, endIndex: 10, bytesMax: 10_000 };
+      for (const parts of cases) {
+        const writes = [...parts, tooLarge].flatMap((part) => batchOf(part).writes);
+        await assert.rejects(wal.write({ ...batchOf({}, true), writes }), { code: 'DISK_FULL' });
+        assert.deepEqual((await wal.read(range)).map(entryText), stored.flat().map(entryText));
+      }
+      await wal.write(batchOf(appended, true));
+      await wal.close();
+      await wal.open();
+      assert.equal((await wal.read({ ...range, endIndex: 13 })).length, 12);
       await wal.close();
     } finally {
       spawnSync('umount', ['--lazy', path]);
