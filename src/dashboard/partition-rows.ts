@@ -35,6 +35,7 @@ const retentionReasons: Readonly<Record<string, string>> = {
   hold: 'a hold',
   slowestReplica: 'slowest replica',
   noSnapshot: 'no snapshots',
+  restoreListener: 'entryRestored listener',
   noCheckpoint: 'no checkpoint yet',
   snapshotTransfer: 'snapshot transfer',
   catchUp: 'follower catching up',

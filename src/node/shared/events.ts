@@ -31,6 +31,11 @@ export interface EventHub {
   has(name: keyof NodeEvents): boolean;
   /** Whether `entryReplicated` or `entryRestored` has listeners, which every batch asks. */
   readonly hasEntryListeners: boolean;
+  /**
+   * Whether `entryRestored` has had a listener since the start. A program that removes it after the
+   * replay still needs the entries at its next start.
+   */
+  readonly hasHadRestoreListener: boolean;
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
 }
 
@@ -39,9 +44,11 @@ export function eventHub(observe: Observer): EventHub {
   const has = (name: keyof NodeEvents): boolean => (listeners.get(name)?.size ?? 0) > 0;
   const noteChange = (): void => {
     hub.hasEntryListeners = has('entryReplicated') || has('entryRestored');
+    hub.hasHadRestoreListener ||= has('entryRestored');
   };
-  const hub: EventHub & { hasEntryListeners: boolean } = {
+  const hub: EventHub & { hasEntryListeners: boolean; hasHadRestoreListener: boolean } = {
     hasEntryListeners: false,
+    hasHadRestoreListener: false,
     on(name, listener) {
       if (!eventNames.has(name)) {
         throw badArgument('name', `${name}; the events are ${[...eventNames].join(', ')}`);

@@ -109,6 +109,8 @@ function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): 
       return `${keeper ?? 'a replica'} lacked them at the last checkpoint, and without a state machine there is no snapshot to send`;
     case 'noSnapshot':
       return 'the state machine has no snapshot(), so a restart needs them all';
+    case 'restoreListener':
+      return 'the program listens for entryRestored and has no state machine, so only its own checkpoints compact the log';
     case 'snapshotTransfer':
       return 'a replica that is receiving a snapshot will need them';
     case 'catchUp':
@@ -127,10 +129,12 @@ export function longLogAdvice({ partitionId, log: { keptBy, keeper } }: ReplicaR
       return `Let that node catch up, or remove it: \`kommander members remove ${keeper ?? 'NODE'}\`.`;
     case 'noSnapshot':
       return 'Give the state machine the methods `snapshot` and `restore`.';
+    case 'restoreListener':
+      return `Save the state and call \`node.checkpoint(${partitionId})\`, or use a state machine with \`snapshot\` and \`restore\`. If old entries may be dropped, set \`checkpointEntries\` or \`checkpointBytes\`.`;
     case 'snapshotTransfer':
     case 'catchUp':
       return `Wait: \`kommander explain ${partitionId}\` shows when the replica has caught up.`;
     default:
-      return `Look for checkpoint-failed in the log of the leader. If automatic checkpoints are off, call \`node.checkpoint(${partitionId})\`.`;
+      return `Look for checkpoint-failed in the log of the leader. If automatic checkpoints are off, or the leader listens for entryRestored, call \`node.checkpoint(${partitionId})\`.`;
   }
 }

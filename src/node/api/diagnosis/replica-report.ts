@@ -117,7 +117,8 @@ function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
   return {
     entries: log.lastIndex - log.compactedIndex,
     bytesSinceCheckpoint: partition.checkpoints.bytes,
-    isLong: isLogLong(api, partition),
+    // No checkpoint will come for a listener's log, so there is no reason to wait for one.
+    isLong: retentionCause.reason === 'restoreListener' || isLogLong(api, partition),
     keptBy: retentionCause.reason,
     keeper: 'nodeId' in retentionCause ? retentionCause.nodeId : owner,
   };

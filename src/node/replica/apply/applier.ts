@@ -49,6 +49,7 @@ import {
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
+import { ignoresCheckpoint, warnOfMissedEntries } from '../snapshots/restore-listener.ts';
 import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
@@ -249,6 +250,10 @@ function applySystem(
     finish(replicas, partition, [entry], [replicas.owner.applySystemEntry(partition, entry, type)]);
     return undefined;
   }
+  if (ignoresCheckpoint(replicas, partition, entry)) {
+    finish(replicas, partition, [entry], undefined);
+    return undefined;
+  }
   beginCheckpoint(replicas, partition);
   const finished = (): void => {
     finish(replicas, partition, [entry], undefined);
@@ -308,6 +313,7 @@ export async function restoreApplied(
   const { index, confState, data } = snapshot;
   // The snapshot has no results, so callers who wait for an entry in it get "outcome unknown".
   settleSkipped(partition, index);
+  warnOfMissedEntries(replicas, partition, index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.pendingSnapshot;
   if (keyRange.mergeCopy !== undefined) await keyRange.mergeCopy;

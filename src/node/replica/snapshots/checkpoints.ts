@@ -15,8 +15,9 @@ import { nowMs, retryAtMs, Wait } from '../../shared/index.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { checkpointProposal } from '../state/proposals.ts';
+import { automaticCheckpointProposal } from '../state/proposals.ts';
 import { weighApplied } from './marks.ts';
+import { hasReached, isKeptForListener } from './restore-listener.ts';
 import { checkpointBytesOf } from './stored.ts';
 
 /** Checkpoints that a node runs at a time; each may hold a whole state in memory. */
@@ -47,16 +48,15 @@ export function wantCheckpoint(replicas: Replicas, partition: Partition): void {
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
-  const { checkpointBytes, checkpointEntries } = replicas.settings;
-  const { entries, bytes } = partition.checkpoints;
+  const { checkpointBytes: bytes, checkpointEntries: entries } = replicas.settings;
   // Without `snapshot()`, the log is never compacted, so a checkpoint would only make it longer.
   if (partition.machine !== undefined && partition.machine.snapshot === undefined) return false;
-  const isLong =
-    (checkpointEntries > 0 && entries >= checkpointEntries) ||
-    (checkpointBytes > 0 && bytes >= checkpointBytes);
   // At most one byte of snapshot is written per byte of log, so a large state gets fewer
   // checkpoints.
-  return isLong && bytes >= checkpointBytesOf(partition);
+  return (
+    hasReached(partition, { entries, bytes }) &&
+    partition.checkpoints.bytes >= checkpointBytesOf(partition)
+  );
 }
 
 /**
@@ -101,7 +101,8 @@ export function proposeDueCheckpoints(replicas: Replicas): void {
   // A failed attempt moves to the end of the queue. The copy keeps this loop from trying it twice.
   for (const partition of [...duePartitions]) {
     if (inProgress.size >= underWayMax) return;
-    if (partition.stopError !== undefined) duePartitions.delete(partition);
+    if (partition.stopError !== undefined || isKeptForListener(replicas, partition))
+      duePartitions.delete(partition);
     else if (mayPropose(replicas, partition)) proposeCheckpoint(replicas, partition);
   }
 }
@@ -138,7 +139,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
   inProgress.add(partition);
   partition.checkpoints.isProposed = true;
   try {
-    submitProposal(replicas, partition, checkpointProposal(wait));
+    submitProposal(replicas, partition, automaticCheckpointProposal(wait));
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
     wait.fail(error);

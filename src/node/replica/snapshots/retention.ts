@@ -12,13 +12,12 @@
 // some index on, and is taken in this process. Holds are not stored, because a hold whose owner
 // never returns would fill the disk.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { compactLog } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
 import type { LogHold, LogKeeper } from '../../shared/index.ts';
-import { decodePayload, originalIndex } from '../../shared/index.ts';
+import { checkpointOf, decodePayload, originalIndex } from '../../shared/index.ts';
 import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -29,6 +28,7 @@ import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
 import { trailingBytesIndex } from './marks.ts';
 import { forgetReceiver, reviewReceivers } from './receivers.ts';
+import { hasReached, isKeptForListener } from './restore-listener.ts';
 import { forgetLatestSnapshot } from './stored.ts';
 
 /** Holds that one partition can have at a time. */
@@ -45,8 +45,7 @@ const ownerLengthMax = 128;
  */
 export function membersIndex(replicas: Replicas, entry: Entry): LogIndex {
   if (replicas.settings.logOnlyCompaction !== 'slowest') return entry.index;
-  const { data } = decodePayload(entry);
-  return data.byteLength === 0 ? 0 : new ByteReader(data).uint53();
+  return checkpointOf(decodePayload(entry).data).storedIndex;
 }
 
 /**
@@ -250,6 +249,9 @@ function compactBetweenTurns(replicas: Replicas, partition: Partition): void {
 export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   const { retention, machine, checkpoints } = partition;
   if (machine !== undefined && machine.snapshot === undefined) return { reason: 'noSnapshot' };
+  const { checkpointEntries: entries, checkpointBytes: bytes } = replicas.settings;
+  if (isKeptForListener(replicas, partition) && hasReached(partition, { entries, bytes }))
+    return { reason: 'restoreListener' };
   const hold = lowestHold(partition);
   if (hold !== undefined && hold.fromIndex <= retention.allowedIndex) {
     return { reason: 'hold', owner: hold.owner, fromIndex: hold.fromIndex };

@@ -92,7 +92,9 @@ export type LogKeeper =
    * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log.
    * `noCheckpoint`: there has been no checkpoint yet. `snapshotTransfer`: a replica that is
    * receiving a snapshot will need the entries after it. `trailingEntries`: the option of this name
-   * keeps them. `nextCheckpoint`: the next checkpoint will compact the log.
+   * keeps them. `nextCheckpoint`: the next checkpoint will compact the log. `restoreListener`: an
+   * automatic checkpoint would be due, but there is no state machine, and this node listens for
+   * `entryRestored`.
    */
   | {
       readonly reason:
@@ -100,7 +102,8 @@ export type LogKeeper =
         | 'noCheckpoint'
         | 'snapshotTransfer'
         | 'trailingEntries'
-        | 'nextCheckpoint';
+        | 'nextCheckpoint'
+        | 'restoreListener';
     };
 
 /** The length of a replica's log, and the reason for it. */
@@ -231,6 +234,10 @@ export interface NodeStatus {
 /** The events and their data. Listeners are called after the fact and never block the core. */
 export interface NodeEvents {
   restoreStarted: { readonly partitionId: PartitionId };
+  /**
+   * A starting node delivers a stored entry again. A listener turns off the default checkpoints of
+   * [logs without a machine](docs/low-level/machines-of-bytes.md#logs-without-a-machine).
+   */
   entryRestored: { readonly entry: CommittedEntry };
   restoreFinished: { readonly partitionId: PartitionId; readonly lastApplied: LogIndex };
   entryReplicated: { readonly entry: CommittedEntry };
@@ -334,7 +341,12 @@ export interface KommanderNode
     data: Uint8Array | string,
     options?: WriteOptions,
   ): Promise<CommitResult>;
-  /** Replicates several entries as one proposal, with consecutive indexes and a common result. */
+  /**
+   * Replicates several entries as one proposal, with consecutive indexes and a common result.
+   *
+   * The list is not atomic: a read can see only its first entries, and a change of leader can lose
+   * the rest. To avoid both, pass `retry: true` or an `idempotencyKey`, or write one entry.
+   */
   replicate(
     partitionId: PartitionId,
     entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
@@ -343,10 +355,11 @@ export interface KommanderNode
 
   /**
    * Makes a checkpoint: replicas whose state machine has `snapshot()` store their state at the
-   * checkpoint's entry and compact the log below it, and a restart begins there. The library makes
-   * checkpoints automatically: see the options `checkpointBytes` and `checkpointEntries`. A state
-   * machine may still be returning its state when the call resolves. A full queue refuses the call
-   * only if 16 checkpoints of the partition are already waiting.
+   * checkpoint's entry and compact the log below it, and a restart begins there. Without a state
+   * machine, a restart no longer delivers the entries below it. The library also makes checkpoints
+   * automatically: see the options `checkpointBytes` and `checkpointEntries`. A state machine may
+   * still be returning its state when the call resolves. A full queue refuses the call only if 16
+   * checkpoints of the partition are already waiting.
    *
    * @returns the checkpoint's position
    * @throws as `replicate`

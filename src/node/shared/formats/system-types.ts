@@ -4,7 +4,7 @@ import { serviceStepType } from '../../../ports/service-steps.ts';
 import type { Entry } from '../../../raft/types.ts';
 
 export const systemTypes = {
-  /** Takes a checkpoint. The data is the index that every member had stored (`retention.ts`). */
+  /** Takes a checkpoint. `checkpoint.ts` has the data. */
   checkpoint: '_checkpoint',
   /** The first members and partition map, as a `SystemState`. Only the first such entry counts. */
   genesis: '_genesis',

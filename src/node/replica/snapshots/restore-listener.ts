@@ -1,0 +1,71 @@
+// Protects a program that builds its state from the event `entryRestored`. Without a state machine,
+// the log is the only copy of that state. So a node that listens compacts such a log only at the
+// checkpoints that the program makes, or at the limits that the program has set on this node.
+//
+// Each replica decides for itself, because its leader may not listen. A checkpoint that is ignored
+// does not reset the counts of `partition.checkpoints`, so they measure the log since its base.
+
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { CheckpointLimits } from '../../shared/index.ts';
+import { checkpointOf, decodePayload, originalIndex, usualCheckpoint } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** Whether the log since the last checkpoint has reached one of the limits. */
+export function hasReached({ checkpoints }: Partition, limits: CheckpointLimits): boolean {
+  return (
+    (limits.entries > 0 && checkpoints.entries >= limits.entries) ||
+    (limits.bytes > 0 && checkpoints.bytes >= limits.bytes)
+  );
+}
+
+/** Whether a listener keeps this replica from making an automatic checkpoint now. */
+export function isKeptForListener(replicas: Replicas, partition: Partition): boolean {
+  return replicas.events.hasHadRestoreListener && isOnlyCopy(replicas, partition);
+}
+
+/** Whether this replica applies a checkpoint entry like a no-op. */
+export function ignoresCheckpoint(replicas: Replicas, partition: Partition, entry: Entry): boolean {
+  // During the replay, the program has had no chance to call `node.on`.
+  const isReplayed = entry.index <= partition.applyState.restoreThroughIndex;
+  const mayListen = isReplayed || replicas.events.hasHadRestoreListener;
+  if (!mayListen || !isOnlyCopy(replicas, partition)) return false;
+  const { maker } = checkpointOf(decodePayload(entry).data);
+  if (maker !== undefined) return maker === 'library';
+  // Leaders before 0.7.0 do not say who has made a checkpoint. Below the default limits, the
+  // program must have made it or asked for it. Above them, keeping the entries is the safe choice.
+  if (!hasReached(partition, usualCheckpoint)) return false;
+  if (replicas.events.hasHadRestoreListener) {
+    const reason =
+      'a leader of a release before 0.7.0 wrote it, so it may be automatic, and this node listens for entryRestored';
+    const fields = { partitionId: partition.id, index: entry.index, reason };
+    replicas.observe({ level: 'warn', name: 'checkpoint-ignored', fields });
+  }
+  return true;
+}
+
+/** Called before a snapshot from the leader replaces the log up to `index`. */
+export function warnOfMissedEntries(
+  replicas: Replicas,
+  partition: Partition,
+  index: LogIndex,
+): void {
+  if (!replicas.events.hasHadRestoreListener || !isLogOnly(partition)) return;
+  const throughIndex = originalIndex(partition.gaps, index);
+  // Such a snapshot only says where a restored or recovered log begins.
+  if (throughIndex === 0) return;
+  const reason =
+    'the leader has compacted entries that this node lacks, and there is no state machine to make a snapshot; the log now begins after throughIndex, and entryRestored delivers nothing before that';
+  const fields = { partitionId: partition.id, throughIndex, reason };
+  replicas.observe({ level: 'warn', name: 'entries-missed', fields });
+}
+
+/** Whether no snapshot would replace the entries, and no option of this node lets them go. */
+function isOnlyCopy({ settings }: Replicas, partition: Partition): boolean {
+  return isLogOnly(partition) && !hasReached(partition, settings.explicitCheckpointLimits);
+}
+
+/** Whether this is a partition of the application without a state machine. */
+export function isLogOnly({ id, machine }: Partition): boolean {
+  return id !== 0 && machine === undefined;
+}
