@@ -22,16 +22,18 @@ const snapshotBytesPerSecond = (3 * pieceBytes * 1_000) / electionMs;
 interface Scene extends NodeCluster {
   /** The senders of the pieces that were not lost. */
   readonly senders: string[];
+  /** The index of the snapshot of each of these pieces. */
+  readonly indexes: number[];
   /** The nodes whose snapshots c has restored. */
   readonly restored: string[];
   drops: (item: FrameItem, from: string, to: string) => boolean;
 }
 
 /** Node c has the first `count` pieces of the snapshot of a. */
-async function begun(count = 6): Promise<Scene> {
+async function begun(count = 6, bytesPerSecond = snapshotBytesPerSecond): Promise<Scene> {
   const restored: string[] = [];
   const cluster = nodeCluster({
-    settings: { trailingEntries: 0, snapshotBytesPerSecond },
+    settings: { trailingEntries: 0, snapshotBytesPerSecond: bytesPerSecond },
     machine: (nodeId) => ({
       apply: () => undefined,
       snapshot: () => new Array<Uint8Array>(pieceCount).fill(Buffer.alloc(pieceBytes, nodeId)),
@@ -41,10 +43,19 @@ async function begun(count = 6): Promise<Scene> {
       },
     }),
   });
-  const scene: Scene = Object.assign(cluster, { senders: [], restored, drops: () => false });
+  const scene: Scene = Object.assign(cluster, {
+    senders: [],
+    indexes: [],
+    restored,
+    drops: () => false,
+  });
   cluster.network.dropWhen(({ from, to, frame }) => {
     if (frame.items.some((item) => scene.drops(item, from, to))) return true;
-    if (frame.items.some(({ kind }) => kind === 'snapshotPiece')) scene.senders.push(from);
+    for (const item of frame.items) {
+      if (item.kind !== 'snapshotPiece') continue;
+      scene.senders.push(from);
+      scene.indexes.push(item.snapshot.index);
+    }
     return false;
   });
   await cluster.openAll();
@@ -72,8 +83,10 @@ test('a transfer ends although leaders change and compact their logs all the tim
   await scene.converge();
   assert.ok(changeCount >= 3);
   assert.deepEqual(scene.restored, ['a']);
-  assert.deepEqual(new Set(scene.senders), new Set('a'));
-  assert.ok(scene.senders.length <= pieceCount + 8, `${scene.senders.length} pieces`);
+  const begunCount = scene.indexes.filter((index) => index === scene.indexes[0]).length;
+  assert.ok(begunCount <= pieceCount + 8, `${begunCount} pieces`);
+  // Every fourth timeout, the four pieces of one window of another snapshot are timed.
+  assert.ok(scene.indexes.length - begunCount <= 4 * Math.ceil(changeCount / 4));
   await scene.run((reminderLimits.logElections + 2) * electionMs);
   for (const nodeId of ['a', 'b']) {
     assert.equal(
@@ -82,6 +95,40 @@ test('a transfer ends although leaders change and compact their logs all the tim
     );
     assert.equal((await storedNames(scene, nodeId)).length, 1);
   }
+});
+
+/** Lets the pieces of these senders arrive one by one, `gapMs` apart. */
+function narrow(scene: Scene, senders: string, gapMs: number): void {
+  let freeAtMs = 0;
+  for (const nodeId of senders) {
+    const { transport } = scene.seat(nodeId);
+    assert.ok(transport !== undefined);
+    const send = transport.send.bind(transport);
+    transport.send = (peer, lane, frame, sent) => {
+      if (lane !== 'snapshot') return send(peer, lane, frame, sent);
+      const nowMs = scene.time.monotonicMs();
+      freeAtMs = Math.max(freeAtMs, nowMs) + gapMs;
+      scene.time.setTimer(freeAtMs - nowMs, () => send(peer, lane, frame, sent));
+      return true;
+    };
+  }
+}
+
+for (const count of [2, 20])
+  test(`a new leader that is much quicker takes the transfer over after ${count} pieces`, async () => {
+    await using scene = await begun(count, 5 * snapshotBytesPerSecond);
+    narrow(scene, 'a', 0.9 * electionMs);
+    await scene.makeLeader('b');
+    await scene.until(() => scene.restored.length > 0, 'it has arrived', 8 * electionMs);
+    assert.deepEqual(scene.restored, ['b']);
+  });
+
+test('a transfer is finished if the link of the receiver is the slow part', async () => {
+  await using scene = await begun(6, 5 * snapshotBytesPerSecond);
+  narrow(scene, 'ab', electionMs / 5);
+  await scene.makeLeader('b');
+  await scene.until(() => scene.restored.length > 0, 'it has arrived', 12 * electionMs);
+  assert.deepEqual(scene.restored, ['a']);
 });
 
 test('a transfer goes on after a restart of its sender, and after lost pieces and requests', async () => {

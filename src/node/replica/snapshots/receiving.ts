@@ -11,7 +11,8 @@
 // An unfinished file (the `draftName`) survives lost connections, leader changes and restarts: a
 // later transfer of the same bytes resumes it. A new leader may announce a snapshot with other
 // bytes. Starting over at every change of leader might never end, so the replica may instead fetch
-// the remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`).
+// the remaining pieces from the former leader (`receive.fetch`, `resumed-transfer.ts`), unless
+// the new one is much quicker (`rival-transfer.ts`).
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
@@ -55,6 +56,7 @@ import {
   remindMembers,
   tickFetching,
 } from './resumed-transfer.ts';
+import { noteRivalPiece, reviewRival, timeRival } from './rival-transfer.ts';
 import { awaitRemoval, isSnapshotNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */
@@ -105,12 +107,19 @@ export function beginSnapshotReceive(
     currentReceive.message = message;
     currentReceive.silentTicks = 0;
     currentReceive.fetch = undefined;
+    currentReceive.rival = undefined;
     answer(replicas, partition, currentReceive, true);
     currentReceive.wake();
     return;
   }
-  if (currentReceive !== undefined && isWorthFinishing(replicas, currentReceive)) {
+  const isRivalQuicker = currentReceive !== undefined && reviewRival(replicas, currentReceive);
+  if (
+    currentReceive !== undefined &&
+    !isRivalQuicker &&
+    isWorthFinishing(replicas, currentReceive)
+  ) {
     beginFetching(replicas, currentReceive);
+    timeRival(replicas, partition, currentReceive, { from, identity: announced.identity });
     return;
   }
   endSnapshotReceive(partition);
@@ -133,6 +142,9 @@ export function beginSnapshotReceive(
     silentTicks: 0,
     tickCount: 0,
     fetch: undefined,
+    rival: undefined,
+    outrunTicks: 0,
+    changeCount: (currentReceive?.changeCount ?? 0) + Number(isRivalQuicker),
     isFinished: false,
     wake: () => {},
   };
@@ -233,7 +245,7 @@ export function handleSnapshotPiece(
   if (receive === undefined || receive.isFinished || receive.writer === undefined) return;
   // The sender does not matter: the complete file is checked against the checksum that the leader
   // announced.
-  if (!isSameSnapshot(receive.identity, item.snapshot)) return;
+  if (!isSameSnapshot(receive.identity, item.snapshot)) return noteRivalPiece(receive, item);
   const { bytes, offset } = item;
   // The piece is a duplicate.
   if (offset < receive.receivedBytes) return;

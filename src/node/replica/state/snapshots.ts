@@ -96,10 +96,29 @@ export interface SnapshotReceive {
   tickCount: number;
   /** Set while this replica asks `from` for the pieces (`resumed-transfer.ts`). */
   fetch: Fetch | undefined;
+  /** The snapshot that the present leader offers instead (`rival-transfer.ts`). */
+  rival: Rival | undefined;
+  /** For how long a rival has been much quicker. */
+  outrunTicks: number;
+  /** How many transfers before this one were given up for a rival. */
+  readonly changeCount: number;
   /** No more pieces are accepted. The file is closed after the current write. */
   isFinished: boolean;
   /** Wakes the writer when a piece arrives or the transfer ends. */
   wake: () => void;
+}
+
+/** Another snapshot, whose first pieces are timed and dropped. Ticks are those of the transfer. */
+export interface Rival {
+  readonly identity: SnapshotIdentity;
+  /** When its pieces were asked for, and the `receivedBytes` of the transfer then. */
+  readonly askedAtTick: number;
+  readonly bytesBefore: number;
+  /** Its bytes that have arrived, and how long they took. */
+  arrivedBytes: number;
+  takenTicks: number;
+  /** No rival is timed again for so long after `askedAtTick`. */
+  pauseTicks: number;
 }
 
 export interface Fetch {
