@@ -273,7 +273,7 @@ async function runSeed(seed: number): Promise<SeedOutcome> {
 function proofOf(seed: number, over: ReturnType<typeof overrides>): ModelSimulation {
   const proof =
     model === undefined
-      ? { ...keyValueProof(seed, profile, over), counts: {} }
+      ? { ...keyValueProof(seed, profile, over), counts: {}, endsWithFailover: true }
       : modelProof(model, seed, profile, over);
   return args['no-compare']
     ? { ...proof, settings: { ...proof.settings, compareReplicas: false } }

@@ -76,12 +76,21 @@ export async function waitUntilSettled(world: World): Promise<void> {
   }
 }
 
-/** The time that the plan's slow state machines need, on average, for the longest backlog. */
+/**
+ * The time that the plan's slow state machines need, on average, for the longest backlog. That of a
+ * node which is still starting may be the whole log, which it replays.
+ */
 function backlogMs(world: World): number {
+  const isReplaying = [...world.hosts.values()].some(
+    ({ nodeProcess }) => nodeProcess !== undefined && nodeProcess.layers === undefined,
+  );
   let entryCount = 0;
-  for (const nodeProcess of openProcesses(world))
-    for (const { raft, applyState } of nodeProcess.layers?.replicas.partitions.values() ?? [])
-      entryCount = Math.max(entryCount, raft.log.commitIndex - applyState.lastApplied);
+  for (const nodeProcess of openProcesses(world)) {
+    for (const { raft, applyState } of nodeProcess.layers?.replicas.partitions.values() ?? []) {
+      const appliedIndex = isReplaying ? 0 : applyState.lastApplied;
+      entryCount = Math.max(entryCount, raft.log.commitIndex - appliedIndex);
+    }
+  }
   return (entryCount * world.settings.applyMsMax) / 2;
 }
 

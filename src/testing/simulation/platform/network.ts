@@ -178,12 +178,15 @@ export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
       }
     },
     heal(quality) {
-      // The frames that wait on a narrow lane would keep it slow, so they end with their
-      // connection.
-      for (const { nodeId, peers } of network.ports.values())
-        for (const { connection, nodeId: to } of peers.values())
-          if (connection && network.links.get(`${nodeId}>${to}`)?.laneFault?.kind === 'narrow')
+      // A blocked lane would stay blocked, and the frames that wait on a narrow one would keep it
+      // slow, so their connections end.
+      for (const { nodeId, peers } of network.ports.values()) {
+        for (const { connection, nodeId: to } of peers.values()) {
+          const isNarrow = network.links.get(`${nodeId}>${to}`)?.laneFault?.kind === 'narrow';
+          if (connection && (isNarrow || connection.isBlocked))
             breakConnection(network, connection);
+        }
+      }
       network.quality = quality;
       network.links.clear();
     },

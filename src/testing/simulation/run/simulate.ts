@@ -67,6 +67,7 @@ import {
   type World,
 } from '../world.ts';
 import { heal, run } from './end-of-faults.ts';
+import { expectFailover } from './failover.ts';
 import { violationReport } from './report.ts';
 import { checkAfterStep } from './step-checks.ts';
 
@@ -98,8 +99,10 @@ export interface SimulationResult {
   readonly digest: string | undefined;
 }
 
-/** Further options for a run with an `ActiveModel`, which `modelProof` in the tests adds. */
+/** Further options for the library's own runs, such as those with an `ActiveModel`. */
 export interface ModelOptions {
+  /** After the planned faults, `expectFailover` checks how soon there are leaders. */
+  readonly endsWithFailover?: boolean;
   readonly activeModel?: (world: World, clients: Clients) => ActiveModel;
   /** The real event loop gets a turn after every step. */
   readonly needsRealTurns?: boolean;
@@ -134,6 +137,7 @@ async function simulateAny(
   let isHistoryChecked: boolean | undefined;
   try {
     await runFaultPhase(world, clients, { faults, workload });
+    if (options.endsWithFailover) await expectFailover(world);
     await heal(world, clients);
     checkRecording(world);
     const { model } = options;

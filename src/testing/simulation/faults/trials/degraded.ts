@@ -13,6 +13,7 @@ import { pause } from '../../clients/clients.ts';
 import type { degradedStates } from '../../plan/coverage.ts';
 import { oneOf } from '../../plan/options.ts';
 import { healthyLink, type LaneFault } from '../../platform/network.ts';
+import type { Trial } from '../../records/trial.ts';
 import { ViolationError } from '../../records/violation.ts';
 import {
   leaderOf,
@@ -52,12 +53,7 @@ export async function degrade(world: World, context: TrialContext): Promise<void
   world.network.heal(healthyLink);
   // Keeps the simulation running past its duration, until `roundsMin` rounds have passed.
   trial.isVerdictPending = true;
-  // Backpressure: pauses the clients whenever there is a backlog. The condition always returns
-  // false, so that `waitUntil` keeps polling in the background until the trial ends.
-  void waitUntil(world, { trial, elections: Number.POSITIVE_INFINITY }, () => {
-    if (hasBacklog(world)) world.idleUntilMs = world.time.monotonicMs() + electionMs;
-    return false;
-  });
+  throttleClients(world, trial);
   if (!(await waitUntil(world, { trial, elections: 60 }, () => isSettled(world)))) return;
   const fault = oneOf(random, Object.keys(faultStarters) as (keyof typeof faultStarters)[]);
   const slowMs = (1.5 + random.unit() * oneOf(random, [1, 6.5])) * electionMs;
@@ -84,6 +80,15 @@ export async function degrade(world: World, context: TrialContext): Promise<void
     }
     await pause(world, random.below(4 * electionMs));
   }
+}
+
+/** Until the trial ends, pauses the clients whenever there is a backlog. */
+export function throttleClients(world: World, trial: Trial): void {
+  // The condition is never true, so `waitUntil` keeps polling.
+  void waitUntil(world, { trial, elections: Number.POSITIVE_INFINITY }, () => {
+    if (hasBacklog(world)) world.idleUntilMs = world.time.monotonicMs() + world.settings.electionMs;
+    return false;
+  });
 }
 
 /**
@@ -167,7 +172,7 @@ async function expectWrite(
 }
 
 /** The faults. Each returns what may still be expected of the cluster under it. */
-const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>> = {
+export const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>> = {
   allDisksSlow(world, { trial, random }, slowMs) {
     // Each sync takes from `1 - spread` to 1 times `slowMs`. With a spread of 0.3, no disk is ever
     // twice as fast as another, so the fault still counts as affecting all nodes equally.
@@ -213,12 +218,13 @@ const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>>
   },
 
   /** The leader's frames vanish on one lane: `bulk` carries appends, and `control` heartbeats. */
-  laneDead(world, { random }) {
+  laneDead(world, { random, nodeProcess }) {
     const lane = oneOf(random, [Lane.bulk, Lane.bulk, Lane.control]);
-    return breakLeaderLinks(world, { kind: 'lost', lane });
+    return breakLeaderLinks(world, nodeProcess, { kind: 'lost', lane });
   },
 
-  largePacketsLost: (world) => breakLeaderLinks(world, { kind: 'blocked' }),
+  largePacketsLost: (world, { nodeProcess }) =>
+    breakLeaderLinks(world, nodeProcess, { kind: 'blocked' }),
 
   linksNarrow(world, _, slowMs) {
     const fault = {
@@ -268,9 +274,9 @@ function keepPausing(
   world.time.setTimer(firstMs, stop);
 }
 
-/** Gives all links from the leader of the first partition a fault. */
-function breakLeaderLinks(world: World, fault: LaneFault): Degradation {
-  const nodeProcess = leaderOf(world, partitionIds(world)[0] ?? 0) as NodeProcess;
+/** Gives a fault to all links from the leader of the first partition, or else from `other`. */
+function breakLeaderLinks(world: World, other: NodeProcess, fault: LaneFault): Degradation {
+  const nodeProcess = leaderOf(world, partitionIds(world)[0] ?? 0) ?? other;
   for (const [from, to] of allPairs(world))
     if (from === nodeProcess.host.nodeId) world.network.setLaneFault(from, to, fault);
   return { delayMs: 0, victim: nodeProcess, swallowsWrites: true };

@@ -4,12 +4,13 @@
 
 import type { Random } from '../../../../base/random.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
 import { isMember } from '../../../../raft/membership.ts';
 import { quorumSize } from '../../../../raft/quorum.ts';
 import type { ReplicaId } from '../../../../raft/types.ts';
 import { pause } from '../../clients/clients.ts';
 import type { Trial } from '../../records/trial.ts';
-import { type NodeProcess, openProcesses, partitionIds, type World } from '../../world.ts';
+import { type NodeProcess, openProcesses, partitionIds, raftOf, type World } from '../../world.ts';
 
 /** The input of a trial's scenario. */
 export interface TrialContext {
@@ -25,33 +26,45 @@ export interface TrialContext {
  */
 const reconnectionMs = 3_500;
 
-/** The running members that their peers can reach, and whose removal nobody has asked for. */
+/** The staying members that their peers have had time to reach. */
 export function steadyProcesses(world: World): NodeProcess[] {
   const nowMs = world.time.monotonicMs();
+  return stayingProcesses(world).filter(({ host }) => nowMs - host.endedAtMs >= reconnectionMs);
+}
+
+/** The running members whose removal nobody has asked for. */
+export function stayingProcesses(world: World): NodeProcess[] {
   return openProcesses(world).filter(({ layers, host }) => {
     const wish = world.fleet?.wantedRoles.get(host.nodeId);
     const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
-    const isConnected = nowMs - host.endedAtMs >= reconnectionMs;
-    return layers?.node.state === 'running' && isStaying && isConnected;
+    return layers?.node.state === 'running' && isStaying;
   });
 }
 
 /** Whether each member of every partition sees a quorum of steady processes without this node. */
 export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
   const healthy = steadyProcesses(world).filter(({ host }) => host.nodeId !== nodeId);
+  return [0, ...partitionIds(world)].every((id) => hasQuorumAmong(world, healthy, id));
+}
+
+/** Whether each member of the partition sees a quorum among these processes. */
+export function hasQuorumAmong(
+  world: World,
+  healthy: readonly NodeProcess[],
+  partitionId: PartitionId,
+): boolean {
   const ids = new Set(healthy.map(({ host }) => host.replicaId));
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
     voters.length === 0 || voters.filter((id) => ids.has(id)).length >= quorumSize(voters.length);
-  const processes = openProcesses(world);
-  return [0, ...partitionIds(world)].every((partitionId) => {
-    const replicas = processes.flatMap(
-      ({ layers }) => layers?.replicas.partitions.get(partitionId)?.raft ?? [],
-    );
-    const [newest] = replicas.toSorted((a, b) => b.confIndex - a.confIndex);
-    return replicas
-      .filter(({ id }) => newest !== undefined && isMember(newest.confState, id))
-      .every(({ confState }) => isQuorum(confState.voters) && isQuorum(confState.votersOutgoing));
-  });
+  // A replica that has left the partition has no voters.
+  const replicas = openProcesses(world)
+    .flatMap((each) => raftOf(each, partitionId) ?? [])
+    .filter(({ confState }) => confState.voters.length > 0);
+  const [newest] = replicas.toSorted((a, b) => b.confIndex - a.confIndex);
+  if (newest === undefined) return false;
+  return replicas
+    .filter((raft) => raft === newest || isMember(newest.confState, raft.id))
+    .every(({ confState }) => isQuorum(confState.voters) && isQuorum(confState.votersOutgoing));
 }
 
 /**

@@ -47,12 +47,14 @@ export const trials: Readonly<Record<TrialKind, (world: World, random: Random) =
  */
 function trialOf(scenario: Scenario, choices: readonly (readonly FaultKind[])[]) {
   return (world: World, random: Random): void => {
-    const trial = begin(world, oneOf(random, choices));
+    const trial = beginTrial(world, oneOf(random, choices));
     runScenario(world, { trial, random }, scenario).then(() => trial.heal(), failRun(world));
   };
 }
 
-function begin(world: World, concurrentFaults: readonly FaultKind[]): Trial {
+/** Ends all faults, including the present trial, and suppresses new ones. */
+export function beginTrial(world: World, concurrentFaults: readonly FaultKind[]): Trial {
+  world.trial?.heal();
   const { promise: whenHealed, resolve } = Promise.withResolvers<void>();
   const trial: Trial = {
     concurrentFaults,
