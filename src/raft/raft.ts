@@ -247,15 +247,20 @@ export function skipElectionTimeout(raft: Raft): void {
 /**
  * Multiplies the election timeout by `scale` from now on. 1 restores the configured timeout. A
  * follower that has given its leader up, and is about to campaign, keeps the time of that campaign.
+ * Otherwise a lower scale keeps the share of the timeout that is left, except for a candidate: the
+ * node that was awaited is back, and its messages need time to arrive.
  */
 export function scaleElectionTimeout(raft: Raft, scale: number): void {
   recordInput(raft, { kind: 'scaleElectionTimeout', scale });
   assert(Number.isSafeInteger(scale) && scale >= 1, 'the scale is a positive integer');
   const remainingTicks = campaignTicks(raft) - raft.electionElapsed;
+  const ratio = scale / raft.electionScale;
   raft.electionScale = scale;
   const isLeaderless = raft.role === Role.follower && raft.leader === undefined;
   if (isLeaderless && remainingTicks <= hurriedTicksMax(raft))
     raft.electionElapsed = campaignTicks(raft) - remainingTicks;
+  else if (ratio < 1 && raft.role !== Role.candidate)
+    raft.electionElapsed = Math.floor(raft.electionElapsed * ratio);
 }
 
 /**

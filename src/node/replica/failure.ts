@@ -4,6 +4,7 @@
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { keepCrashReport } from './crash-reports/crash-report.ts';
+import { tryHandOverAtOnce } from './leadership/giving-up.ts';
 import { noReplica, outcomeUnknown } from './proposals/errors.ts';
 import { failProposals, failUnforwarded } from './proposals/proposals.ts';
 import { failReads } from './reads/reads.ts';
@@ -11,7 +12,7 @@ import { unregisterPartition } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
 import { wakeFeeds } from './state/feed.ts';
 import type { Partition } from './state/partition.ts';
-import { watch } from './turns.ts';
+import { scheduleTurn, watch } from './turns.ts';
 
 /** Stops a replica after a failed internal check or a failure of the state machine. */
 export function stopPartition(replicas: Replicas, partition: Partition, cause: unknown): void {
@@ -26,6 +27,7 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
     : keepCrashReport(replicas, partition, cause);
   const reportFields = crashReportPath === undefined ? {} : { evidence: crashReportPath };
   const error = isMachineFailure ? cause : replicaStopped(partition, cause, reportFields);
+  if (tryHandOverAtOnce(replicas, partition)) scheduleTurn(replicas);
   partition.stopError = error;
   watch(replicas, partition);
   replicas.observe({

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stallLimits } from '../../../src/node/replica/leadership/stalls.ts';
-import { timeoutLimits } from '../../../src/node/replica/ticks/timeouts.ts';
+import { timeoutLimits } from '../../../src/node/replica/ticks/own-stalls.ts';
 import type { FrameItem, TransportContext } from '../../../src/ports/transport.ts';
 import type { MemoryDelivery } from '../../../src/transport/memory.ts';
 import { withoutMap } from '../../support/earlier-version.ts';
@@ -58,6 +58,12 @@ function setLatency(cluster: NodeCluster, nodeIds: string, elections: number): v
 function hasEntries(item: FrameItem): boolean {
   const message = item.kind === 'raft' ? item.message : undefined;
   return message?.type === 'appendEntries' && message.entries.length > 0;
+}
+
+function isVote(item: FrameItem): boolean {
+  return (
+    item.kind === 'raft' && item.message.type === 'requestVoteResponse' && !item.message.preVote
+  );
 }
 
 const bulkOfA = ({ from, lane }: MemoryDelivery) => from === 'a' && lane === 'bulk';
@@ -138,6 +144,18 @@ test('a retried write on slow disks takes no longer than another', async () => {
   assert.ok(results.every(({ repeated }) => repeated !== true));
 });
 
+test('a retried write whose message is lost is sent again in time, also just after a stall', async () => {
+  await using cluster = await ledByA();
+  await pause(cluster, 'abc', 9);
+  await cluster.run(electionMs / 5);
+  cluster.network.dropWhen(({ from, lane }) => from === 'b' && lane === 'bulk');
+  const options = { retry: true, timeoutMs: 5 * electionMs };
+  const written = cluster.node('b').replicate(1, 'put', text('y'), options);
+  await cluster.run(electionMs);
+  cluster.network.dropWhen(undefined);
+  await cluster.drive(written);
+});
+
 test('nodes that stand still together keep their leader, also if some take longer', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
@@ -152,16 +170,62 @@ test('nodes that stand still together keep their leader, also if some take longe
   }
 });
 
-test('a stall lengthens the failover only for a while', async () => {
-  for (const [restElections, isQuick] of [
-    [1, false],
-    [3 * timeoutLimits.stallMemory, true],
-  ] as const) {
+test('a leader that has answered since a stall is not waited for any longer than before', async () => {
+  await using cluster = await ledByA();
+  await pause(cluster, 'abc', 9);
+  await cluster.run(1.5 * electionMs);
+  assert.ok((await failover(cluster)) <= 2);
+  await cluster.until(() => !cluster.node('a').isLeader(1), 'a steps down', electionMs);
+});
+
+test('a leader whose connections are closed steps down as quickly after a stall as before', async () => {
+  await using cluster = await ledByA();
+  await pause(cluster, 'abc', 9);
+  await write(cluster, 'a');
+  cluster.isolate(['a'], 'cut');
+  await cluster.until(() => !cluster.node('a').isLeader(1), 'a steps down', 2.5 * electionMs);
+});
+
+for (const history of ['a pause', 'slow disks'])
+  test(`a leader whose disk hangs gives way as quickly after ${history} as before`, async () => {
     await using cluster = await ledByA();
-    await pause(cluster, 'abc', 3);
-    await cluster.run(restElections * electionMs);
-    assert.equal((await failover(cluster)) <= 2, isQuick);
-  }
+    if (history === 'a pause') await pause(cluster, 'abc', 9);
+    else setLatency(cluster, 'abc', 9);
+    await write(cluster, 'a');
+    await cluster.converge();
+    setLatency(cluster, 'abc', 0.01);
+    await cluster.run(1.5 * electionMs);
+    cluster.seat('a').disk.hold();
+    await write(cluster, 'b');
+    await cluster.until(() => givenAway(cluster, 'a').length > 0, 'a gives way', 2 * electionMs);
+  });
+
+test('a leader whose entries do not arrive gives way as quickly after slow disks as before', async () => {
+  await using cluster = await ledByA();
+  setLatency(cluster, 'abc', 9);
+  await write(cluster, 'a');
+  await cluster.converge();
+  setLatency(cluster, 'abc', 0);
+  cluster.network.dropWhen(bulkOfA);
+  void Promise.allSettled([cluster.node('a').replicate(1, 'put', text('y'))]);
+  await cluster.until(() => !cluster.node('a').isLeader(1), 'a gives way', 3 * electionMs);
+});
+
+test('a replica that stops hands its leadership over', async () => {
+  await using cluster = await ledByA({
+    machine: (nodeId) => ({
+      apply(entries) {
+        if (nodeId === 'a' && entries[0]?.type === 'fatal') throw new Error('broken');
+      },
+    }),
+  });
+  const failing = cluster.node('a').replicate(1, 'fatal', text('x'));
+  await assert.rejects(cluster.drive(failing), { code: 'APPLY_FAILED' });
+  await cluster.until(
+    () => ['b', 'c'].some((id) => cluster.node(id).isLeader(1)),
+    'another leads',
+    electionMs / 4,
+  );
 });
 
 test('the election timeout has a bound, however long the stall was (slow)', async () => {
@@ -209,29 +273,69 @@ test('a quorum that returns after an outage is found quickly, also after a stall
   await cluster.drive(cluster.leader(), 3 * electionMs);
 });
 
-test('failed elections become rarer up to the bound, and are forgotten under a working leader (slow)', async () => {
+test('a candidate repeats its request until the votes arrive, and its voter waits', async () => {
   await using cluster = await ledByA();
-  await cluster.crash('a');
-  const isVote = (item: FrameItem) =>
-    item.kind === 'raft' && item.message.type === 'requestVoteResponse' && !item.message.preVote;
+  const term = termOf(cluster);
   cluster.network.dropWhen(({ frame }) => frame.items.some(isVote));
-  const gaps: number[] = [];
-  while (gaps.length < 9) {
-    const [term, sinceMs] = [termOf(cluster), cluster.time.monotonicMs()];
-    while (termOf(cluster) === term) await cluster.run(electionMs / 2);
-    gaps.push((cluster.time.monotonicMs() - sinceMs) / electionMs);
-  }
-  const { scaleMax, calmTimeouts } = timeoutLimits;
-  assert.ok(Number(gaps[2]) <= 2.5, `one split vote changes nothing: ${gaps}`);
-  assert.ok(
-    gaps.slice(7).every((gap) => gap >= scaleMax && gap <= 2 * scaleMax + 1),
-    `${gaps}`,
-  );
+  await cluster.crash('a');
+  await cluster.run(20 * electionMs);
+  assert.equal(termOf(cluster), term + 1);
   cluster.network.dropWhen(undefined);
-  await cluster.open('a');
-  await cluster.makeLeader('a');
-  await cluster.run(2 * scaleMax * calmTimeouts * electionMs);
-  assert.ok((await failover(cluster)) <= 2);
+  await cluster.drive(cluster.leader(), electionMs);
+});
+
+test('a candidate campaigns again when it has waited for the longest timeout (slow)', async () => {
+  await using cluster = await ledByA();
+  const term = termOf(cluster);
+  cluster.network.dropWhen(({ frame }) => frame.items.some(isVote));
+  await cluster.crash('a');
+  await cluster.run((2 * timeoutLimits.scaleMax + 1) * electionMs);
+  assert.ok(termOf(cluster) > term + 1);
+});
+
+test('a candidate that hears nobody does not hold its voters back', async () => {
+  await using cluster = await ledByA({ nodes: 5 });
+  const term = termOf(cluster);
+  cluster.network.dropWhen(({ frame }) => frame.items.some(isVote));
+  await cluster.crash('a');
+  await cluster.until(() => termOf(cluster) > term, 'there is a candidate');
+  const isCandidate = (id: string) => cluster.node(id).status().partitions[1]?.role === 'candidate';
+  const candidate = ['b', 'c', 'd', 'e'].find(isCandidate);
+  cluster.network.dropWhen(({ to }) => to === candidate);
+  await cluster.until(
+    () => ['b', 'c', 'd', 'e'].some((id) => cluster.node(id).isLeader(1)),
+    'another leads',
+    6 * electionMs,
+  );
+});
+
+test('a leader keeps its term while the voter that it needs is blocked again and again', async () => {
+  await using cluster = await ledByA();
+  await cluster.crash('c');
+  // As a log store does whose syncs block the event loop.
+  let isBlocked = false;
+  cluster.network.dropWhen(({ to, frame }) => {
+    const isStored = (item: FrameItem) =>
+      hasEntries(item) ||
+      (item.kind === 'raft' && item.message.type === 'requestVote' && !item.message.preVote);
+    if (to !== 'b' || isBlocked || !frame.items.some(isStored)) return false;
+    isBlocked = true;
+    cluster.seat('b').clock?.pause();
+    cluster.time.setTimer(3 * electionMs, () => {
+      cluster.seat('b').clock?.resume();
+      cluster.time.setTimer(electionMs / 10, () => (isBlocked = false));
+    });
+    return false;
+  });
+  const terms = [];
+  for (let count = 0; count < 8; count++) {
+    const options = { ...patient, retry: true };
+    terms.push(
+      (await cluster.drive(cluster.node('a').replicate(1, 'put', text('x'), options))).term,
+    );
+    await cluster.run(electionMs / 5);
+  }
+  assert.equal(new Set(terms.slice(3)).size, 1, `${terms}`);
 });
 
 test('a leader whose entries do not arrive gives way, stays away, and is named by every node', async () => {

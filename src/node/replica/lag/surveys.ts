@@ -30,7 +30,7 @@ import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/service-steps.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
-import { ownTimeoutMs } from '../ticks/timeouts.ts';
+import { ownTimeoutMs, rememberedScale } from '../ticks/own-stalls.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
 
 export const lagLimits = {
@@ -233,7 +233,8 @@ function offerLeadership(
 ): void {
   const { raft, lag, applyState } = partition;
   // Where all nodes stall, they overtake each other by chance. Only a lag that outlasts this node's
-  // election timeout shows that another node is doing better.
+  // recent stalls shows that another node is doing better.
+  if (lag.verdictCount < rememberedScale(replicas, replicas.ownStalls.last)) return;
   if (lag.verdictCount * replicas.settings.electionMs < ownTimeoutMs(replicas)) return;
   lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
   const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;

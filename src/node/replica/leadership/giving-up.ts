@@ -1,6 +1,6 @@
-// Gives up the leadership when this node's disk has failed or is full, although its heartbeats
-// still arrive (hazard 26 in docs/internals/hazards.md). `stalls.ts` deals with a leader that is
-// slow or does not get through.
+// Gives up the leadership when a replica stops, or this node's disk has failed or is full, although
+// its heartbeats still arrive (hazard 26 in docs/internals/hazards.md). `stalls.ts` deals with a
+// leader that is slow or does not get through.
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
@@ -12,36 +12,37 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { transferTo } from './handing-over.ts';
 
-/**
- * After a disk failure, transfers the leadership of every partition that this node leads. Without
- * that, the partitions would have no leader for an election timeout. The successor campaigns as
- * after any transfer, so it can win only with the entries that a quorum has.
- */
+/** After a disk failure, gives up every partition that this node leads. */
 export function handOverAll(replicas: Replicas): void {
   for (const partition of replicas.partitions.values()) {
-    if (!isLeading(replicas, partition)) continue;
-    const { raft } = partition;
-    // During a readmission, the group also has the member's former replica id, which no node
-    // answers to.
-    const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
-    if (successor === undefined) continue;
-    const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
-    const message = {
-      type: 'timeoutNow',
-      from: raft.id,
-      to: successor,
-      term: raft.currentTerm,
-    } as const;
-    // The message follows the entries in the bulk lane: a successor without them could lose the
-    // election to a voter that has more.
-    replicas.peers.outbox.queue(peer, Lane.bulk, {
-      kind: 'raft',
-      partitionId: partition.id,
-      message,
-    });
-    logGivenAway(replicas, partition, { isDiskBroken: true });
+    if (tryHandOverAtOnce(replicas, partition))
+      logGivenAway(replicas, partition, { isDiskBroken: true });
   }
   replicas.peers.outbox.flush();
+}
+
+/**
+ * For a leader that is about to stop for good: queues the message that makes a successor campaign.
+ * Without it, the partition would have no leader for an election timeout. The successor campaigns
+ * as after any transfer, so it can win only with the entries that a quorum has.
+ */
+export function tryHandOverAtOnce(replicas: Replicas, partition: Partition): boolean {
+  if (!isLeading(replicas, partition)) return false;
+  const { raft } = partition;
+  // During a readmission, the group also has the member's former replica id, which no node answers
+  // to.
+  const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
+  if (successor === undefined) return false;
+  const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
+  const { id: from, currentTerm: term } = raft;
+  // The message follows the entries in the bulk lane: a successor without them could lose the
+  // election to a voter that has more.
+  replicas.peers.outbox.queue(peer, Lane.bulk, {
+    kind: 'raft',
+    partitionId: partition.id,
+    message: { type: 'timeoutNow', from, to: successor, term },
+  });
+  return true;
 }
 
 /**

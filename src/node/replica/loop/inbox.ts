@@ -26,6 +26,7 @@ import { isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { noteAcknowledged } from '../ticks/calling-followers.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
+import { yieldToRival } from '../ticks/timeouts.ts';
 import { hurryForPeer, markIfWorking, stepPartition } from '../turns.ts';
 import { tryStepForRead } from './read-messages.ts';
 
@@ -114,6 +115,7 @@ function receiveMessage(
     // pre-vote, `tryOutbid` may drop it and repeat that one, to avoid a split vote.
     noteCandidate(replicas, partition, message.from);
     if (tryOutbid(replicas, partition, message)) return;
+    yieldToRival(replicas, partition, message);
   }
   // A busy leader times the acknowledgements of the followers on which callers wait
   // (`callingFollowers`).

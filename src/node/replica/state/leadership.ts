@@ -55,6 +55,8 @@ export interface Unreached {
 /** The last answer of a peer. */
 export interface KnownCondition extends Condition {
   readonly askedAtTick: number;
+  /** How long the answer took. */
+  readonly roundTripTicks: number;
   /** Since when the peer has continuously reported that it receives no entries. */
   readonly idleSinceTick: number | undefined;
 }

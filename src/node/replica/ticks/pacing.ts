@@ -33,6 +33,7 @@ import {
   tryHoldRound,
 } from './batching.ts';
 import { timeAppend } from './distance.ts';
+import { rememberedScale } from './own-stalls.ts';
 
 /**
  * After this many appends, each within `streakGapTicks` of the one before, another one is expected.
@@ -237,8 +238,8 @@ export function tryAnnounceCommit(
   const { raft } = partition;
   if (raft.role !== Role.leader || raft.progress.size === 1) return false;
   const isBusy = replicas.pacing.recentAppendCount >= busyAppendsMin;
-  if (isBusy && firstTerm === raft.currentTerm && replicas.ownStalls.timeoutFactor === 1)
-    return false;
+  const hasStalled = rememberedScale(replicas, replicas.ownStalls.last) > 1;
+  if (isBusy && firstTerm === raft.currentTerm && !hasStalled) return false;
   endBatching(replicas, partition);
   sendNotices(replicas, partition);
   return true;

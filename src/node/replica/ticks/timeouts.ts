@@ -1,130 +1,150 @@
-// Lengthens the election timeout while the configured one is too short for this cluster, and
-// shortens it again. It grows for all partitions when this node's disk or event loop stalls, and
-// for one partition when its elections fail. To Raft, a longer timeout is a slower clock, so safety
-// does not depend on anything here. docs/internals/raft.md#slow-nodes-and-links has the reasons.
+// Lengthens a replica's election timeout while it waits for a node that could be stalled now. The
+// decision is made anew at every tick, so nothing that is over delays an election. To Raft, a
+// longer timeout is a slower clock, so safety does not depend on anything here.
+// docs/internals/raft.md#the-election-timeout-adapts has the reasons.
 
 import { assert } from '../../../base/assert.ts';
-import { termAt } from '../../../raft/log.ts';
-import { scaleElectionTimeout } from '../../../raft/raft.ts';
+import { lastTerm } from '../../../raft/log.ts';
+import { votersOf } from '../../../raft/membership.ts';
+import { voteResult } from '../../../raft/quorum.ts';
+import { type Raft, restartElectionTimer, scaleElectionTimeout } from '../../../raft/raft.ts';
+import { type ReplicaId, type RequestVote, Role } from '../../../raft/types.ts';
+import { isTakingPart, type Peer } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { guard } from '../turns.ts';
+import { guard, markDirty, sendMessage } from '../turns.ts';
+import { noteDelay, scaleAt, timeoutLimits } from './own-stalls.ts';
 
-export const timeoutLimits = {
-  /** The largest multiple of the configured timeout. */
-  scaleMax: 32,
-  /**
-   * A stall is remembered for this multiple of its length. That spans several slow writes, whose
-   * times vary widely, and pauses that hit one node after another.
-   */
-  stallMemory: 8,
-  /** After this many (lengthened) timeouts with a working leader, the backoff is halved. */
-  calmTimeouts: 4,
-} as const;
-
-/** One split vote is no sign of trouble, so the timeout doubles from the second failure on. */
-const failureCountMax = Math.log2(timeoutLimits.scaleMax) + 1;
-
-/**
- * Called at every tick. A write is measured in ticks, so that a pause of the process does not count
- * as a slow disk.
- * @param latenessMs by which the timer has missed this tick
- */
-export function measureStalls(replicas: Replicas, latenessMs: number): void {
-  const { ownStalls: stalls, settings, node } = replicas;
-  const { busySinceMs } = replicas.writer;
-  noteStall(replicas, latenessMs / settings.tickMs);
-  if (busySinceMs !== stalls.writeSinceMs) {
-    noteStall(replicas, stalls.writeTicks);
-    stalls.writeSinceMs = busySinceMs;
-    stalls.writeTicks = 0;
-  }
-  if (busySinceMs !== undefined) stalls.writeTicks += 1;
-  if (stalls.untilTicks.size === 0) return;
-  for (const [scale, untilTick] of stalls.untilTicks)
-    if (untilTick < node.tickCount) stalls.untilTicks.delete(scale);
-  stalls.timeoutFactor = Math.max(1, ...stalls.untilTicks.keys());
-}
-
-/**
- * The timeout becomes at least twice the stall: a vote may wait for one write, and needs another.
- */
-function noteStall({ ownStalls, settings, node }: Replicas, ticks: number): void {
-  if (2 * ticks <= settings.electionTicks) return;
-  const doublings = Math.ceil(Math.log2((2 * ticks) / settings.electionTicks));
-  const scale = Math.min(2 ** doublings, timeoutLimits.scaleMax);
-  const countedTicks = Math.min(ticks, timeoutLimits.scaleMax * settings.electionTicks);
-  const untilTick = node.tickCount + timeoutLimits.stallMemory * countedTicks;
-  ownStalls.untilTicks.set(scale, Math.max(untilTick, ownStalls.untilTicks.get(scale) ?? 0));
-}
-
-/** This node's election timeout, as it will be if the running write ends now, without the bound. */
-export function ownTimeoutMs({ ownStalls, settings }: Replicas): number {
-  const writeMs = ownStalls.writeTicks * settings.tickMs;
-  return Math.max(ownStalls.timeoutFactor * settings.electionMs, 2 * writeMs);
-}
+/** Timeouts are drawn between one and two configured ones, so a doubled one ends after them all. */
+const yieldingScale = 2;
 
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
-  const { raft, electionBackoff } = partition;
-  // Nodes often stall while they start. Keep the timeout until the replica has seen a leader or an
-  // election: until then, a longer one would protect nothing.
-  electionBackoff.isFresh &&=
-    raft.leader === undefined && raft.currentTerm === electionBackoff.term;
-  if (electionBackoff.isFresh) return;
-  if (electionBackoff.term !== raft.currentTerm || !electionBackoff.hasCommitted)
-    reviewTerm(replicas, partition);
-  if (electionBackoff.failureCount > 0 && electionBackoff.hasCommitted)
-    forgetFailures(replicas, partition);
-  const scale = Math.max(replicas.ownStalls.timeoutFactor, backoffScale(partition));
+  const { raft, electionTiming } = partition;
+  if (raft.role === Role.candidate) continueCampaign(replicas, partition);
+  const isYielding = electionTiming.yieldingTerm === raft.currentTerm && raft.leader === undefined;
+  const scale = Math.max(waitingScale(replicas, partition), isYielding ? yieldingScale : 1);
   assert(scale <= timeoutLimits.scaleMax, 'the election timeout is bounded');
   if (scale !== raft.electionScale)
     guard(replicas, partition, () => scaleElectionTimeout(raft, scale));
 }
 
-/**
- * A term has failed if it ends before an entry of it is committed. Pre-votes begin no term, so a
- * replica that is merely cut off keeps its timeout.
- */
-function reviewTerm({ node }: Replicas, partition: Partition): void {
-  const { raft, electionBackoff } = partition;
-  if (electionBackoff.term !== raft.currentTerm && !electionBackoff.hasCommitted)
-    countFailures(partition, 1);
-  electionBackoff.term = raft.currentTerm;
-  electionBackoff.hasCommitted = termAt(raft.log, raft.log.commitIndex) === raft.currentTerm;
-  electionBackoff.calmSinceTick = node.tickCount;
+/** The scale that the nodes for which this replica waits may need. */
+function waitingScale(replicas: Replicas, partition: Partition): number {
+  const { raft } = partition;
+  // The scale does not matter before the configured timeout has passed.
+  if (raft.electionElapsed + 1 < replicas.settings.electionTicks) return 1;
+  if (raft.role === Role.leader) return leaderScale(replicas, partition);
+  const isAwaited = (id: ReplicaId): boolean =>
+    raft.votes.has(id) || id === raft.id || connectedPeer(replicas, id) !== undefined;
+  // A vote may wait for a disk, a blocked event loop or a long link. Another campaign would need
+  // the same voters.
+  if (raft.role === Role.candidate && !isAnswered(raft) && isQuorum(raft, isAwaited))
+    return timeoutLimits.scaleMax;
+  return stalledScale(replicas, raft.leader ?? raft.votedFor);
 }
 
-/**
- * Forgets one failure per calm period. A sleeping replica gets no ticks, so several periods may
- * have passed.
- */
-function forgetFailures({ node, settings }: Replicas, partition: Partition): void {
-  const { electionBackoff } = partition;
-  while (electionBackoff.failureCount > 0) {
-    const calmTicks = timeoutLimits.calmTimeouts * backoffScale(partition) * settings.electionTicks;
-    if (node.tickCount < electionBackoff.calmSinceTick + calmTicks) return;
-    electionBackoff.calmSinceTick += calmTicks;
-    electionBackoff.failureCount -= 1;
+/** A leader waits longer only for voters without which it lacks a quorum. */
+function leaderScale(replicas: Replicas, { raft, electionTiming }: Partition): number {
+  const isActive = (id: ReplicaId): boolean =>
+    id === raft.id || raft.progress.get(id)?.isRecentlyActive === true;
+  const { slowQuorum } = electionTiming;
+  if (isQuorum(raft, isActive)) {
+    if (raft.electionScale > 1) noteDelay(replicas, slowQuorum, raft.electionElapsed);
+    return 1;
   }
+  const checkedAtTick = replicas.node.tickCount - raft.electionElapsed;
+  const scaleFor = (id: ReplicaId): number => {
+    const peer = connectedPeer(replicas, id);
+    if (peer === undefined || isActive(id)) return 1;
+    const sinceTick = Math.min(checkedAtTick, peer.lastSeenTick);
+    return Math.max(stalledScale(replicas, id), scaleAt(replicas, slowQuorum, sinceTick));
+  };
+  if (!isQuorum(raft, (id) => isActive(id) || scaleFor(id) > 1)) return 1;
+  return Math.max(...votersOf(raft.confState).map(scaleFor));
 }
 
 /**
- * For a leader that steps down because its entries do not arrive. It has the longest log, and would
- * win the next election. Counting extra failures makes its timeout four times as long, so it
- * campaigns after all others.
+ * The scale for a peer that could be in the stall which this node has had: it is connected, but
+ * has been silent since about then. For all others, 1.
  */
-export function delayNextCampaign({ node }: Replicas, partition: Partition): void {
-  const { electionBackoff } = partition;
-  countFailures(partition, electionBackoff.failureCount === 0 ? 3 : 2);
-  electionBackoff.calmSinceTick = node.tickCount;
+function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
+  const { ownStalls, node, settings } = replicas;
+  const peer = id === undefined ? undefined : connectedPeer(replicas, id);
+  if (peer === undefined || 2 * (node.tickCount - peer.lastSeenTick) < settings.electionTicks)
+    return 1;
+  return scaleAt(replicas, ownStalls.last, peer.lastSeenTick);
 }
 
-function countFailures({ electionBackoff }: Partition, count: number): void {
-  electionBackoff.failureCount = Math.min(electionBackoff.failureCount + count, failureCountMax);
+/**
+ * A candidate that waits for a quorum repeats its request twice per election timeout. That makes up
+ * for a lost message, and restarts the timers of those who have voted for it, so they need no
+ * longer timeout. A candidate that is not in contact with a quorum must not hold them back.
+ */
+function continueCampaign(replicas: Replicas, partition: Partition): void {
+  const { raft, electionTiming: timing } = partition;
+  const { node, settings, quiescence } = replicas;
+  if (timing.campaignTerm !== raft.currentTerm) {
+    timing.campaignTerm = raft.currentTerm;
+    timing.campaignSinceTick = node.tickCount - 1;
+  }
+  const ticks = node.tickCount - timing.campaignSinceTick;
+  // As the leader, it will wait as long for the first answers to its heartbeats.
+  noteDelay(replicas, timing.slowQuorum, ticks);
+  if (ticks % Math.floor(settings.electionTicks / 2) !== 0) return;
+  const isInContact = (id: ReplicaId): boolean =>
+    id === raft.id || (quiescence.pulseExchanges.get(id)?.state ?? 'down') !== 'down';
+  if (isQuorum(raft, (id) => raft.votes.has(id)) || !isQuorum(raft, isInContact)) return;
+  for (const to of votersOf(raft.confState)) {
+    if (to === raft.id) continue;
+    sendMessage(replicas, partition, {
+      type: 'requestVote',
+      from: raft.id,
+      to,
+      term: raft.currentTerm,
+      preVote: false,
+      lastLogIndex: raft.log.lastIndex,
+      lastLogTerm: lastTerm(raft.log),
+      leadershipTransfer: false,
+    });
+  }
+  markDirty(replicas, partition);
 }
 
-/** The factor that the failures of this partition ask for. */
-export function backoffScale({ electionBackoff }: Partition): number {
-  return 2 ** Math.max(0, electionBackoff.failureCount - 1);
+/** Whether a quorum has granted or refused its vote, and the candidate's own vote is durable. */
+function isAnswered(raft: Raft): boolean {
+  return raft.votes.has(raft.id) && isQuorum(raft, (id) => raft.votes.has(id));
+}
+
+/**
+ * Of two candidates in one term, the one with the shorter log, or else the higher id, lets the
+ * other campaign first if the vote is split. Random timeouts cannot part them on a link whose round
+ * trip is longer than the timeout.
+ */
+export function yieldToRival(replicas: Replicas, partition: Partition, request: RequestVote): void {
+  const { raft } = partition;
+  if (request.preVote || request.term !== raft.currentTerm) return;
+  if (raft.votedFor !== raft.id || raft.leader !== undefined) return;
+  const rivalsLead =
+    request.lastLogTerm - lastTerm(raft.log) ||
+    request.lastLogIndex - raft.log.lastIndex ||
+    raft.id - request.from;
+  if (rivalsLead < 0) return;
+  guard(replicas, partition, () => restartElectionTimer(raft));
+  delayNextCampaign(partition);
+}
+
+/** Lets the other replicas campaign before this one. */
+export function delayNextCampaign({ electionTiming, raft }: Partition): void {
+  electionTiming.yieldingTerm = raft.currentTerm;
+}
+
+function connectedPeer({ peers }: Replicas, id: ReplicaId): Peer | undefined {
+  const peer = peers.table.get(peers.nodeIds.get(id) ?? '');
+  return isTakingPart(peer) ? peer : undefined;
+}
+
+function isQuorum({ confState }: Raft, counts: (id: ReplicaId) => boolean): boolean {
+  const votes = new Map(votersOf(confState).map((id) => [id, counts(id)]));
+  return voteResult(confState, votes) === 'won';
 }

@@ -1,36 +1,46 @@
-// What makes an election timeout grow and shrink (`ticks/timeouts.ts`).
+// What lengthens an election timeout (`ticks/timeouts.ts`).
 
 import type { Term } from '../../../../raft/types.ts';
 
-/** The recent stalls of this node's disk and event loop. */
+/** Something that has taken longer than half an election timeout. */
+export interface Delay {
+  /** The multiple of the configured timeout that is at least twice as long: a power of two. */
+  scale: number;
+  endTick: number;
+}
+
+/** The stalls of this node's disk and event loop. */
 export interface OwnStalls {
-  /** The factor by which they lengthen the election timeout of all partitions: a power of two. */
-  timeoutFactor: number;
-  /** The tick until which each factor above 1 is needed. */
-  readonly untilTicks: Map<number, number>;
+  /** The last stall of either. */
+  readonly last: Delay;
+  /** The last stall of the disk. Its scale is 1 once the disk has been seen to be quick again. */
+  readonly disk: Delay;
   /** When the running write began, and the ticks that it has taken so far; 0 without a write. */
   writeSinceMs: number | undefined;
   writeTicks: number;
+  /** The writer's `syncCount` at the last tick. */
+  syncCount: number;
 }
 
-/** The failed terms of one partition. */
-export interface Backoff {
-  /** The last term that a tick has seen, and whether an entry of that term was committed. */
-  term: Term;
-  hasCommitted: boolean;
-  /** Since it was opened, the replica has neither known a leader nor seen an election. */
-  isFresh: boolean;
-  /** The failures that still count. */
-  failureCount: number;
-  /** Since when nothing has failed, and `failureCount` has not been lowered. */
-  calmSinceTick: number;
+/** How a replica times its elections. */
+export interface ElectionTiming {
+  /** The term in which it was last a candidate, and since when. */
+  campaignTerm: Term;
+  campaignSinceTick: number;
+  /** The last time that a quorum was slow to answer it. */
+  readonly slowQuorum: Delay;
+  /** The term in which it lets the other replicas campaign first. */
+  yieldingTerm: Term | undefined;
+}
+
+function noDelay(): Delay {
+  return { scale: 1, endTick: 0 };
 }
 
 export function newOwnStalls(): OwnStalls {
-  return { timeoutFactor: 1, untilTicks: new Map(), writeSinceMs: undefined, writeTicks: 0 };
+  return { last: noDelay(), disk: noDelay(), writeSinceMs: undefined, writeTicks: 0, syncCount: 0 };
 }
 
-/** @param term in which the replica is opened; it does not count as failed */
-export function newBackoff(term: Term): Backoff {
-  return { term, hasCommitted: true, isFresh: true, failureCount: 0, calmSinceTick: 0 };
+export function newElectionTiming(): ElectionTiming {
+  return { campaignTerm: 0, campaignSinceTick: 0, slowQuorum: noDelay(), yieldingTerm: undefined };
 }
