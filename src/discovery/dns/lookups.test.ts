@@ -6,9 +6,10 @@ import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../test/support/registry-servers.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
+import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type DnsDiscoveryOptions, dnsDiscovery } from '../dns.ts';
-import { type Lookups, newLookups } from './lookups.ts';
+import { type Lookups, newLookups, type SearchOutcome } from './lookups.ts';
 
 const types = { 1: 'A', 5: 'CNAME', 28: 'AAAA', 33: 'SRV' } as const;
 const failures = { SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, REFUSED: 5, silence: undefined } as const;
@@ -94,9 +95,10 @@ for (const failure of Object.keys(failures) as Failure[]) {
 /** By name: its records, the code of its error, or no answer at all. */
 type Answers = Readonly<Record<string, readonly string[] | string | undefined>>;
 
-function search(lookups: Lookups, answers: Answers): ReturnType<typeof lookups.search<string>> {
-  const limits = { clock: systemClock, timeoutMs: 20, signal: new AbortController().signal };
-  return lookups.search(Object.keys(answers), limits, (name, ask) =>
+async function search(lookups: Lookups, answers: Answers): Promise<SearchOutcome<string>> {
+  const clock = virtualClock();
+  const limits = { clock, timeoutMs: 3_000, signal: new AbortController().signal };
+  const searching = lookups.search(Object.keys(answers), limits, (name, ask) =>
     ask('A', name, () => {
       const answer = answers[name];
       if (answer === undefined) return new Promise<string[]>(() => {});
@@ -104,6 +106,8 @@ function search(lookups: Lookups, answers: Answers): ReturnType<typeof lookups.s
       return Promise.reject(Object.assign(new Error(`${answer} ${name}`), { code: answer }));
     }),
   );
+  await clock.run(limits.timeoutMs);
+  return searching;
 }
 
 test('a search domain that fails is reported, and hides no later one', async () => {
@@ -125,7 +129,7 @@ test('a name whose lookup fails does not give way to another one, until it no lo
 
 test('a family whose lookup fails keeps its last addresses beside the new ones of the other', async () => {
   const lookups = newLookups();
-  const limits = { clock: systemClock, timeoutMs: 60_000, signal: new AbortController().signal };
+  const limits = { clock: virtualClock(), timeoutMs: 3_000, signal: new AbortController().signal };
   const both = (four: string, six: () => Promise<string[]>) =>
     lookups.search(['name'], limits, async (name, ask) => [
       ...(await ask('A', name, () => Promise.resolve([four]))),

@@ -50,7 +50,7 @@ export function warnOfMissedEntries(
   partition: Partition,
   index: LogIndex,
 ): void {
-  if (!replicas.events.hasHadRestoreListener || !isLogOnly(partition)) return;
+  if (!replicas.events.hasHadRestoreListener || partition.machine !== undefined) return;
   const throughIndex = originalIndex(partition.gaps, index);
   // Such a snapshot only says where a restored or recovered log begins.
   if (throughIndex === 0) return;
@@ -62,10 +62,7 @@ export function warnOfMissedEntries(
 
 /** Whether no snapshot would replace the entries, and no option of this node lets them go. */
 function isOnlyCopy({ settings }: Replicas, partition: Partition): boolean {
-  return isLogOnly(partition) && !hasReached(partition, settings.explicitCheckpointLimits);
-}
-
-/** Whether this is a partition of the application without a state machine. */
-export function isLogOnly({ id, machine }: Partition): boolean {
-  return id !== 0 && machine === undefined;
+  return (
+    partition.machine === undefined && !hasReached(partition, settings.explicitCheckpointLimits)
+  );
 }
