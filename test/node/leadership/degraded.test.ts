@@ -178,6 +178,22 @@ test('a leader that has answered since a stall is not waited for any longer than
   await cluster.until(() => !cluster.node('a').isLeader(1), 'a steps down', electionMs);
 });
 
+test('a leader whose node answers is not waited for, however slow the own disk is', async () => {
+  await using cluster = await ledByA();
+  setLatency(cluster, 'abc', 9);
+  await write(cluster, 'a');
+  const isOfPartition = (item: FrameItem) => item.kind === 'raft' && item.partitionId === 1;
+  const { transport } = cluster.seat('a');
+  assert.ok(transport !== undefined);
+  const send = transport.send.bind(transport);
+  transport.send = (peer, lane, frame) =>
+    send(peer, lane, { ...frame, items: frame.items.filter((item) => !isOfPartition(item)) });
+  // The write keeps the partition awake.
+  void Promise.allSettled([cluster.node('a').replicate(1, 'put', text('y'))]);
+  const isForgotten = () => cluster.node('b').leaderOf(1) !== 'a';
+  await cluster.until(isForgotten, 'b gives a up', 2.5 * electionMs);
+});
+
 test('a leader whose connections are closed steps down as quickly after a stall as before', async () => {
   await using cluster = await ledByA();
   await pause(cluster, 'abc', 9);
