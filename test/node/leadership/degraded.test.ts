@@ -180,7 +180,11 @@ test('a leader that has answered since a stall is not waited for any longer than
 
 test('a leader whose node answers is not waited for, however slow the own disk is', async () => {
   await using cluster = await ledByA();
-  setLatency(cluster, 'abc', 9);
+  setLatency(cluster, 'abc', 0.9);
+  const keepWriting = async () => {
+    for (let count = 0; count < 6; count++) await cluster.node('a').checkpoint(0, patient);
+  };
+  void Promise.allSettled([keepWriting()]);
   await write(cluster, 'a');
   const isOfPartition = (item: FrameItem) => item.kind === 'raft' && item.partitionId === 1;
   const { transport } = cluster.seat('a');
@@ -191,7 +195,7 @@ test('a leader whose node answers is not waited for, however slow the own disk i
   // The write keeps the partition awake.
   void Promise.allSettled([cluster.node('a').replicate(1, 'put', text('y'))]);
   const isForgotten = () => cluster.node('b').leaderOf(1) !== 'a';
-  await cluster.until(isForgotten, 'b gives a up', 2.5 * electionMs);
+  await cluster.until(isForgotten, 'b gives a up', 2 * electionMs);
 });
 
 test('a leader whose connections are closed steps down as quickly after a stall as before', async () => {
