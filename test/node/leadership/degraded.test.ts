@@ -170,6 +170,16 @@ test('nodes that stand still together keep their leader, also if some take longe
   }
 });
 
+test('nodes that stand still briefly, one after the other, keep their leader', async () => {
+  await using cluster = await ledByA();
+  const term = termOf(cluster);
+  for (const nodeId of 'bcabcabca') {
+    await write(cluster, 'a');
+    await pause(cluster, nodeId, 1.8);
+  }
+  assert.equal((await write(cluster, 'a')).term, term);
+});
+
 test('a leader that has answered since a stall is not waited for any longer than before', async () => {
   await using cluster = await ledByA();
   await pause(cluster, 'abc', 9);

@@ -13,10 +13,12 @@ import { isTakingPart, type Peer } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty, sendMessage } from '../turns.ts';
-import { noteDelay, scaleAt, timeoutLimits } from './own-stalls.ts';
+import { noteDelay, rememberedScale, scaleAt, timeoutLimits } from './own-stalls.ts';
 
 /** Timeouts are drawn between one and two configured ones, so a doubled one ends after them all. */
 const yieldingScale = 2;
+/** A stall of up to so many election timeouts is short. */
+const shortStallScale = 2;
 
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
@@ -65,15 +67,21 @@ function leaderScale(replicas: Replicas, { raft, electionTiming }: Partition): n
 }
 
 /**
- * The scale for a peer that could be in the stall which this node has had: it is connected, but
- * has been silent since about then. For all others, 1.
+ * The scale for a peer that is connected but silent, and so could be stalled. If it fell silent
+ * about when this node stalled, it may be in the same stall. Otherwise it may be in one like this
+ * node's recent ones, which is waited for only if it is too short for an election to gain anything.
  */
 function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
   const { ownStalls, node, settings } = replicas;
   const peer = id === undefined ? undefined : connectedPeer(replicas, id);
   if (peer === undefined || 2 * (node.tickCount - peer.lastSeenTick) < settings.electionTicks)
     return 1;
-  return scaleAt(replicas, ownStalls.last, peer.lastSeenTick);
+  const recentScale = rememberedScale(replicas, ownStalls.last);
+  const isShort = recentScale > 1 && recentScale <= 2 * shortStallScale;
+  return Math.max(
+    scaleAt(replicas, ownStalls.last, peer.lastSeenTick),
+    isShort ? shortStallScale : 1,
+  );
 }
 
 /**
