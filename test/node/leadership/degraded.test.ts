@@ -175,12 +175,20 @@ test('nodes that stand still briefly, one after the other, keep their leader', a
   const term = termOf(cluster);
   for (const nodeId of 'bcabcabca') {
     await write(cluster, 'a');
-    await pause(cluster, nodeId, 1.8);
+    await pause(cluster, nodeId, 3.8);
   }
   assert.equal((await write(cluster, 'a')).term, term);
 });
 
-test('a leader that has answered since a stall is not waited for any longer than before', async () => {
+test('a silent leader is waited for about as long as a recent short stall', async () => {
+  await using cluster = await ledByA();
+  await pause(cluster, 'abc', 3.8);
+  await cluster.run(1.5 * electionMs);
+  const elections = await failover(cluster);
+  assert.ok(elections >= 4 && elections <= 6, `${elections}`);
+});
+
+test('a leader that has answered since a long stall is not waited for any longer than before', async () => {
   await using cluster = await ledByA();
   await pause(cluster, 'abc', 9);
   await cluster.run(1.5 * electionMs);

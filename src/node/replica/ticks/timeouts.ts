@@ -18,7 +18,7 @@ import { noteDelay, rememberedScale, scaleAt, timeoutLimits } from './own-stalls
 /** Timeouts are drawn between one and two configured ones, so a doubled one ends after them all. */
 const yieldingScale = 2;
 /** A stall of up to so many election timeouts is short. */
-const shortStallScale = 2;
+const shortStallElections = 4;
 
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
@@ -74,14 +74,14 @@ function leaderScale(replicas: Replicas, { raft, electionTiming }: Partition): n
 function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
   const { ownStalls, node, settings } = replicas;
   const peer = id === undefined ? undefined : connectedPeer(replicas, id);
-  if (peer === undefined || 2 * (node.tickCount - peer.lastSeenTick) < settings.electionTicks)
-    return 1;
+  if (peer === undefined) return 1;
+  const silentElections = (node.tickCount - peer.lastSeenTick) / settings.electionTicks;
+  if (silentElections < 0.5) return 1;
   const recentScale = rememberedScale(replicas, ownStalls.last);
-  const isShort = recentScale > 1 && recentScale <= 2 * shortStallScale;
-  return Math.max(
-    scaleAt(replicas, ownStalls.last, peer.lastSeenTick),
-    isShort ? shortStallScale : 1,
-  );
+  // A scale is at least twice its stall.
+  const stallElections = recentScale / 2;
+  const isShortStall = silentElections < stallElections && stallElections <= shortStallElections;
+  return isShortStall ? recentScale : scaleAt(replicas, ownStalls.last, peer.lastSeenTick);
 }
 
 /**

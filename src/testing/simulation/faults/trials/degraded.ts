@@ -151,17 +151,28 @@ async function expectWrite(
   const boundMs = delayMs + applyMs + writeElections * settings.electionMs;
   const endMs = time.monotonicMs() + boundMs;
   let problem = 'no answer';
-  while (time.monotonicMs() < endMs) {
-    if (world.trial !== trial) return;
-    const error = await new Promise((resolve) =>
+  let isWritten = false;
+  const attempt = (): Promise<void> =>
+    new Promise((resolve) =>
       nodeProcess.clock.input(() => {
-        const timeoutMs = Math.ceil(swallowsWrites ? applyMs + 2 * settings.electionMs : boundMs);
-        nodeProcess.node?.checkpoint(id, { timeoutMs }).then(() => resolve(undefined), resolve);
+        const written = nodeProcess.node?.checkpoint(id, { timeoutMs: Math.ceil(boundMs) });
+        void written
+          ?.then(
+            () => (isWritten ||= time.monotonicMs() <= endMs),
+            (error: unknown) => (problem = isKommanderError(error) ? error.message : problem),
+          )
+          .then(() => resolve());
       }),
     );
-    if (error === undefined && time.monotonicMs() <= endMs) return;
-    if (isKommanderError(error)) problem = error.message;
+  while (time.monotonicMs() < endMs) {
+    // An attempt that a leader has swallowed goes on beside the next one.
+    await Promise.race([
+      attempt(),
+      ...(swallowsWrites ? [pause(world, 2 * settings.electionMs)] : []),
+    ]);
+    if (isWritten || world.trial !== trial) return;
     await pause(world, settings.electionMs / 4);
+    if (isWritten) return;
   }
   if (world.trial !== trial) return;
   throw new ViolationError(
