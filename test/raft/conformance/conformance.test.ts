@@ -5,7 +5,6 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import {
   cpSync,
-  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -22,14 +21,11 @@ import { openInteractionDriver } from './interaction-driver.ts';
 import { openQuorumDriver } from './quorum-driver.ts';
 import { replayFolder, summaryOf } from './runner.ts';
 
-const project = join(import.meta.dirname, '../../..');
 /** The data is not part of the project. If this variable names it, its tests are never skipped. */
-const named = process.env.ETCD_RAFT_DATA;
-const shared = named ?? join(project, '..', 'shared', 'conformance', 'etcd-raft');
+const etcdData = process.env.ETCD_RAFT_DATA ?? '';
 const withData = {
   skip:
-    named === undefined &&
-    !existsSync(shared) &&
+    etcdData === '' &&
     'ETCD_RAFT_DATA does not name the data of etcd/raft; CONTRIBUTING.md says how to get it',
 };
 
@@ -94,19 +90,19 @@ function play(script: string): string {
 
 describe('conformance with the scenarios of etcd/raft', withData, () => {
   it('every scripted scenario prints what it is expected to print', () => {
-    const tally = replayFolder(shared);
+    const tally = replayFolder(etcdData);
     assert.deepEqual(tally.reports, []);
     assert.equal(tally.failed, 0);
     assert.ok(tally.passed > 0);
   });
 
   it('prints the same when cores keep their copies of entries in memory', () => {
-    assert.deepEqual(replayFolder(shared, { trimsLogs: false }), replayFolder(shared));
+    assert.deepEqual(replayFolder(etcdData, { trimsLogs: false }), replayFolder(etcdData));
   });
 
   it('counts every directive with expected output ', () => {
-    const { status, lines } = runMain(shared);
-    assert.equal(lines.at(-1), `${separatorCount(shared)} passed, 0 failed`);
+    const { status, lines } = runMain(etcdData);
+    assert.equal(lines.at(-1), `${separatorCount(etcdData)} passed, 0 failed`);
     assert.equal(status, 0);
   });
 });
@@ -139,12 +135,12 @@ describe('the conformance runner', () => {
   });
 
   it(
-    'finds one changed character in the output that each shared file expects last',
+    'finds one changed character in the output that each file of etcd expects last',
     withData,
     () => {
       const folder = mkdtempSync(join(tmpdir(), 'conformance-'));
       try {
-        cpSync(shared, folder, { recursive: true });
+        cpSync(etcdData, folder, { recursive: true });
         const files = readdirSync(folder, { recursive: true, encoding: 'utf8' })
           .filter((file) => file.endsWith('.txt'))
           .map((file) => join(folder, file));
