@@ -4,7 +4,7 @@
 //
 //   npm run bench -- rest-entries [--compare REF] [--bytes 16] [--rounds 15]
 //
-// The figures are in docs/reference/performance.md.
+// The figures are in benchmarks/results.md.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';

@@ -12,7 +12,7 @@
 //   strace -f --seccomp-bpf -o /dev/null -e trace=/sync$ -e inject=/sync$:delay_exit=20ms \
 //     npm run bench -- wal --question blocking --seconds 5
 //
-// The figures are in docs/reference/performance.md.
+// The figures are in benchmarks/results.md.
 
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';

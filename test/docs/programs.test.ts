@@ -25,7 +25,6 @@ import { anyWarning, expectWarnings } from '../support/warnings.ts';
 
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
-  'docs/build/versions.md': 1,
   // test/workflows/patterns.test.ts and signals.test.ts run the same patterns.
   'docs/build/workflow-patterns.md': 6,
   'docs/low-level/simulation.md': 1,
