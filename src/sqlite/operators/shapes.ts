@@ -78,7 +78,7 @@ function indexedColumns({ definitions }: Schema, table: Table, raw: Connection['
 
 /**
  * Follows SQLite's rules for the affinity of a declared type, in their order, and then knows the
- * number types of PostgreSQL, MySQL and SQL Server (docs/operate/import.md#values).
+ * number types of PostgreSQL, MySQL and SQL Server (docs/reference/import.md#values).
  */
 function kindOf(type: string): ColumnShape['kind'] {
   if (type.includes('INT')) return 'integer';
