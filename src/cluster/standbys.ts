@@ -81,7 +81,7 @@ export function keptVoterCount({ nodes, demands }: VoterSurvey): number {
  * number of reachable voters, except for a surplus above `keptVoterCount`.
  */
 export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
-  const voters = survey.nodes.filter(({ nodeId }) => survey.voters.includes(nodeId));
+  const voters = votersIn(survey);
   if (!hasReachableMajority(voters)) return undefined;
   const count = keptVoterCount(survey);
   // One node with a low value must not shrink a cluster whose voters lack the option.
@@ -176,14 +176,22 @@ function voteChange(
 }
 
 /**
- * Whether partition 0 will change once the standbys that run have caught up, and, with
- * `countsAbsent`, once the voters that are unreachable now have been so for long enough.
+ * Whether a new node must expect a change of partition 0: once it has caught up itself, and if the
+ * voters that are unreachable now stay so. Without a quorum in reach, it cannot rule one out.
  */
-export function expectsVoteChange(survey: VoterSurvey, countsAbsent: boolean): boolean {
+export function expectsVoteChange(survey: VoterSurvey, newNodeId: NodeId): boolean {
   const nodes = survey.nodes.map((node): SurveyedNode => {
-    if (!isReachable(node)) return countsAbsent ? { ...node, absentElections: Infinity } : node;
-    if (survey.voters.includes(node.nodeId)) return node;
-    const isJoining = node.state === 'joining';
+    if (node.nodeId === newNodeId) return { ...node, isCaughtUp: true };
+    return isReachable(node) ? node : { ...node, absentElections: Infinity };
+  });
+  if (!hasReachableMajority(votersIn(survey))) return true;
+  return nextVoteChange({ ...survey, nodes }) !== undefined;
+}
+
+/** Whether partition 0 will change once the standbys that run have joined and caught up. */
+export function awaitsStandby(survey: VoterSurvey): boolean {
+  const nodes = survey.nodes.map((node): SurveyedNode => {
+    const isJoining = node.state === 'joining' && node.role !== 'voter';
     return { ...node, isCaughtUp: true, ...(isJoining && { state: 'healthy', role: 'learner' }) };
   });
   return nextVoteChange({ ...survey, nodes }) !== undefined;
@@ -236,6 +244,10 @@ export function dueRemovals({ nodes, voters }: VoterSurvey, votes: Tally): NodeI
     .filter(({ nodeId }) => !voters.includes(nodeId) && !votes.get(nodeId))
     .filter((node) => node.isLeaving || node.absentElections >= lostElections)
     .map(({ nodeId }) => nodeId);
+}
+
+function votersIn({ nodes, voters }: VoterSurvey): SurveyedNode[] {
+  return nodes.filter(({ nodeId }) => voters.includes(nodeId));
 }
 
 function isReachable({ state }: PlacedNode): boolean {

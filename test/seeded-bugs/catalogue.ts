@@ -5,6 +5,7 @@
 import type { SeededBug } from './bug.ts';
 import { degradedBugs } from './degraded-bugs.ts';
 import { bugsOfModels } from './models.ts';
+import { standbyBugs } from './standby-bugs.ts';
 
 export const seededBugs: readonly SeededBug[] = [
   // Elections
@@ -332,6 +333,8 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
+
+  ...standbyBugs,
 
   // Nodes that join and leave
   {

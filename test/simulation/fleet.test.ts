@@ -40,6 +40,15 @@ test('a write that a single replica stored while it died is part of the history 
   await reached('fleet', [1_441], { durationMs: 20_000 });
 });
 
+test('with the option voters, machines are replaced among faults, and nobody changes the members (slow)', async () => {
+  const sum = await reached('standbys', seedsOf(1, 50), { durationMs: 10_000 });
+  assert.ok(sum.machineReplaced > 0 && sum.removedWhileDown > 0);
+});
+
+test('a member that is lost before the first service has partitions is removed (slow)', async () => {
+  await reached('named', [1_210, 1_269], { durationMs: 10_000 });
+});
+
 test('a fleet cannot have faults that count on the first nodes', async () => {
   const faults = { ...profiles.fleet, weights: { join: 1, wipe: 1 } };
   await assert.rejects(simulate(keyValueProof(1, 'fleet', { faults })), {

@@ -31,6 +31,7 @@ export function keyValueProof(
 ): KeyValueSimulation {
   if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
+  if (profile === 'standbys') return { ...standbysProof(seed), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
   const random = randomStreamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
@@ -100,6 +101,13 @@ function everythingProof(seed: number): KeyValueSimulation {
       ...(hasMany && { queuedEntriesMax: 1_024 }),
     },
   };
+}
+
+/** Short election timeouts, so that members are removed, and their hosts used again, in the run. */
+function standbysProof(seed: number): KeyValueSimulation {
+  const proof = rangesProof(seed, 'standbys');
+  const settings = { ...proof.settings, tickMs: 20, electionTicks: 6 };
+  return { ...proof, nodes: 7, clients: 2, durationMs: 60_000, settings };
 }
 
 function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {

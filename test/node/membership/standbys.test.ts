@@ -5,8 +5,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { lostElections } from '../../../src/cluster/placement.ts';
 import { replacedElections } from '../../../src/cluster/standbys.ts';
+import type { Finding } from '../../../src/node/shared/api/diagnosis.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { beginWrites, membersOf, rosterOf } from '../../support/changing-cluster.ts';
-import { electionMs } from '../../support/node-cluster.ts';
+import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
 import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
 
 const replacedMs = replacedElections * electionMs;
@@ -17,9 +19,14 @@ function votersOf(cluster: StandbyCluster, nodeId: string): string[] {
   return [...new Set(membersOf(cluster, nodeId).map((each) => each.split('/')[0] ?? ''))];
 }
 
+async function findingAbout(cluster: StandbyCluster, nodeId: string): Promise<Finding | undefined> {
+  const { findings } = await cluster.drive(cluster.node('b').explain());
+  return findings.find((finding) => finding.nodeId === nodeId);
+}
+
 for (const ending of ['close', 'crash'] as const) {
   for (const order of ['new', 'old'] as const) {
-    test(`all machines are replaced, the ${order} one first, when each ends by ${ending}`, async () => {
+    test(`all machines are replaced, the ${order} one first, when each ends by ${ending} (slow)`, async () => {
       await using cluster = await standbyCluster();
       await cluster.write('a');
       for (const [old, fresh] of replacements) {
@@ -46,6 +53,15 @@ test('further nodes stand by, and a voter that closes has given its vote away wh
   await cluster.ready('a');
   await cluster.run(2 * replacedMs);
   await cluster.reach('bcd/ae', 'a');
+});
+
+test('a voter of many partitions has given all its votes away when it exits (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 200 });
+  await cluster.launch('d');
+  const startMs = cluster.time.monotonicMs();
+  await cluster.close('a');
+  assert.deepEqual(votersOf(cluster, 'b'), ['bcd']);
+  assert.ok(cluster.time.monotonicMs() - startMs < 2 * electionMs);
 });
 
 test('all voters close at once, and the standbys take over', async () => {
@@ -133,7 +149,7 @@ test('a minority changes nothing, and the time without a quorum is not held agai
   assert.equal(rosterOf(cluster), 'a b c d e');
 });
 
-test('a voter that is cut off with a standby is replaced only by the majority', async () => {
+test('a voter that is cut off with a standby is replaced only by the majority (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('de');
   await cluster.makeLeader('a', 0);
@@ -163,6 +179,67 @@ test('a voter that closes does not wait without a standby, and not for ever for 
   assert.deepEqual(votersOf(cluster, 'b'), ['abc']);
 });
 
+test('a voter that closes waits 10 s at most, however long the election timeout is (slow)', async () => {
+  await using cluster = await standbyCluster({ settings: { voters: 3, tickMs: 200 } });
+  await cluster.launch('d');
+  await cluster.makeLeader('b', 0);
+  cluster.network.setLink('b', 'd', 'drop');
+  await cluster.drive(cluster.node('b').checkpoint(0));
+  await cluster.run(5_000);
+  const startMs = cluster.time.monotonicMs();
+  await cluster.close('a');
+  assert.equal(Math.floor((cluster.time.monotonicMs() - startMs) / 1_000), 10);
+});
+
+test('a voter that has closed is not needed again if the others lose power at once', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('d');
+  for (const id of [0, 1, 2, 3]) await cluster.makeLeader('b', id);
+  for (const nodeId of 'cd') cluster.seat(nodeId).disk.latencyMs = 40;
+  await cluster.close('a');
+  for (const nodeId of 'bcd') await cluster.crash(nodeId);
+  await cluster.open('c');
+  await cluster.start('d');
+  await cluster.write('c');
+});
+
+test('a voter that is heard, but hears nobody, loses its vote', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.launch('d');
+  for (const nodeId of 'bcd') cluster.network.setLink(nodeId, 'a', 'drop');
+  await cluster.reach('bcd/a', 'b');
+});
+
+test('a node that does not lead removes no member which it alone cannot reach (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 1, settings: {} });
+  await cluster.launch('d', { voters: 3 });
+  await cluster.launch('e', { joinAs: 'learner' });
+  cluster.network.setLink('d', 'e', 'cut');
+  cluster.network.setLink('e', 'd', 'cut');
+  await cluster.run(lostMs + replacedMs);
+  assert.equal(rosterOf(cluster), 'a b c d e');
+});
+
+test('a standby that the leader does not reach is passed over', async () => {
+  // The leader lacks the option, so that a alone decides.
+  await using cluster = await standbyCluster({ settings: {} }, { a: { voters: 3 } });
+  await cluster.launch('de', { voters: 3 });
+  for (const id of [0, 1, 2, 3]) await cluster.makeLeader('b', id);
+  cluster.network.setLink('b', 'd', 'cut');
+  await cluster.close('a');
+  assert.deepEqual(votersOf(cluster, 'b'), ['bce']);
+});
+
+test('a standby with a stopped replica takes no vote', async () => {
+  const broken = (): StateMachine => ({ apply: () => assert.fail('the disk of d is broken') });
+  await using cluster = await standbyCluster({}, { d: { stateMachine: broken } });
+  await cluster.launch('de');
+  await cluster.write('a');
+  await cluster.run(electionMs);
+  await cluster.close('a');
+  assert.deepEqual(votersOf(cluster, 'b'), ['bce']);
+});
+
 test('a read replica takes no vote, and is ready while a voter is absent', async () => {
   await using cluster = await standbyCluster();
   await cluster.crash('a');
@@ -171,7 +248,7 @@ test('a read replica takes no vote, and is ready while a voter is absent', async
   await cluster.reach('abc/d', 'b');
 });
 
-test('the standby of the same zone is preferred, and takes the vote back from another zone', async () => {
+test('the standby of the same zone is preferred, and takes the vote back from another zone (slow)', async () => {
   const zones = { a: 'x', b: 'y', c: 'z', d: 'y', e: 'x', f: 'z' };
   const own = Object.fromEntries(Object.entries(zones).map(([id, zone]) => [id, { zone }]));
   await using cluster = await standbyCluster({}, own);
@@ -184,7 +261,7 @@ test('the standby of the same zone is preferred, and takes the vote back from an
   assert.match(votersOf(cluster, 'f').join(), /^[bd]ef$/);
 });
 
-test('a host gets no second vote', async () => {
+test('a host gets no second vote (slow)', async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'y', e: 'w' };
   const own = Object.fromEntries(Object.entries(hosts).map(([id, host]) => [id, { host }]));
   await using cluster = await standbyCluster({}, own);
@@ -196,7 +273,7 @@ test('a host gets no second vote', async () => {
   for (const voters of votersOf(cluster, 'e')) assert.match(voters, /^(bce|cde)$/);
 });
 
-test('every partition keeps its replication factor, also while the balancer is paused', async () => {
+test('every partition keeps its replication factor, also while the balancer is paused (slow)', async () => {
   const settings = { voters: 5, replicationFactor: 3 };
   await using cluster = await standbyCluster({ firstMembers: 5, partitions: 8, settings });
   const counts = (): number[] =>
@@ -228,7 +305,7 @@ test('the highest value counts, and one node does not shrink a cluster that lack
   await plain.reach('abc/d', 'a');
 });
 
-test('the deployment that introduces the option replaces the machines that lack it', async () => {
+test('the deployment that introduces the option replaces the machines that lack it (slow)', async () => {
   await using cluster = await standbyCluster({ settings: {} });
   await cluster.makeLeader('c', 0);
   for (const [old, fresh] of replacements) {
@@ -236,6 +313,39 @@ test('the deployment that introduces the option replaces the machines that lack 
     await cluster.close(old);
   }
   await cluster.reach('def/abc', 'f');
+});
+
+test('without the option, explain recommends it when absent voters pile up', async () => {
+  await using cluster = await standbyCluster({ settings: {} });
+  await cluster.crash('a');
+  await cluster.run(3 * electionMs);
+  assert.doesNotMatch(`${(await findingAbout(cluster, 'a'))?.nextStep}`, /--voters/);
+  await cluster.launch('d');
+  assert.match(`${(await findingAbout(cluster, 'a'))?.nextStep}`, /1 of 4.*--voters 3/);
+});
+
+test('an absent member is critical only while it has a vote', async () => {
+  await using cluster = await standbyCluster();
+  await cluster.crash('a');
+  await cluster.run(3 * electionMs);
+  const finding = await findingAbout(cluster, 'a');
+  assert.equal(finding?.severity, 'critical');
+  assert.match(finding.nextStep, /start a new node/);
+  await cluster.launch('d');
+  const { findings } = await cluster.drive(cluster.node('b').explain());
+  assert.deepEqual(
+    findings.filter(({ severity }) => severity !== 'info'),
+    [],
+  );
+  assert.match(`${(await findingAbout(cluster, 'a'))?.nextStep}`, /removed after 30 s/);
+});
+
+test('a value that is no number of voters, or too low for the replication factor, is refused', async () => {
+  await using cluster = nodeCluster();
+  for (const voters of [0, -1, 2.5, 1_025, Number.NaN, '3', null, 2] as number[]) {
+    const opening = cluster.begin('a', { voters, replicationFactor: 3 });
+    await assert.rejects(opening, { code: 'INVALID_OPTION', details: { option: 'voters' } });
+  }
 });
 
 test('a voter that an administrator removes is replaced by a standby', async () => {

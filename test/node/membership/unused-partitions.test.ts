@@ -38,6 +38,18 @@ test('with the option voters, such a member is replaced and removed unasked (slo
   await assertServes(cluster, 'd');
 });
 
+test('the first partitions are not left out on the word of a minority', async () => {
+  await using cluster = await namedCluster(
+    { machines: { ones }, machinesOnDemand: true },
+    { nodes: 5 },
+  );
+  for (const nodeId of 'cde') await cluster.restart(nodeId, { stateMachine: ones });
+  await cluster.makeLeader('b', 0);
+  for (const nodeId of 'cde') cluster.network.setLink('a', nodeId, 'cut');
+  const error = await cluster.driveFailure(cluster.node('a').setMembers({ e: 'removed' }));
+  assert.equal(error.code, 'NO_LEADER');
+});
+
 test('the first partitions are not left out while a member serves them', async () => {
   await using cluster = await withoutC();
   await cluster.restart('b', { stateMachine: ones, machines: { ones } });

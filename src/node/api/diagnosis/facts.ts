@@ -97,6 +97,18 @@ export interface Facts {
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
   readonly incidents?: readonly IncidentReport[];
+  readonly members?:
+    | undefined
+    | {
+        /** The asked node has the option `voters`. */
+        readonly keepsVoters: boolean;
+        /** The members with which the cluster was formed. */
+        readonly firstIds: readonly NodeId[];
+        /** The voters of partition 0, as the asked node knows them. */
+        readonly voters: readonly NodeId[];
+        /** The nodes that vote in any partition of which it has a replica; only with the option. */
+        readonly votingIds: readonly NodeId[];
+      };
   readonly machines?: {
     readonly map: PartitionMap;
     /** The machines of the asked node that have no partitions yet. */

@@ -20,6 +20,7 @@ import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { serviceFindings } from './service-rules.ts';
+import { withStandbyAdvice } from './standby-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { storeFindings } from './store-rules.ts';
 import { versionFindings } from './version-rules.ts';
@@ -43,7 +44,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
   // A node that is refused or has failed hears nothing of the cluster, so everything else that it
   // knows is out of date.
   if (failure !== undefined) return [failure];
-  const contacts = contactFindings(facts);
+  const contacts = withStandbyAdvice(facts, contactFindings(facts));
   const roots = ordered([
     ...contacts,
     ...unreachedFindings(facts),

@@ -6,15 +6,15 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Operation } from '../operation.ts';
+import { findMembers } from '../members/member-lookup.ts';
+import { type Operation, systemPartition } from '../operation.ts';
 import { askMachines, type GivenMachines, localMachineOptions } from './machine-calls.ts';
 
 /**
- * The partitions that have never committed an entry, and that no running member serves. A node that
- * does not serve them starts only if its logs of them are empty, so the answers of a majority show
- * that.
+ * The first partitions, if no member that answers serves them, and a majority of the voters has
+ * answered. A node that does not serve them starts only if its logs of them are empty.
  *
- * @throws ABORTED
+ * @throws as `findMembers`
  */
 export async function unusedPartitionIds(operation: Operation): Promise<Set<PartitionId>> {
   const { control } = operation;
@@ -29,8 +29,11 @@ export async function unusedPartitionIds(operation: Operation): Promise<Set<Part
     ),
   );
   if (answers.some((options) => options !== undefined && servesThem(options))) return new Set();
-  const emptyCount = answers.filter((options) => options !== undefined).length;
-  return new Set(2 * emptyCount > answers.length ? partitionsOfSpace(map, 0) : []);
+  const { voters } = await findMembers(operation, systemPartition(control));
+  const answered = roster.members.filter(
+    ({ nodeId }, at) => answers[at] && voters.includes(nodeId),
+  );
+  return new Set(2 * answered.length > voters.length ? partitionsOfSpace(map, 0) : []);
 }
 
 /** A node without any machine runs them as plain logs. */

@@ -3,7 +3,7 @@
 // of the other nodes finish once it is gone.
 
 import { waitUnless } from '../../../base/wait-unless.ts';
-import { expectsVoteChange } from '../../../cluster/standbys.ts';
+import { awaitsStandby } from '../../../cluster/standbys.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { hasReplica, lacksQuorum, type Partition } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -54,7 +54,7 @@ async function giveVotes(operation: Operation): Promise<void> {
       noteProblem(control, error);
       return true;
     });
-    const isAwaited = expectsVoteChange(voterSurvey(control, survey), false);
+    const isAwaited = awaitsStandby(voterSurvey(control, survey));
     if (!hasMoved && !isAwaited && (isVoter || isSteady)) return;
     await pause(operation, systemPartition(control), 'a standby must catch up first');
   }
@@ -62,6 +62,7 @@ async function giveVotes(operation: Operation): Promise<void> {
   await changePartitions(operation, {
     partitions: voted,
     roles: new Map(),
+    isLight: true,
     replicaIds: control.peers.replicaIds,
     leavingVersion: control.cluster.roster.version,
   });

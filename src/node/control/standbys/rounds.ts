@@ -58,6 +58,7 @@ async function runRound(operation: Operation): Promise<void> {
     if (!isInCharge && standbyProblem(control) === undefined) return;
     const survey = await surveyCluster(operation);
     if (standbys.isAwaitingVotes && isAtRest(control, survey)) standbys.isAwaitingVotes = false;
+    if (isHandingOver(control, survey)) return;
     isBusy = isInCharge && (await tryMoveVotes(operation, survey));
     if (!isBusy) beginRemovals(control, survey);
     standbys.problem = undefined;
@@ -78,13 +79,23 @@ async function isKeeper(operation: Operation): Promise<boolean> {
   const system = systemPartition(control);
   const leader = hasReplica(system) ? leaderNode(control.replicas, system) : undefined;
   if (leader === undefined) return false;
-  for (const nodeId of [leader, ...control.cluster.roster.members.map((each) => each.nodeId)]) {
+  if (leader === control.settings.nodeId) return true;
+  const { reports } = control.standbys;
+  await tryAskMember(operation, leader);
+  if (reports.get(leader)?.wantedCount !== undefined) return false;
+  for (const { nodeId, phase } of control.cluster.roster.members) {
     if (nodeId === control.settings.nodeId) return true;
-    const hasAnswered = await tryAskMember(operation, nodeId);
-    if (control.standbys.reports.get(nodeId)?.wantedCount === undefined) continue;
-    if (hasAnswered || nodeId === leader) return false;
+    if (phase !== 'member' || !(await tryAskMember(operation, nodeId))) continue;
+    if (reports.get(nodeId)?.isWilling) return false;
   }
   return false;
+}
+
+/** Whether a member is giving its votes away by itself. A second driver would only slow it down. */
+function isHandingOver(control: Control, survey: ClusterSurvey): boolean {
+  return voterSurvey(control, survey).nodes.some(
+    ({ isStopping, wantedCount }) => isStopping && wantedCount !== undefined,
+  );
 }
 
 /**
@@ -93,7 +104,7 @@ async function isKeeper(operation: Operation): Promise<boolean> {
  */
 function isAtRest(control: Control, survey: ClusterSurvey): boolean {
   if (!survey.isSteady || survey.system.isJoint) return false;
-  if (expectsVoteChange(voterSurvey(control, survey), true)) return false;
+  if (expectsVoteChange(voterSurvey(control, survey), control.settings.nodeId)) return false;
   return unalignedIds(control, survey).length === 0;
 }
 

@@ -66,7 +66,7 @@ export const standbyTopic: Topic<void, StandbyReport, Control> = {
     isBehind: [...replicas.partitions.values()].some(
       (each) => cluster.map.entries.has(each.id) && isBehind(each),
     ),
-    isStopping: standbys.isStopping || node.state !== 'running',
+    isStopping: standbys.isStopping || node.state === 'closing',
   }),
 };
 

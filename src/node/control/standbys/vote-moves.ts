@@ -99,5 +99,6 @@ function goalOf(control: Control, { nodes }: VoterSurvey, ids: readonly Partitio
     roles: noRoles,
     replicaIds: new Map(control.peers.replicaIds),
     successors,
+    isLight: true,
   };
 }

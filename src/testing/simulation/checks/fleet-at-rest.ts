@@ -6,6 +6,7 @@ import { isRemoved, type RosterMember } from '../../../cluster/roster.ts';
 import { connectedPeers } from '../../../node/peers/table.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import { fleetOf, hostOf, openProcesses, type World } from '../world.ts';
+import { unsettledGroup } from './standbys.ts';
 
 /** Describes the first thing that has not settled yet; undefined if all is at rest. */
 export function unsettledFleet(world: World): string | undefined {
@@ -28,6 +29,7 @@ export function unsettledFleet(world: World): string | undefined {
     if (orphanedReplicaId !== undefined)
       return `no node has replica ${orphanedReplicaId} of partition ${partitionId}`;
   }
+  if (world.settings.keepsVoters) return unsettledGroup(world);
   return calls.size > 0 ? 'a call of the operator has no answer' : undefined;
 }
 
@@ -48,6 +50,7 @@ function unsettledMember(
     connectedPeers(host.nodeProcess.layers.peers).length !== wantedRoles.size - 1
   )
     return 'does not reach all members';
+  if (world.settings.keepsVoters) return undefined;
   for (const [partitionId, { confState }] of configurations) {
     const nonVotingRole = confState.learners.includes(host.replicaId) ? 'learner' : 'none';
     const role = confState.voters.includes(host.replicaId) ? 'voter' : nonVotingRole;

@@ -25,6 +25,7 @@ import { storedCommitIndex } from '../records/durable-view.ts';
 import { type Fleet, setWish } from '../records/fleet.ts';
 import { ViolationError } from '../records/violation.ts';
 import { fleetOf, type Host, type World } from '../world.ts';
+import { checkRemovalDue, checkVoteChange, forgetAbsence } from './standbys.ts';
 import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
@@ -100,11 +101,16 @@ function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);
   for (const member of fleet.membership?.members ?? []) {
     const { nodeId, replicaId, endpoint } = member;
+    const isGoing =
+      isRemoved(roster, replicaId) || memberNamed(roster, nodeId)?.phase === 'leaving';
+    if (fleet.group !== undefined && isGoing && member.phase !== 'leaving')
+      checkRemovalDue(world, member);
     if (!isRemoved(roster, replicaId)) {
       if (memberNamed(roster, nodeId)?.endpoint !== endpoint) world.coverage.moveCommitted += 1;
       continue;
     }
-    if (fleet.wantedRoles.get(nodeId)?.mayBeRemoved !== true)
+    if (fleet.group !== undefined) forgetAbsence(fleet.group, nodeId);
+    else if (fleet.wantedRoles.get(nodeId)?.mayBeRemoved !== true)
       throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
     checkVoteRemovalDurable(fleet, member);
     fleet.wantedRoles.delete(nodeId);
@@ -167,8 +173,9 @@ function checkConfiguration(world: World, { id: partitionId, raft, stopError }: 
   // reasons that `checkVoterCount` accepts.
   noteWishes(world);
   fleet.configurations.set(partitionId, { index, confState, lastNonJoint, addedAt, votedUntil });
+  const checkChange = fleet.group === undefined ? checkVoterCount : checkVoteChange;
   if (former !== undefined)
-    checkVoterCount(world, partitionId, { before: former.lastNonJoint, after: lastNonJoint });
+    checkChange(world, partitionId, { before: former.lastNonJoint, after: lastNonJoint });
   checkNoRemovedVoter(fleet);
   for (const id of confState.voters) {
     if (former === undefined || former.confState.voters.includes(id)) continue;

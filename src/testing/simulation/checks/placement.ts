@@ -8,6 +8,7 @@ import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
+import { groupVoters } from '../records/machine-group.ts';
 import { leaderOf, raftOf, rangesOf, type Unsettled, type World } from '../world.ts';
 
 /** All nodes have this label, except the fourth. */
@@ -24,10 +25,11 @@ export function siteOptions(
   const random = randomStreamOf(world.settings.seed, 'sites');
   const place = world.settings.nodeIds.indexOf(nodeId);
   const zoneCount = oneOf(random, [0, 2, 3]);
+  const factorMax = world.settings.keepsVoters ? groupVoters : Infinity;
   return {
     ...(zoneCount === 0 ? {} : { zone: `zone-${place % zoneCount}` }),
     labels: place === 3 ? [] : [label],
-    replicationFactor: drawReplicationFactor(world, random),
+    replicationFactor: Math.min(drawReplicationFactor(world, random), factorMax),
   };
 }
 

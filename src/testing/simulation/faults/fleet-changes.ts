@@ -28,6 +28,7 @@ import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
 import { endpointAt, fleetOf, type Host, hostOf, type World } from '../world.ts';
 import { disturbLinks, drawDurationMs, pairsBetween } from './interventions.ts';
+import { replaceMachine, stayAway } from './machine-replacement.ts';
 
 const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
 /** Few addresses, so that a node often gets the former address of another node. */
@@ -36,6 +37,9 @@ const endpointCount = 12;
 export const fleetChanges: Readonly<
   Record<FleetFaultKind, (world: World, random: Random) => void>
 > = {
+  replaceMachine,
+  stayAway,
+
   join(world, random) {
     const host = anyOf(random, spareHosts(world));
     if (host === undefined) return;

@@ -8,6 +8,7 @@ import { isFormerReplicaIdOf } from '../../../cluster/roster.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
+import { noteAbsences } from '../checks/standbys.ts';
 import { noteWishes } from '../checks/voter-count.ts';
 import { anyOf, oneOf } from '../plan/options.ts';
 import type { OpenCall, Order } from '../records/fleet.ts';
@@ -37,6 +38,7 @@ const coverageOfSuccess = {
 export function runOperator(world: World): void {
   const { wantedRoles } = fleetOf(world);
   noteWishes(world);
+  if (world.settings.keepsVoters) noteAbsences(world);
   if (world.isFinished) repeatContested(world);
   for (const { order } of wantedRoles.values()) {
     if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);

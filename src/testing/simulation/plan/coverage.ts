@@ -82,6 +82,14 @@ export const fleetStates = {
   questionLost: 'a direct request or its answer was lost',
 } as const;
 
+/** States of a cluster with the option `voters`. */
+export const standbyStates = {
+  machineReplaced: 'the platform ended a machine for good',
+  voteHandedOver: 'a voter that was closing gave its vote to a standby',
+  voteTakenOver: 'a standby took the vote of an absent voter',
+  voteRearranged: 'a voter became a standby, for the sake of the zones or the number of voters',
+} as const;
+
 const clusterStates = {
   leaderElected: 'a leader was elected',
   electedAgainstDivergence: 'a leader was elected while another replica had entries that it lacks',
@@ -154,6 +162,7 @@ const clusterStates = {
 export type CoverageState =
   | keyof typeof clusterStates
   | keyof typeof fleetStates
+  | keyof typeof standbyStates
   | keyof typeof rangeStates
   | keyof typeof trialStates
   | keyof typeof degradedStates;
@@ -162,6 +171,7 @@ export type CoverageState =
 export const coverageStates: Readonly<Record<CoverageState, string>> = {
   ...clusterStates,
   ...fleetStates,
+  ...standbyStates,
   ...rangeStates,
   ...trialStates,
   ...degradedStates,

@@ -14,6 +14,8 @@ export const fleetFaultKinds = {
   startRemoved: 'a removed node is started again with its directory',
   loseDisk: 'the disk of a member is emptied, and the member readmitted',
   move: 'one or several nodes restart at other addresses',
+  replaceMachine: 'a platform replaces a machine, and the option voters changes the members',
+  stayAway: 'a machine is down for about as long as the option voters waits for it',
 } as const;
 
 export type FleetFaultKind = keyof typeof fleetFaultKinds;
@@ -98,6 +100,17 @@ export const fixedNodeFaults: readonly FaultKind[] = [
   'rot',
   'membership',
   'divide',
+];
+
+/** Changes of the nodes that an operator makes. A run with the option `voters` has no operator. */
+export const orderedFleetFaults: readonly FaultKind[] = [
+  'join',
+  'remove',
+  'replace',
+  'setRole',
+  'setList',
+  'loseDisk',
+  'moveReplicas',
 ];
 
 /**

@@ -16,6 +16,7 @@ import {
   fixedNodeFaults,
   fixedPartitionFaults,
   fleetFaultKinds,
+  orderedFleetFaults,
   rangeFaultKinds,
   trialKinds,
 } from './fault-kinds.ts';
@@ -147,6 +148,8 @@ export interface SimulationSettings {
   readonly profile: FaultProfile;
   /** Nodes join, leave or move. */
   readonly hasMembershipChanges: boolean;
+  /** A platform replaces machines, and the nodes have the option `voters`. */
+  readonly keepsVoters: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
   /**
@@ -216,6 +219,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     partitions: checkedInteger('partitions', options.partitions ?? 4, 1, 512),
     profile,
     hasMembershipChanges: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
+    keepsVoters: hasChanges(profile, { replaceMachine: true }, orderedFleetFaults),
     hasRanges: hasChanges(profile, rangeFaultKinds, fixedPartitionFaults),
     hasTrials: hasChanges(profile, trialKinds, []),
     durationMs: checkedInteger('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),

@@ -11,9 +11,10 @@ import {
   degradedStates,
   fleetStates,
   rangeStates,
+  standbyStates,
   trialStates,
 } from './coverage.ts';
-import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
+import { type FaultKind, fixedPartitionFaults, orderedFleetFaults } from './fault-kinds.ts';
 
 /** Which faults a simulated run has, and how often. */
 export interface FaultProfile {
@@ -175,6 +176,7 @@ export type ProfileName =
   | 'ranges'
   | 'elastic'
   | 'named'
+  | 'standbys'
   | 'everything'
   | 'degraded'
   | 'idle'
@@ -410,6 +412,29 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     gapMs: [80, 200, 400],
     hasNames: true,
     promises: ['joinedAsVoter', 'splitDone', 'mergeDone', 'replicaBalanced', 'splitAtRestart'],
+  }),
+  /** A platform replaces machines, and only the option `voters` changes the members. */
+  standbys: profile({
+    weights: {
+      ...fleetWeights,
+      ...Object.fromEntries(orderedFleetFaults.map((kind) => [kind, 0])),
+      move: 0,
+      restart: 8,
+      replaceMachine: 30,
+      stayAway: 4,
+      splitRange: 3,
+      mergeRanges: 2,
+      place: 3,
+    },
+    offPercent: 10,
+    gapMs: [200, 500, 1_000],
+    noiseMax: 50,
+    promises: [
+      ...(Object.keys(standbyStates) as CoverageState[]),
+      'removedWhileDown',
+      'removedStopped',
+      'nameJoinedAgain',
+    ],
   }),
   /** As `elastic`, and with trials: long faults under which progress is checked. */
   everything: profile({

@@ -29,6 +29,7 @@ import type { CrashKind } from '../platform/disk.ts';
 import { crashMachineStore } from '../platform/machine-store.ts';
 import { processClock } from '../platform/process-clock.ts';
 import { newDurableView, watchedWal } from '../records/durable-view.ts';
+import { groupVoters } from '../records/machine-group.ts';
 import { checkDurableQuorum } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
@@ -116,6 +117,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
       ),
       logger: (event) => onLogEvent(world, nodeProcess, event),
       ...siteOptions(world, nodeId),
+      ...(world.settings.keepsVoters && { voters: groupVoters }),
       ...world.settings.nodeSettings,
       ...unevenClock(world, host)?.settings,
       ...world.activeModel?.nodeOptions(nodeId),

@@ -11,6 +11,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { oneOf, randomStreamOf, type SimulationSettings } from '../plan/options.ts';
 import type { DurableView } from './durable-view.ts';
+import { type MachineGroup, newMachineGroup } from './machine-group.ts';
 
 /** How a node is started: with `members`, with `bootstrapExpect`, or with `join` and this role. */
 export type Entrance = 'listed' | 'founder' | MemberRole;
@@ -87,12 +88,16 @@ export interface Fleet {
   readonly unwantedAtMs: Map<NodeId, number>;
   /** By the version of each merge: the fewest voters that its target has had since it began. */
   readonly targetCounts: Map<number, number>;
+  /** Undefined unless the nodes have the option `voters`. */
+  readonly group: MachineGroup | undefined;
 }
 
-export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Fleet {
+const discoveries = ['names', 'addresses', 'anchor'] as const;
+
+export function newFleet({ seed, nodeIds, hasTrials, keepsVoters }: SimulationSettings): Fleet {
   const random = randomStreamOf(seed, 'fleet');
   const entrance = oneOf(random, ['listed', 'founder'] as const);
-  const expectedCount = oneOf(random, hasTrials ? [3] : [1, 2, 3, 3]);
+  const expectedCount = oneOf(random, hasTrials || keepsVoters ? [3] : [1, 2, 3, 3]);
   // Stay below twice `expectedCount`: that many founders could form two clusters
   // (`foundingQuorum`).
   const extraCount = entrance === 'founder' ? random.below(expectedCount) : 0;
@@ -101,7 +106,7 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
     random,
     firstNodes,
     expectedCount,
-    discovery: oneOf(random, ['names', 'addresses', 'anchor'] as const),
+    discovery: oneOf(random, keepsVoters ? discoveries.slice(0, 2) : discoveries),
     joinMethods: new Map(firstNodes.map((nodeId) => [nodeId, entrance])),
     wantedRoles: new Map(),
     calls: new Set(),
@@ -114,6 +119,7 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
     configurations: new Map(),
     unwantedAtMs: new Map(),
     targetCounts: new Map(),
+    group: keepsVoters ? newMachineGroup() : undefined,
   };
 }
 

@@ -6,6 +6,7 @@ import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/
 import type { KeyRange, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, randomStreamOf, type SimulationSettings } from '../plan/options.ts';
+import { groupVoters } from './machine-group.ts';
 import type { Names } from './names.ts';
 
 /** How many writes each key hash has had. */
@@ -55,7 +56,8 @@ export interface Ranges {
 const placedPartitionsMax = 64;
 
 export function newRanges(settings: SimulationSettings): Ranges {
-  const { seed, profile, partitions, nodeSettings, hasTrials } = settings;
+  const { seed, profile, partitions, nodeSettings, hasTrials, keepsVoters } = settings;
+  const votersMins = hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3];
   const mayBePlaced = (profile.weights.place ?? 0) > 0 && partitions <= placedPartitionsMax;
   return {
     map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
@@ -64,7 +66,7 @@ export function newRanges(settings: SimulationSettings): Ranges {
       : undefined,
     maps: new Map(),
     changes: new Map(),
-    votersMin: oneOf(randomStreamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
+    votersMin: keepsVoters ? groupVoters : oneOf(randomStreamOf(seed, 'ranges'), votersMins),
     hasPlacements: mayBePlaced && randomStreamOf(seed, 'placed').below(3) > 0,
     balancedAtMs: 0,
     hashes: new Map(),
