@@ -106,8 +106,8 @@ function everythingProof(seed: number): KeyValueSimulation {
 /** Short election timeouts, so that members are removed, and their hosts used again, in the run. */
 function standbysProof(seed: number): KeyValueSimulation {
   const proof = rangesProof(seed, 'standbys');
-  const settings = { ...proof.settings, tickMs: 20, electionTicks: 6 };
-  return { ...proof, nodes: 7, clients: 2, durationMs: 60_000, settings };
+  const settings = { ...proof.settings, tickMs: 10, electionTicks: 6 };
+  return { ...proof, nodes: 7, clients: 2, durationMs: 45_000, settings };
 }
 
 function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {

@@ -276,6 +276,14 @@ export function fleetOf({ fleet }: World): Fleet {
   return must(fleet, 'the run has a fleet');
 }
 
+/** The hosts that are not in use: they start no process (`isLost`), and are not members. */
+export function spareHosts(world: World): Host[] {
+  const { wantedRoles } = fleetOf(world);
+  return [...world.hosts.values()].filter(
+    ({ nodeId, isLost }) => isLost && !wantedRoles.has(nodeId),
+  );
+}
+
 export function rangesOf({ ranges }: World): Ranges {
   return must(ranges, 'the partitions of the run change');
 }

@@ -132,6 +132,19 @@ test('a standby that stays away is removed, and is told so when it returns; a vo
   await assert.rejects(cluster.start('d'), { code: 'NODE_REMOVED', message: /empty data dir/ });
 });
 
+test('a new machine under the id of a removed one is not charged with its absence (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 1 });
+  await cluster.launch('d');
+  await cluster.crash('d');
+  await cluster.seat('d').disk.wipe();
+  await cluster.until(() => rosterOf(cluster) === 'a b c', 'd is removed');
+  // It joins between two surveys, and misses the next ones.
+  await cluster.start('d');
+  await cluster.crash('d');
+  await cluster.run(replacedMs);
+  assert.match(rosterOf(cluster), /^a b c d/);
+});
+
 test('a minority changes nothing, and the time without a quorum is not held against anybody (slow)', async () => {
   await using cluster = await standbyCluster({ partitions: 1 });
   await cluster.launch('de');

@@ -106,18 +106,19 @@ export async function surveyCluster(operation: Operation): Promise<ClusterSurvey
   const { control, limits } = operation;
   const { standbys, peers } = control;
   const askedAtTick = control.node.tickCount;
-  const nodeIds = [...peers.replicaIds.keys()];
+  const members = [...peers.replicaIds];
   const [reports, answers] = await Promise.all([
     collectReports(control, limits, true),
-    Promise.all(nodeIds.map((nodeId) => tryAskMember(operation, nodeId))),
+    Promise.all(members.map(([nodeId]) => tryAskMember(operation, nodeId))),
   ]);
-  for (const [at, nodeId] of nodeIds.entries()) {
-    if (reports.has(nodeId) || answers[at]) standbys.missedSinceTicks.delete(nodeId);
-    else if (!standbys.missedSinceTicks.has(nodeId))
-      standbys.missedSinceTicks.set(nodeId, askedAtTick);
+  const { missedSinceTicks } = standbys;
+  for (const [at, [nodeId, replicaId]] of members.entries()) {
+    if (reports.has(nodeId) || answers[at]) missedSinceTicks.delete(replicaId);
+    else if (!missedSinceTicks.has(replicaId)) missedSinceTicks.set(replicaId, askedAtTick);
   }
-  for (const known of [standbys.reports, standbys.missedSinceTicks])
-    for (const nodeId of known.keys()) if (!peers.replicaIds.has(nodeId)) known.delete(nodeId);
+  for (const id of missedSinceTicks.keys()) if (!peers.nodeIds.has(id)) missedSinceTicks.delete(id);
+  for (const id of standbys.reports.keys())
+    if (!peers.replicaIds.has(id)) standbys.reports.delete(id);
   return { reports, system: await systemMembers(operation), ...partitionsIn(control, reports) };
 }
 
@@ -216,7 +217,8 @@ function surveyedNode(control: Control, node: PlacedNode, system: MembersWithLea
  */
 function absentTicks({ standbys, peers, node }: Control, nodeId: NodeId): number {
   const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
-  const missedTicks = node.tickCount - (standbys.missedSinceTicks.get(nodeId) ?? node.tickCount);
+  const sinceTick = standbys.missedSinceTicks.get(peers.replicaIds.get(nodeId) ?? 0);
+  const missedTicks = node.tickCount - (sinceTick ?? node.tickCount);
   return Math.min(Math.max(silentTicks, missedTicks), node.tickCount - standbys.cutOffAtTick);
 }
 

@@ -1,6 +1,7 @@
 // What a node with the option `voters` keeps. None of it is stored.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
 
 /** What a member says about its part in keeping the voters. */
 export interface StandbyReport {
@@ -24,8 +25,11 @@ export interface StandbyWork {
   cutOffAtTick: number;
   /** The last answer of each member. */
   readonly reports: Map<NodeId, StandbyReport>;
-  /** Since when each member has answered none of this node's surveys. */
-  readonly missedSinceTicks: Map<NodeId, number>;
+  /**
+   * Since when each member has answered none of this node's surveys. By replica id, because a new
+   * node may take the name of a removed one between two surveys.
+   */
+  readonly missedSinceTicks: Map<ReplicaId, number>;
   /**
    * Whether the node is not ready, because it has started without a vote and has not yet seen that
    * no vote is about to move. Undefined before the first tick.

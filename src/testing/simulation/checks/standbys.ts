@@ -54,7 +54,8 @@ function isMissed(world: World, nodeId: NodeId): boolean {
   return openProcesses(world).some(
     ({ layers }) =>
       layers?.peers.table.has(nodeId) === true &&
-      (!hasContact(layers.peers, nodeId) || layers.control.standbys.missedSinceTicks.has(nodeId)),
+      (!hasContact(layers.peers, nodeId) ||
+        layers.control.standbys.missedSinceTicks.has(layers.peers.replicaIds.get(nodeId) ?? 0)),
   );
 }
 

@@ -26,7 +26,7 @@ import {
 } from '../processes/node-processes.ts';
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
-import { endpointAt, fleetOf, type Host, hostOf, type World } from '../world.ts';
+import { endpointAt, fleetOf, type Host, hostOf, spareHosts, type World } from '../world.ts';
 import { disturbLinks, drawDurationMs, pairsBetween } from './interventions.ts';
 import { replaceMachine, stayAway } from './machine-replacement.ts';
 
@@ -148,14 +148,6 @@ export function splitFounders(world: World): void {
     (nodeId) => joinMethods.get(nodeId) === 'founder' && random.below(2) === 0,
   );
   disturbLinks(world, pairsBetween(world, separatedFounders), 'cut', random.below(8 * electionMs));
-}
-
-/** The hosts that are not in use: they start no process (`isLost`), and are not members. */
-function spareHosts(world: World): Host[] {
-  const { wantedRoles } = fleetOf(world);
-  return [...world.hosts.values()].filter(
-    ({ nodeId, isLost }) => isLost && !wantedRoles.has(nodeId),
-  );
 }
 
 function moveHost(world: World, random: Random, host: Host): void {

@@ -22,6 +22,7 @@ import {
   openProcesses,
   type World,
 } from '../world.ts';
+import { fillVacancy } from './machine-replacement.ts';
 
 /** After so many election timeouts without faults and calls, no proposal is still in flight. */
 const quietElections = 5;
@@ -39,6 +40,7 @@ export function runOperator(world: World): void {
   const { wantedRoles } = fleetOf(world);
   noteWishes(world);
   if (world.settings.keepsVoters) noteAbsences(world);
+  if (world.settings.keepsVoters && world.isFinished) fillVacancy(world);
   if (world.isFinished) repeatContested(world);
   for (const { order } of wantedRoles.values()) {
     if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);

@@ -17,7 +17,7 @@ import {
 } from '../processes/node-processes.ts';
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { groupVoters } from '../records/machine-group.ts';
-import { fleetOf, type Host, hostOf, leaderOf, raftOf, type World } from '../world.ts';
+import { fleetOf, type Host, hostOf, leaderOf, raftOf, spareHosts, type World } from '../world.ts';
 
 /** Election timeouts for which the platform waits until it may end a machine. */
 const patienceElections = 30;
@@ -25,11 +25,8 @@ const patienceElections = 30;
 /** Replaces a machine, the new one first or the old one first, or adds a spare one. */
 export function replaceMachine(world: World, random: Random): void {
   const group = groupOf(world);
-  const { wantedRoles, membership } = fleetOf(world);
-  const spare = [...world.hosts.values()].filter(
-    ({ nodeId, isLost }) => isLost && !wantedRoles.has(nodeId),
-  );
-  const fresh = anyOf(random, spare);
+  const { membership } = fleetOf(world);
+  const fresh = anyOf(random, spareHosts(world));
   const machines = machinesOf(world);
   const old = anyOf(random, machines);
   if (group.isReplacing || membership === undefined || !fresh || !old) return;
@@ -42,6 +39,20 @@ export function replaceMachine(world: World, random: Random): void {
   if (machines.length <= groupVoters && random.below(3) === 0) begin(done);
   else if (random.below(2) === 0) begin(() => end(done));
   else end(() => begin(done));
+}
+
+/** After the faults, adds a machine if a raised replication factor has left none for a vote. */
+export function fillVacancy(world: World): void {
+  const group = groupOf(world);
+  const { configurations, random } = fleetOf(world);
+  const voterCount = configurations.get(0)?.lastNonJoint.voters.length ?? 0;
+  const [fresh] = spareHosts(world);
+  if (group.isReplacing || fresh === undefined || machinesOf(world).length >= voterCount) return;
+  if (voterCount <= groupVoters) return;
+  group.isReplacing = true;
+  launch(world, random, fresh, () => {
+    group.isReplacing = false;
+  });
 }
 
 /** A machine is down for about one of the two stated times, and returns with its disk. */

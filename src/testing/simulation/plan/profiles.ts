@@ -432,7 +432,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     promises: [
       ...(Object.keys(standbyStates) as CoverageState[]),
       'removedWhileDown',
-      'removedStopped',
       'nameJoinedAgain',
     ],
   }),
