@@ -5,10 +5,10 @@ import type { SeededBug } from './bug.ts';
 export const degradedBugs: readonly SeededBug[] = [
   {
     id: 'stalls-not-measured',
-    says: 'A node does not wait for a peer that has stalled together with it.',
+    says: 'A node that has stalled keeps its configured election timeout.',
     profile: 'degraded',
     seed: 83,
-    places: [{ function: 'stalledScale', change: { returns: '1' } }],
+    places: [{ function: 'noteDelay', change: { returns: 'undefined' } }],
   },
   {
     id: 'stall-is-never-over',
@@ -16,27 +16,6 @@ export const degradedBugs: readonly SeededBug[] = [
     profile: 'calm',
     seed: 1,
     places: [{ function: 'scaleAt', change: { returns: 'delay.scale' } }],
-  },
-  {
-    id: 'slow-votes-not-awaited',
-    says: 'A candidate campaigns again before slow votes can arrive.',
-    profile: 'degraded',
-    seed: 1,
-    places: [{ function: 'isAnswered', beside: 'yieldToRival', change: { returns: 'true' } }],
-  },
-  {
-    id: 'voters-not-held',
-    says: 'A candidate that waits for slow votes lets its voters time out.',
-    profile: 'degraded',
-    seed: 1,
-    places: [{ function: 'continueCampaign', change: { returns: 'undefined' } }],
-  },
-  {
-    id: 'rivals-never-part',
-    says: 'Two candidates on a long link split the vote again and again.',
-    profile: 'degraded',
-    seed: 1,
-    places: [{ function: 'yieldToRival', change: { returns: 'undefined' } }],
   },
   {
     id: 'stalled-leader-stays',

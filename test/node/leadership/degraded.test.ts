@@ -331,6 +331,27 @@ test('a candidate campaigns again when it has waited for the longest timeout (sl
   assert.ok(termOf(cluster) > term + 1);
 });
 
+test('voters whose round trip takes eight timeouts elect a leader after few split votes (slow)', async () => {
+  for (let seed = 1; seed <= 4; seed++) {
+    await using cluster = await ledByA({ seed });
+    const term = termOf(cluster);
+    for (const nodeId of 'bc') {
+      const { transport } = cluster.seat(nodeId);
+      assert.ok(transport !== undefined);
+      const send = transport.send.bind(transport);
+      transport.send = (peer, lane, frame) => {
+        cluster.time.setTimer(4 * electionMs, () => send(peer, lane, frame));
+        return true;
+      };
+    }
+    await cluster.run(6 * electionMs);
+    await cluster.crash('a');
+    await cluster.drive(cluster.leader(), 70 * electionMs);
+    await write(cluster, 'b');
+    assert.ok(termOf(cluster) <= term + 3);
+  }
+});
+
 test('a candidate that hears nobody does not hold its voters back', async () => {
   await using cluster = await ledByA({ nodes: 5 });
   const term = termOf(cluster);

@@ -1,3 +1,5 @@
+// When a transfer is given up for the snapshot of a new leader.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pieceBytesMax } from '../../shared/index.ts';

@@ -243,7 +243,8 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   /** Takes an image of a host's disk, lets the node run on, and later puts the image back. */
   rollBack(world, random) {
     const host = hostToLose(world, random);
-    if (host?.nodeProcess === undefined) return;
+    // An image from before the cluster was formed is an empty disk, as with `wipe`.
+    if (host?.nodeProcess?.layers?.node.state !== 'running') return;
     endProcess(world, host.nodeProcess, random.below(2) === 0 ? 'kill' : 'power');
     const image = takeImage(host);
     startLater(world, host, downMs(world, random));
