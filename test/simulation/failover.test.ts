@@ -12,7 +12,8 @@ const lossCount = 8;
 test('a healthy majority has a leader in time, however the last one was lost', async () => {
   const losses = new Set<string>();
   const write = (line: string): void => {
-    if (line.includes('"leader-lost"')) losses.add(JSON.parse(line).fields.how);
+    if (line.includes('"leader-lost"'))
+      losses.add((JSON.parse(line) as { fields: { how: string } }).fields.how);
   };
   const over = { nodes: 3, clients: 2, durationMs: 1_500, record: { write } };
   for (let seed = 1; seed <= seedsMax && losses.size < lossCount; seed++) {
