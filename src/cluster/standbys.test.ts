@@ -103,8 +103,9 @@ function checkChange(survey: VoterSurvey, next: VoterSurvey): void {
   assert.ok(after.length >= Math.min(before.length, count), 'the number of voters holds');
   assert.ok(after.length <= Math.max(before.length, count), 'no voter is added beyond it');
   assert.ok(canElect(after) || !canElect(before), 'a voter can campaign');
-  if (before.some((node) => isReachable(node) && node.wantedCount === undefined))
-    assert.ok(after.length >= before.length, 'voters without the option are not made fewer');
+  const lacking = before.filter((node) => node.wantedCount === undefined);
+  if (lacking.some(isReachable) && 2 * lacking.length >= before.length)
+    assert.ok(after.length >= before.length, 'a minority with the option makes no voters fewer');
   if (to !== undefined) {
     assert.ok(isReachable(to) && to.state !== 'joining' && to.isCaughtUp, 'it has caught up');
     assert.ok(to.isWilling && !to.isStopping && !to.isLeaving, 'it stands by');

@@ -85,7 +85,9 @@ export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
   if (!hasReachableMajority(voters)) return undefined;
   const count = keptVoterCount(survey);
   // One node with a low value must not shrink a cluster whose voters lack the option.
-  const isAgreed = voters.every((node) => node.wantedCount !== undefined || !isReachable(node));
+  const lacking = voters.filter((node) => node.wantedCount === undefined && isReachable(node));
+  const havingCount = voters.filter((node) => node.wantedCount !== undefined).length;
+  const isAgreed = lacking.length === 0 || 2 * havingCount > voters.length;
   const countMin = isAgreed ? count : Math.max(count, voters.length);
   const going = [...voters.filter(isOverdue), ...voters.filter(isDeparting)];
   for (const from of going) {

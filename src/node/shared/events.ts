@@ -32,14 +32,14 @@ export interface EventHub {
   /** Whether `entryReplicated` or `entryRestored` has listeners, which every batch asks. */
   readonly hasEntryListeners: boolean;
   /**
-   * Whether `entryRestored` has had a listener since the start. A program that removes it after the
-   * replay still needs the entries at its next start.
+   * Whether `entryRestored` has had a listener since the start, or one for which the store keeps a
+   * long log. A program that removes it after the replay still needs the entries at its next start.
    */
   readonly hasHadRestoreListener: boolean;
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
 }
 
-export function eventHub(observe: Observer): EventHub {
+export function eventHub(observe: Observer, hasHadRestoreListener = false): EventHub {
   const listeners = new Map<keyof NodeEvents, Set<(event: never) => void>>();
   const has = (name: keyof NodeEvents): boolean => (listeners.get(name)?.size ?? 0) > 0;
   const noteChange = (): void => {
@@ -48,7 +48,7 @@ export function eventHub(observe: Observer): EventHub {
   };
   const hub: EventHub & { hasEntryListeners: boolean; hasHadRestoreListener: boolean } = {
     hasEntryListeners: false,
-    hasHadRestoreListener: false,
+    hasHadRestoreListener,
     on(name, listener) {
       if (!eventNames.has(name)) {
         throw badArgument('name', `${name}; the events are ${[...eventNames].join(', ')}`);

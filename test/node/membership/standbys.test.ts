@@ -72,6 +72,17 @@ test('all voters close at once, and the standbys take over', async () => {
   await cluster.reach('def/abc', 'd');
 });
 
+test('voters that close at once stay for as long as their votes keep moving (slow)', async () => {
+  await using cluster = await standbyCluster({ partitions: 40 });
+  await cluster.launch('def');
+  for (const nodeId of 'abcdef') cluster.seat(nodeId).disk.latencyMs = electionMs / 2;
+  const startMs = cluster.time.monotonicMs();
+  const closed = Promise.all(['a', 'b', 'c'].map((nodeId) => cluster.node(nodeId).close()));
+  await cluster.drive(closed, 300 * electionMs);
+  assert.ok(cluster.time.monotonicMs() - startMs > 1.5 * replacedMs);
+  assert.deepEqual(votersOf(cluster, 'd'), ['def']);
+});
+
 test('a single voter gives its vote to a standby', async () => {
   await using cluster = await standbyCluster({ firstMembers: 1, settings: { voters: 1 } });
   await cluster.launch('b');
@@ -190,9 +201,11 @@ test('a voter that closes does not wait without a standby, and not for ever for 
   const waitedMs = await closingMs('a');
   assert.ok(waitedMs >= 9 * electionMs && waitedMs <= 14 * electionMs, `${waitedMs}`);
   assert.deepEqual(votersOf(cluster, 'b'), ['abc']);
+  const warnings = cluster.seat('a').observed.filter(({ level }) => level === 'warn');
+  assert.match(JSON.stringify(warnings), /stops with its vote in 4 partitions/);
 });
 
-test('a voter that closes waits 10 s at most, however long the election timeout is (slow)', async () => {
+test('a voter that closes waits 10 s at most for a move, however long the election timeout is (slow)', async () => {
   await using cluster = await standbyCluster({ settings: { voters: 3, tickMs: 200 } });
   await cluster.launch('d');
   await cluster.makeLeader('b', 0);
@@ -316,6 +329,19 @@ test('the highest value counts, and one node does not shrink a cluster that lack
   await plain.launch('d', { voters: 1 });
   await plain.run(2 * replacedMs);
   await plain.reach('abc/d', 'a');
+});
+
+test('a node that joins without the option does not add to the number of voters', async () => {
+  await using cluster = await standbyCluster(
+    { settings: {} },
+    { a: { voters: 3 }, b: { voters: 3 }, c: { voters: 3 } },
+  );
+  await cluster.launch('d');
+  await cluster.run(replacedMs);
+  assert.deepEqual(
+    votersOf(cluster, 'a').map((voters) => voters.length),
+    [3],
+  );
 });
 
 test('the deployment that introduces the option replaces the machines that lack it (slow)', async () => {

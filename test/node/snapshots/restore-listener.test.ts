@@ -66,6 +66,20 @@ test('a listener gets all entries until the program makes a checkpoint, and a fi
   assert.equal(await restoredBy(cluster, 'a'), 2);
 });
 
+test('a start without the listener does not drop the log that was kept for it', async () => {
+  await using cluster = logOnly(1);
+  await cluster.open('a', listening);
+  await write(cluster);
+  await cluster.close('a');
+  await cluster.open('a');
+  await write(cluster, 1);
+  assert.equal(await restoredBy(cluster, 'a'), dueCount + 1);
+  await cluster.close('a');
+  await cluster.open('a', { checkpointBytes: data.byteLength });
+  await cluster.run(1_000);
+  assert.equal(await restoredBy(cluster, 'a'), 0);
+});
+
 test('a listener counts if it is added after the start, and also once it is removed', async () => {
   await using cluster = logOnly(1);
   const node = await cluster.open('a');

@@ -110,7 +110,7 @@ function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): 
     case 'noSnapshot':
       return 'the state machine has no snapshot(), so a restart needs them all';
     case 'restoreListener':
-      return 'the program listens for entryRestored and has no state machine, so only its own checkpoints compact the log';
+      return 'the program listens or has listened for entryRestored and has no state machine, so only its own checkpoints compact the log';
     case 'snapshotTransfer':
       return 'a replica that is receiving a snapshot will need them';
     case 'catchUp':
@@ -130,7 +130,7 @@ export function longLogAdvice({ partitionId, log: { keptBy, keeper } }: ReplicaR
     case 'noSnapshot':
       return 'Give the state machine the methods `snapshot` and `restore`.';
     case 'restoreListener':
-      return `Save the state and call \`node.checkpoint(${partitionId})\`, or use a state machine with \`snapshot\` and \`restore\`. If old entries may be dropped, set \`checkpointEntries\` or \`checkpointBytes\`.`;
+      return `Save the state on every node and call \`node.checkpoint(${partitionId})\`, or use a state machine with \`snapshot\` and \`restore\`. If old entries may be dropped, set \`checkpointEntries\` or \`checkpointBytes\`.`;
     case 'snapshotTransfer':
     case 'catchUp':
       return `Wait: \`kommander explain ${partitionId}\` shows when the replica has caught up.`;

@@ -1,9 +1,10 @@
 // A node with the option `voters` that shuts down first gives its votes to a standby. It makes the
-// changes itself, because only it can tell when it may exit. Whatever it leaves undone, the rounds
-// of the other nodes finish once it is gone.
+// changes itself, because only it can tell when it may exit. Whatever it leaves undone, the other
+// nodes finish if they have a quorum without it.
 
 import { waitUnless } from '../../../base/wait-unless.ts';
-import { awaitsStandby } from '../../../cluster/standbys.ts';
+import { lostElections } from '../../../cluster/placement.ts';
+import { awaitsStandby, replacedElections } from '../../../cluster/standbys.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { hasReplica, lacksQuorum, type Partition } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -16,11 +17,13 @@ import { surveyCluster, voterSurvey } from './survey.ts';
 import { tryMoveVotes } from './vote-moves.ts';
 
 /** Service managers allow a stop about 30 seconds, whatever the election timeout is. */
-const handOverMsMax = 10_000;
+const stuckMsMax = 10_000;
 
 /**
- * Resolves when this node has no vote or no standby can take it, and at the latest after the time
- * of a background operation or `handOverMsMax`. Never rejects.
+ * Resolves when this node has no vote, or no standby can take it. It goes on while votes move,
+ * because other voters may be stopping too, and leave no quorum to finish the work. It gives up
+ * when none has moved for `replacedElections` or `stuckMsMax`, and after `lostElections` in all.
+ * Never rejects.
  */
 export async function handVotesOver(control: Control): Promise<void> {
   const { standbys, replicas, settings } = control;
@@ -30,20 +33,33 @@ export async function handVotesOver(control: Control): Promise<void> {
   const isHopeless = (): boolean =>
     control.node.state !== 'running' || hasLeft(control) || lacksQuorum(replicas, 0);
   if (isHopeless()) return;
+  const voted = [...replicas.partitions.values()].filter(hasVote);
+  const stuckMs = Math.min(replacedElections * settings.electionMs, stuckMsMax);
+  // Grows with every change of members in these partitions.
+  const position = (): number => voted.reduce((sum, { raft }) => sum + raft.confIndex, 0);
+  let last = { position: position(), atMs: nowMs(control) };
+  const isStuck = (): boolean => {
+    if (position() > last.position) last = { position: position(), atMs: nowMs(control) };
+    return nowMs(control) - last.atMs >= stuckMs;
+  };
   const stop = new AbortController();
-  const background = backgroundOperation(control, stop.signal);
-  const deadlineMs = Math.min(background.limits.deadlineMs, nowMs(control) + handOverMsMax);
-  const work = giveVotes({ ...background, limits: { deadlineMs, signal: stop.signal } }).catch(
-    (error: unknown) => noteProblem(control, error),
-  );
-  await waitUnless(settings.clock, work, () => isHopeless() || nowMs(control) >= deadlineMs);
+  const deadlineMs = nowMs(control) + lostElections * settings.electionMs;
+  const operation = {
+    ...backgroundOperation(control),
+    limits: { deadlineMs, signal: stop.signal },
+  };
+  const work = giveVotes(operation, voted).catch((error: unknown) => noteProblem(control, error));
+  const hasEnded = await waitUnless(settings.clock, work, () => isHopeless() || isStuck());
   stop.abort();
+  const keptCount = voted.filter(hasVote).length;
+  if (hasEnded || keptCount === 0) return;
+  const reason = `this node stops with its vote in ${keptCount} partitions; keep its data until they have a quorum without it`;
+  control.observe({ level: 'warn', name: 'voters-wait', fields: { reason } });
 }
 
-async function giveVotes(operation: Operation): Promise<void> {
+async function giveVotes(operation: Operation, voted: readonly Partition[]): Promise<void> {
   const { control } = operation;
   const { nodeId } = control.settings;
-  const voted = [...control.replicas.partitions.values()].filter(hasVote);
   // `pause` ends the loop at the deadline.
   for (;;) {
     const survey = await surveyCluster(operation);

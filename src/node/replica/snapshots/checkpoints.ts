@@ -11,11 +11,12 @@ import { KommanderError } from '../../../base/errors.ts';
 import { entryBytesOf } from '../../../raft/log.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
 import type { CommitResult } from '../../shared/index.ts';
-import { nowMs, retryAtMs, Wait } from '../../shared/index.ts';
+import { metaKeys, nowMs, retryAtMs, Wait } from '../../shared/index.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { automaticCheckpointProposal } from '../state/proposals.ts';
+import { storeMetaLazily } from '../storage/queue.ts';
 import { weighApplied } from './marks.ts';
 import { hasReached, isKeptForListener } from './restore-listener.ts';
 import { checkpointBytesOf } from './stored.ts';
@@ -101,8 +102,10 @@ export function proposeDueCheckpoints(replicas: Replicas): void {
   // A failed attempt moves to the end of the queue. The copy keeps this loop from trying it twice.
   for (const partition of [...duePartitions]) {
     if (inProgress.size >= underWayMax) return;
-    if (partition.stopError !== undefined || isKeptForListener(replicas, partition))
-      duePartitions.delete(partition);
+    const isKept = isKeptForListener(replicas, partition);
+    // A start without the listener, such as that of a script, must not drop the log either.
+    if (isKept) storeMetaLazily(replicas, metaKeys.restoreListener, Uint8Array.of(1));
+    if (partition.stopError !== undefined || isKept) duePartitions.delete(partition);
     else if (mayPropose(replicas, partition)) proposeCheckpoint(replicas, partition);
   }
 }

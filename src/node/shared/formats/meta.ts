@@ -41,6 +41,8 @@ export const metaKeys = {
   runtime: 'runtime',
   /** Metadata of the snapshots taken at the last graceful shutdown (`replays.ts`). */
   stopNotes: 'stop-notes',
+  /** Present once a log has been kept for a listener of `entryRestored`. */
+  restoreListener: 'restore-listener',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */
