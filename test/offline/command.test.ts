@@ -111,7 +111,7 @@ test('inspect shows whose store it is, every partition, and entries; it writes n
   const unknown = await wal('inspect', path, '--partition', '2');
   assert.deepEqual([unknown.code, unknown.stdout], [1, '']);
   assert.match(unknown.stderr, /has nothing of partition 2 \(UNKNOWN_PARTITION\)/);
-  assert.match(entries[5] ?? '', /_checkpoint {2}\S+ {2}0x0[0-9a-f]{15}$/);
+  assert.match(entries[5] ?? '', /_checkpoint {2}\S+ {2}0x0[0-9a-f]{15}00$/);
   const some = await wal(
     'inspect',
     path,
