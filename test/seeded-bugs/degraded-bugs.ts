@@ -14,7 +14,7 @@ export const degradedBugs: readonly SeededBug[] = [
     id: 'stall-is-never-over',
     says: 'After a stall, a node waits longer also for a peer that has answered since.',
     profile: 'calm',
-    seed: 1,
+    seed: 71,
     places: [{ function: 'scaleAt', change: { returns: 'delay.scale' } }],
   },
   {
@@ -36,6 +36,6 @@ export const degradedBugs: readonly SeededBug[] = [
     says: 'A node keeps its stalls from the leader, which gives way to it.',
     profile: 'degraded',
     seed: 15,
-    places: [{ function: 'ownTimeoutMs', change: { returns: 'settings.electionMs' } }],
+    places: [{ function: 'ownTimeoutMs', change: { returns: 'replicas.settings.electionMs' } }],
   },
 ];
