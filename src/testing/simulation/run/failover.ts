@@ -138,6 +138,8 @@ async function slowDown(world: World, random: Random): Promise<void> {
 
 /** Waits for the slow writes that are still running, and for lost connections. */
 async function becomesHealthy(world: World): Promise<boolean> {
+  // A slow write that has only just begun looks like a quick one.
+  await run(world, world.settings.electionMs / 2);
   for (let count = 0; count < 4 * patienceElections; count++) {
     if (healthyProcesses(world, undefined).length > 0) return true;
     await run(world, world.settings.electionMs / 4);
