@@ -18,6 +18,7 @@ import { addKeyCommands } from './commands/keys.ts';
 import { addElectionCommands, addLockCommand, addSequenceCommands } from './commands/locks.ts';
 import { addMembersCommands } from './commands/members.ts';
 import { addMessageCommands } from './commands/messages.ts';
+import { addMigrateCommand } from './commands/migrate.ts';
 import { addStatusCommand, addTransferCommand } from './commands/node.ts';
 import { addPartitionsCommands } from './commands/partitions.ts';
 import { addProfilesCommand } from './commands/profiles.ts';
@@ -44,6 +45,7 @@ export function buildProgram(entryFile: string): Command {
   program.commandsGroup('Run:');
   addServeCommand(program, entryFile);
   addFreezeCommand(program);
+  addMigrateCommand(program);
   addDemoCommand(program, entryFile);
 
   program.commandsGroup('Read and write keys:');

@@ -37,13 +37,17 @@ export type BuildCommand =
 
 /** Far more tables than any real schema has. */
 const keysMax = 65_536;
+export const keysCodec: Codec<NumberedBuild['keys']> = list(
+  record<NumberedBuild['keys'][number]>({ table: text, column: text }),
+  keysMax,
+);
 const commands = list(text, historyLimits.cancelledMax);
 const version = record<NumberedBuild>({
   number: whole,
   build: text,
   since: whole,
   migrationCount: whole,
-  keys: list(record<NumberedBuild['keys'][number]>({ table: text, column: text }), keysMax),
+  keys: keysCodec,
   cancelled: commands,
   isFirst: flag,
 });

@@ -46,6 +46,8 @@ export const jsonBytesMax = 4_096;
  * Bytes of a body that names a role for each node, and partitions: enough for the largest cluster.
  */
 export const membersBytesMax = 1_048_576;
+/** Bytes of a body with all migrations of a build. The node passes them on in one message. */
+export const migrationsBytesMax = 4_194_304;
 
 assert(
   keyValueLimits.valueBytesMax <= defaultHttpLimits.bodyBytesHeldMax,

@@ -30,6 +30,7 @@ import {
   liveOf,
   machineMethods,
   metricsOf,
+  migrateFirst,
   noteHttpCertificates,
   query,
   queryReplica,
@@ -243,6 +244,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
+    _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
     _life: layers.lifecycle,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

@@ -47,6 +47,26 @@ export interface KnownMigration {
   readonly sql: string | undefined;
 }
 
+/** A migration as a build has it: an SQL file if it has `sql`, and otherwise code. */
+export interface OfferedMigration {
+  readonly name: string;
+  readonly hash: string;
+  readonly sql?: string | undefined;
+  /** The hashes of earlier texts. A cluster that has run one of those does not run this one. */
+  readonly replaces?: readonly string[] | undefined;
+}
+
+/**
+ * What `kommander migrate` tells of a build that is not deployed yet. The running build then
+ * becomes the next version once more, with those files of SQL that the cluster has not run.
+ */
+export interface MigrationRequest {
+  /** All migrations of that build, in its order. */
+  readonly migrations: readonly OfferedMigration[];
+  /** The key column of each of its tables. */
+  readonly keys: NumberedBuild['keys'];
+}
+
 /** The next version of a history. */
 export interface BuildProposal {
   /** The last number in the history that this proposal was made from, or 0. */
@@ -66,6 +86,8 @@ export interface BuildNews {
   readonly history: BuildHistory | undefined;
   /** If present, no replica on this node will need an earlier version again. */
   readonly neededVersion?: number | undefined;
+  /** Present for as long as an administrator waits for it. */
+  readonly request?: MigrationRequest | undefined;
 }
 
 /** What all members must agree on before a partition begins or switches. */
@@ -93,6 +115,10 @@ export interface BuildFacts extends OfferedBuild {
   readonly proposal: BuildProposal | undefined;
   /** Present while the history is empty: records the first build of the folder. */
   readonly adoption: BuildProposal | undefined;
+  /** The files of SQL that the cluster has not run: those of the request, or else of this build. */
+  readonly dueFiles: readonly string[];
+  /** Why those of the request cannot run now, as a sentence. */
+  readonly requestRefusal: string | undefined;
 }
 
 /** The bounds of a history. */

@@ -6,6 +6,7 @@ import { storageKey } from '../services/service/store.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
+import { lossIn } from './migrations/losses.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
 import { incompatibilityOf } from './schema-compatibility.ts';
 import { SqliteStore } from './store.ts';
@@ -53,6 +54,7 @@ export function sqlite(options: SqliteOptions): () => Database {
     schema,
     tables: schema.tables.map(({ name }) => name),
     misfitWith: (other, code) => incompatibilityOf(schema, (other as SqliteStorage).schema, code),
+    lossIn,
     check(versions) {
       checkSqlCalls(versions.newest);
       checkMigration(versions);

@@ -1,12 +1,11 @@
 // Checks whether code that was written for an older schema can run on the tables that later
-// migrations have produced. It finds only structural breaks: a removed column, a new required
-// column, or an INSERT without column names into a changed table. It cannot know what the data
-// means.
+// migrations have produced. It finds only structural breaks: a removed column, index or trigger, a
+// new required column, or an INSERT without column names into a changed table. It cannot know what
+// the data means.
 
-import { Connection } from './connection.ts';
-import { firstStage, runStages } from './migration-stages.ts';
-import { dryRunSources, type Schema } from './schema.ts';
-import { libraryPrefix } from './sql.ts';
+import { misplacementBy, type ScratchSchema, withTwoSchemas } from './migrations/scratch-schema.ts';
+import type { Schema } from './schema.ts';
+import { libraryPrefix, statementsOf } from './sql.ts';
 
 interface Column {
   readonly table: string;
@@ -36,7 +35,20 @@ export function incompatibilityOf(
   presentSchema: Schema,
   code: string,
 ): string | undefined {
-  const [expectedColumns, presentColumns] = [columnsOf(codeSchema), columnsOf(presentSchema)];
+  return withTwoSchemas((expected, present) => {
+    expected.run(codeSchema.sql);
+    present.run(presentSchema.sql);
+    const columnsOf = (schema: ScratchSchema): Column[] => schema.all<Column>(columnsSql);
+    return misfitOf(columnsOf(expected), columnsOf(present), code) ?? lackOf(expected, present);
+  });
+}
+
+/** A column that is missing, or that an insert of the code would not fill as it means to. */
+function misfitOf(
+  expectedColumns: readonly Column[],
+  presentColumns: readonly Column[],
+  code: string,
+): string | undefined {
   const qualifiedNameOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
   const [expectedNames, presentNames] = [expectedColumns, presentColumns].map(
     (all) => new Set(all.map(qualifiedNameOf)),
@@ -61,19 +73,26 @@ export function incompatibilityOf(
       tables.has(each.table.toLowerCase()) &&
       !expectedNames?.has(qualifiedNameOf(each)),
   );
-  return (
-    newRequiredColumn &&
-    `it cannot insert a row without the column ${newRequiredColumn.table}.${newRequiredColumn.name}, which a later migration has added as NOT NULL without a default. ${advice}`
-  );
+  if (newRequiredColumn === undefined) return undefined;
+  return `it cannot insert a row without the column ${newRequiredColumn.table}.${newRequiredColumn.name}, which a later migration has added as NOT NULL without a default. ${advice}`;
 }
 
-function columnsOf({ sql }: Schema): Column[] {
-  const connection = new Connection(':memory:');
-  try {
-    connection.raw.exec('PRAGMA foreign_keys = OFF');
-    runStages(connection, [firstStage(sql)], dryRunSources());
-    return connection.raw.prepare(columnsSql).all() as object[] as Column[];
-  } finally {
-    connection.close();
+/**
+ * An index, trigger or view that is missing, or a trigger that would misplace values. A trigger or
+ * view that a later migration has revised counts as present, and other constraints may have
+ * changed.
+ */
+function lackOf(expected: ScratchSchema, present: ScratchSchema): string | undefined {
+  const has = present.objects();
+  const titles = new Set(Array.from(has.values(), ({ title }) => title));
+  for (const [key, { kind, title, sql }] of expected.objects()) {
+    const mayBeRevised = kind === 'trigger' || kind === 'view';
+    if (kind !== 'constraint' && !(mayBeRevised ? titles.has(title) : has.has(key)))
+      return `it needs ${title}, which a later migration has removed or changed. ${advice}`;
+    const [trigger] = kind === 'trigger' && has.has(key) ? statementsOf(sql ?? '') : [];
+    const misplacement = trigger && misplacementBy(trigger.tokens, { expected, present });
+    if (misplacement !== undefined)
+      return `${title} ${misplacement}. Add a migration that creates it with the names of the columns, and freeze that`;
   }
+  return undefined;
 }

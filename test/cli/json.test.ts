@@ -68,6 +68,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'upgrade status': { nodes: [] },
   'upgrade cancel-timers shop remind': 'INVALID_ARGUMENT',
   'freeze @/none.ts': 'INVALID_ARGUMENT',
+  'migrate @/none.versions': 'INVALID_ARGUMENT',
   profiles: { profiles: [] },
   'lock l --holder': { token: 0, owner: null },
   'election campaign e value true --lease 1ms': 'INVALID_OPTION',

@@ -73,6 +73,7 @@ const cases: Readonly<Record<string, Case>> = {
   'recover apply': { values: ['plan.json', 'new'], runBy: 'cli/bad-day.test.ts' },
   'recover verify': { values: ['plan.json'], runBy: 'cli/bad-day.test.ts' },
   serve: { values: ['a', 'b', 'c', 'd'], runBy: 'cli/bad-day.test.ts' },
+  migrate: { rest: 'shop.versions', runBy: 'frozen/migrate-first.test.ts' },
   freeze: { rest: 'shop.ts', runBy: 'frozen/command.test.ts' },
 };
 

@@ -165,22 +165,104 @@ for (const [what, migration, reason] of [
     await shop.restart('c', next);
   });
 
-test('a build is refused if it would run a renamed file again, or lacks an option or the names of columns', async () => {
+test('a build is refused if it lacks an option or the names of columns', async () => {
   const builds = new TestBuilds();
   const added = file('2.sql', 'ALTER TABLE items ADD note');
   await using shop = await Shop.open(builds.image(withTables(builds, 'next', added)), { nodes: 1 });
   await shop.at().add?.('x');
-  const renamed = withTables(builds, 'renamed', { ...added, name: '3.sql' });
   const commands = { add: () => 0 };
   const unkeyed = builds.add('unkeyed', { commands }, [items, added]);
   const source = "db.run('INSERT OR IGNORE INTO `items`\\n  VALUES (?, 1)')";
   const positional = builds.add('positional', { commands }, [items], source);
   for (const [id, reason] of [
-    [renamed, /has 3\.sql, which the cluster has run as 2\.sql/],
     [unkeyed, /lacks the option keys/],
     [positional, /inserts into items without naming the columns, which are now id,price,note/],
   ] as const)
     await assert.rejects(shop.restart('a', builds.image(id)), reason);
+});
+
+test('a backported file runs once, even if its former name now belongs to another file', async () => {
+  const builds = new TestBuilds();
+  const times = file('2.sql', 'UPDATE items SET price = price * 10');
+  const note = file('2.sql', 'ALTER TABLE items ADD note');
+  const patch = builds.image(withTables(builds, 'patch', times));
+  const main = builds.image(withTables(builds, 'main', note, { ...times, name: '3.sql' }));
+  await using shop = await Shop.open(builds.image(withTables(builds, 'old')), { nodes: 1 });
+  await shop.at().add?.('x');
+  for (const image of [patch, main, patch, builds.image(withTables(builds, 'note', note)), main])
+    await shop.deploy(image);
+  assert.deepEqual(await shop.status(), { versions: [6], why: '' });
+  assert.deepEqual(await shop.at().get?.('x'), { id: 'x', price: 10, note: null });
+  const twice = withTables(
+    builds,
+    'twice',
+    note,
+    ...['3', '4'].map((name) => ({ ...times, name })),
+  );
+  await shop.deploy(builds.image(twice));
+  assert.deepEqual(await shop.at().get?.('x'), { id: 'x', price: 100, note: null });
+});
+
+test('a hotfix that would delete a column of the release that was rolled back is refused', async () => {
+  const builds = new TestBuilds();
+  const next = withTables(builds, 'next', file('2.sql', 'ALTER TABLE items ADD note'));
+  await using shop = await Shop.open(builds.image(next), { nodes: 1 });
+  await shop.at().add?.('x');
+  await shop.deploy(builds.image(withTables(builds, 'old')));
+  const hotfix = withTables(builds, 'hotfix', file('fix.sql', rebuilt));
+  await assert.rejects(shop.restart('a', builds.image(hotfix)), {
+    code: 'INVALID_OPTION',
+    message: /fix\.sql would delete the column items\.note with its values/,
+  });
+});
+
+test('no service switches while another one is blocked, unless that is held', async () => {
+  const builds = new TestBuilds();
+  const old = builds.image(withTables(builds, 'old'));
+  const failing = file('2.sql', 'UPDATE items SET price = json(id)');
+  const next = builds.image(withTables(builds, 'failing', failing));
+  const parts = { initial: () => ({}), commands: { add: () => 0 } };
+  const till = defineMachine(parts);
+  const nextTill = defineMachine({ ...parts, version: 2, previous: till, migrate: () => ({}) });
+  await using shop = await Shop.open(old, { others: { till } });
+  await shop.at().add?.('x');
+  await shop.cluster.node().service(till).add();
+  const tillAfter = async (options: object) => {
+    for (const nodeId of shop.cluster.nodeIds) await shop.cluster.restart(nodeId, options);
+    await shop.cluster.advance(5_000);
+    const { machines = [] } = await shop.cluster.node().upgradeStatus();
+    const { versions, heldBackBy } = machines.find((it) => it.machine === 'till') ?? assert.fail();
+    return { version: versions[0]?.version, heldBackBy };
+  };
+  const machines = { shop: next, till: nextTill };
+  const { version, heldBackBy } = await tillAfter({ machines });
+  assert.deepEqual([version, heldBackBy[0]?.reason], [1, 'otherService']);
+  assert.match(heldBackBy[0]?.message ?? '', /together with "shop", where .* malformed JSON/);
+  await assert.rejects(shop.cluster.node().requireVersion(3, 2), /together with "shop"/);
+  const untouched = { version: 1, heldBackBy: [] };
+  assert.deepEqual(await tillAfter({ machines: { shop: old, till } }), untouched);
+  const held = await tillAfter({ machines, holdVersions: { shop: 1 } });
+  assert.deepEqual(held, { version: 2, heldBackBy: [] });
+});
+
+test('a service waits for the rollout of another one that its nodes have begun', async () => {
+  const [shops, tills] = [new TestBuilds(), new TestBuilds()];
+  const imagesOf = (builds: TestBuilds) =>
+    ['old', 'next', 'other'].map((it) =>
+      builds.image(builds.add(it, counting(it, { name: undefined }))),
+    );
+  const [[old, next], [till, nextTill, otherTill]] = [imagesOf(shops), imagesOf(tills)];
+  await using shop = await Shop.open(old as AnyService, { others: { till } });
+  await shop.cluster.advance(3_000);
+  for (const [nodeId, each] of Object.entries({ a: nextTill, b: nextTill, c: otherTill }))
+    await shop.cluster.restart(nodeId, { machines: { shop: next, till: each } as never });
+  await shop.cluster.advance(5_000);
+  const { versions, why } = await shop.status();
+  assert.deepEqual(versions, [1]);
+  assert.match(why, /^otherCode: it switches only together with "till", where "c" has build/);
+  await shop.cluster.restart('c', { machines: { shop: next, till: nextTill } as never });
+  await shop.cluster.advance(5_000);
+  assert.deepEqual(await shop.status(), { versions: [2], why: '' });
 });
 
 test('a build with another text of a migration that has run is refused, unless it replaces that', async () => {

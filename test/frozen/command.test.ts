@@ -330,6 +330,25 @@ test('a migration in other words does not run again, and one that has stayed is 
   assert.equal(await takes(method, method.replaceAll('db', 'state')), false);
 });
 
+test('a migration that comes back into the source runs again only with --repeat', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  const migrate = 'migrate(state) { state.total *= 100; },';
+  const names = (): string[] => project.builds().current.migrations.map(({ name }) => name);
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  await project.freeze();
+  const [name = ''] = names();
+  await project.refuses(/--repeat.*no service has that migration again/, '--repeat', name);
+  project.edit('shop.ts', migrate, '');
+  await project.freeze();
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  await project.refuses(new RegExp(`earlier source back, delete .* --repeat ${name}`));
+  assert.match((await project.run('--repeat', name)).stderr, /takes the migration migrate-\w+-4/);
+  project.edit('step.ts', '1', '2');
+  await project.freeze();
+  assert.deepEqual(names(), [name, `${name}-4`]);
+});
+
 test('a build that cannot follow the last one is not frozen', async (t) => {
   const project = new Project(t, counter);
   project.edit('shop.ts', '...versions,', "...versions, name: 'shop',");

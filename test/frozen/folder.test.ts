@@ -80,6 +80,48 @@ for (const hasAttributes of [true, false])
     await project.deployed();
   });
 
+/** A project in which Git has merged two branches that have frozen these files. */
+async function mergedProject(t: TestContext, ...branches: Record<string, string>[]) {
+  const project = new Project(t, tables);
+  project.git('init', '--initial-branch=main');
+  await project.freeze(...withSql);
+  commit(project);
+  for (const [at, files] of branches.entries()) {
+    project.git('checkout', '-b', `branch${at}`, 'main');
+    // The files of the branch with more builds run first.
+    for (const [name, sql] of Object.entries(files)) {
+      project.write(`sql/${name}`, sql);
+      await project.freeze();
+    }
+    commit(project);
+  }
+  project.git('merge', 'branch0');
+  return project;
+}
+
+const addNote = 'ALTER TABLE posts ADD note';
+
+test('a merge is refused until the rebuild of one branch knows the column of the other', async (t) => {
+  const rebuild = (columns: string): string =>
+    `CREATE TABLE new (${columns}); INSERT INTO new SELECT ${columns} FROM posts; DROP TABLE posts; ALTER TABLE new RENAME TO posts`;
+  const main = { '0001_note.sql': addNote, '0002_more.sql': 'CREATE TABLE more (id)' };
+  const project = await mergedProject(t, main, { '0001_fix.sql': rebuild('author') });
+  await project.refuses(/merge of two branches, 0001_fix\.sql would delete the column posts\.note/);
+  rmSync(project.path('sql/0001_fix.sql'));
+  project.write('sql/0003_fix.sql', rebuild('author, note'));
+  await project.freeze('--replace', '0001_fix.sql');
+});
+
+test('a file that both branches have under different names is frozen once', async (t) => {
+  const main = { '0001_more.sql': 'CREATE TABLE more (id)', '0002_note.sql': addNote };
+  const project = await mergedProject(t, main, { '0001_note.sql': addNote });
+  await project.refuses(/0001_note\.sql is 0002_note\.sql of another branch, .* delete it/);
+  rmSync(project.path('sql/0001_note.sql'));
+  await project.freeze();
+  const names = project.builds().current.migrations.map(({ name }) => name);
+  assert.deepEqual(names, ['0000_first.sql', ...Object.keys(main)]);
+});
+
 test('the folder carries the first build and the last five, and takes others from Git', async (t) => {
   const project = new Project(t, counter);
   const ids = await committed(project, [1, 2, 3, 4, 5, 6, 7, 8]);
@@ -94,12 +136,17 @@ test('the folder carries the first build and the last five, and takes others fro
   const prune = await pruning(t, project);
   const builds = [second, third].map((build, at) => ({ version: at + 2, build }));
   const versions = [{ version: 3 }];
-  await prune({ builds, versions });
+  assert.match(await prune({ builds, versions }), new RegExp(`; added: ${third}$`));
   assert.equal(project.builds().ids.length, 8);
   await prune({ builds, versions, neededVersion: 3, backupNeededVersion: 2 });
   assert.deepEqual(project.builds().ids, [second, third, ...ids.slice(-1)].sort());
   const unknown = [{ version: 3, build: '0'.repeat(16) }];
   await assert.rejects(prune({ builds: unknown, versions, neededVersion: 3 }), /runs build 0{16}/);
+  const ofBackup = [{ version: 2, build: '0'.repeat(16) }, builds[1]];
+  await assert.rejects(
+    prune({ builds: ofBackup, versions, neededVersion: 3, backupNeededVersion: 2 }),
+    /the backup needs build 0{16} .* Fetch the whole history/,
+  );
   await assert.rejects(prune({ machine: 'store' }), /has no service "shop"/);
   await project.freeze('--check');
 });

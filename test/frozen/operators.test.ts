@@ -217,3 +217,37 @@ function isInSwitch(): boolean {
   Error.stackTraceLimit = stackTraceLimit;
   return stack.includes('applyStep');
 }
+
+test(
+  'the image for a rollback joins with an empty disk once it keeps the new build',
+  limit,
+  async (t) => {
+    const project = new Project(t, counter);
+    const commit = async (): Promise<string> => {
+      await project.freeze();
+      project.git('add', '--all');
+      project.git('commit', '--message=release');
+      return project.builds().current.id;
+    };
+    project.git('init', '--initial-branch=main');
+    await commit();
+    project.edit('step.ts', '1', '10');
+    const today = await commit();
+    const hosts = await hostsFor(t, ['a'], { joining: ['b'] });
+    assert.equal(await (await hosts.start('a', (await project.deployed()).shop)).call('add'), 10);
+
+    project.git('checkout', 'HEAD~');
+    assert.match(
+      await project.freeze('--keep', today),
+      new RegExp(`stays at .*; added: ${today}$`),
+    );
+    const b = await hosts.start('b', (await project.deployed()).shop);
+    await until(async () => (await b.unreadiness()) === undefined, 20);
+    await hosts.start('a', (await project.deployed()).shop);
+    await until(
+      async () => (await b.node.upgradeStatus()).machines?.[0]?.versions[0]?.version === 3,
+      20,
+    );
+    assert.equal(await b.call('add'), 11);
+  },
+);

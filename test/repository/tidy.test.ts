@@ -190,6 +190,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'server',
     'frozen/freeze/',
     'sqlite/migration-counters',
+    'sqlite/migrations/losses',
     'sqlite/migrations/lost-triggers',
     'wal/directory/node-sqlite',
   ],

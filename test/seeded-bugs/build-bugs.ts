@@ -1,8 +1,9 @@
-// The seeded bugs in the deployment of builds, which the model `builds` finds.
+// The seeded bugs in the deployment of builds, which the models `builds` and `branches` find.
 
 import type { SeededBug } from './bug.ts';
 
 const inModel = { profile: 'elastic', model: 'builds' } as const;
+const onBranches = { profile: 'calm', model: 'branches' } as const;
 
 export const buildBugs: readonly SeededBug[] = [
   {
@@ -25,5 +26,48 @@ export const buildBugs: readonly SeededBug[] = [
     ...inModel,
     seed: 1,
     places: [{ function: 'keep', beside: 'tryKeep', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'rebuild-loses-a-column',
+    says: 'A migration drops what another branch has added.',
+    ...onBranches,
+    seed: 1,
+    places: [{ function: 'checkLosses', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'values-change-places',
+    says: 'A migration copies by position, although the columns have another order.',
+    ...onBranches,
+    seed: 1,
+    places: [{ function: 'misplacementBy', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'build-lacks-its-index',
+    says: 'A build takes over although an index that it needs is gone.',
+    ...onBranches,
+    seed: 1,
+    places: [{ function: 'lackOf', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'backport-runs-again',
+    says: 'A file runs again under the name that another branch has given it.',
+    ...onBranches,
+    seed: 1,
+    places: [
+      {
+        function: 'dueOf',
+        beside: 'counterpartsOf',
+        change: {
+          returns: 'migrations.filter(({ name }) => !applied.some((each) => each.name === name))',
+        },
+      },
+    ],
+  },
+  {
+    id: 'image-switches-by-half',
+    says: 'A service switches while another one of its image is blocked.',
+    ...onBranches,
+    seed: 1,
+    places: [{ function: 'planOtherMachine', change: { returns: 'allowed' } }],
   },
 ];

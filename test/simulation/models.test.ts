@@ -17,6 +17,7 @@ const slowNames = [
   'backups',
   'bank',
   'bank-recovery',
+  'branches',
   'continuous-backups',
   'databases',
   'given-up',

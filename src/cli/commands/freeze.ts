@@ -20,6 +20,7 @@ import { linesText } from '../terminal/table.ts';
 interface Flags {
   readonly migrations?: readonly string[];
   readonly replace?: readonly string[];
+  readonly repeat?: readonly string[];
   readonly keep?: readonly string[];
   readonly check?: boolean;
   readonly prune?: boolean;
@@ -36,6 +37,8 @@ interface ServiceJson {
   readonly version: number;
   readonly isNew: boolean;
   readonly changes: readonly string[];
+  /** The earlier builds that `--keep` or `--prune` has added to the folder. */
+  readonly added: readonly string[];
   readonly removed: readonly number[];
   /** The migrations that are new in this build, in the order in which they run. */
   readonly migrations: readonly string[];
@@ -66,6 +69,7 @@ export function addFreezeCommand(program: Command): void {
     .addOption(
       new Option('--check', 'write nothing; exit code 1 if something is not frozen').conflicts([
         'replace',
+        'repeat',
         'keep',
         'prune',
       ]),
@@ -73,6 +77,11 @@ export function addFreezeCommand(program: Command): void {
     .option(
       '--replace <MIGRATION>',
       'accept that this frozen migration was corrected or deleted. With several services: NAME=MIGRATION',
+      repeated,
+    )
+    .option(
+      '--repeat <MIGRATION>',
+      'run this frozen migration in code once more, because the source has it again',
       repeated,
     )
     .option('--keep <BUILD>', 'also carry this earlier build, from the history in Git', repeated)
@@ -87,6 +96,7 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { writeFolder } = await import('../../frozen/freeze/folder.ts');
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
   const { lostCounter } = await import('../../sqlite/migration-counters.ts');
+  const { lossIn } = await import('../../sqlite/migrations/losses.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const { ownerOf } = await import('../../frozen/freeze/base-history.ts');
   const foundServices = await servicesIn(esbuild, files);
@@ -95,21 +105,27 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
     return owner === undefined ? name : `${owner}=${name}`;
   });
   const orders = ordersOf(foundServices, { ...flags, ...(replace && { replace }) });
-  const planned = await plansFor({ esbuild, rebuildChecks: { lostTriggers, lostCounter } }, orders);
+  const rebuildChecks = { lostTriggers, lostCounter, lossIn };
+  const planned = await plansFor({ esbuild, rebuildChecks }, orders);
+  checkRepeated(planned, flags.repeat ?? []);
   const needed = flags.prune ? await withoutUnneededBuilds(planned, command) : planned;
   const plans = await withKeptBuilds(needed, flags.keep ?? []);
-  const services = plans.map(({ service, contents, isNew, changes, migrations }): ServiceJson => {
-    const { head, record } = contents;
-    return {
-      service: service.name,
-      build: head?.current,
-      version: head?.serial ?? record?.versions.at(-1)?.number ?? 0,
-      isNew,
-      changes,
-      removed: flags.check ? [] : writeFolder(service, contents),
-      migrations,
-    };
-  });
+  const services = plans.map(
+    ({ service, contents, isNew, changes, migrations }, at): ServiceJson => {
+      const { head, record } = contents;
+      const carried = planned[at]?.contents.builds;
+      return {
+        service: service.name,
+        build: head?.current,
+        version: head?.serial ?? record?.versions.at(-1)?.number ?? 0,
+        isNew,
+        changes,
+        added: [...contents.builds.keys()].filter((id) => !carried?.has(id)),
+        removed: flags.check ? [] : writeFolder(service, contents),
+        migrations,
+      };
+    },
+  );
   for (const { service, migrations } of flags.check ? [] : services)
     if (migrations.length > 0)
       note(command, ...migrations.map((name) => `${service} takes the migration ${name}`));
@@ -131,12 +147,24 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
     return {
       ...service,
       migrationsFolder: folder === undefined ? undefined : resolve(folder),
+      repeated: flags.repeat,
       replaced:
         replacedMigration !== undefined && /^[1-9]\d*$/.test(replacedMigration)
           ? Number(replacedMigration)
           : replacedMigration,
     };
   });
+}
+
+/** A value of `--repeat` that has no effect is a mistake, because a migration would not run. */
+function checkRepeated(plans: readonly Plan[], names: readonly string[]): void {
+  const unused = names.find((name) => !plans.some(({ repeated }) => repeated === name));
+  if (unused === undefined) return;
+  throw badOption(
+    '--repeat',
+    unused,
+    'no service has that migration again after a build without it. Delete it and freeze, then write it again',
+  );
 }
 
 /** Reads values of the form `NAME=VALUE`. With a single service, `NAME=` may be left out. */
@@ -204,11 +232,14 @@ async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): 
       version,
       builds: [...earlierBuilds, ...needed],
     });
-    const missingBuild = running.find((id) => !contents.builds.has(id));
+    const missingBuild = [...running, ...needed].find((id) => !contents.builds.has(id));
     if (missingBuild === undefined) return { ...plan, contents };
+    const need = running.includes(missingBuild)
+      ? 'the cluster runs'
+      : 'a replica or a recovery point of the backup needs';
     throw invalidArgument(
       '--prune',
-      `the cluster runs build ${missingBuild} of "${name}", which neither the folder nor its Git history has. ${missingBuildAdvice}`,
+      `${need} build ${missingBuild} of "${name}", which neither the folder nor its Git history has. ${missingBuildAdvice}`,
     );
   });
 }
@@ -219,10 +250,11 @@ function neededVersionOf({ neededVersion, backupNeededVersion }: MachineJson): n
 }
 
 function freezeResultLine(service: ServiceJson): string {
-  const { isNew, removed } = service;
+  const { isNew, added, removed } = service;
   const state = `${isNew ? 'is frozen as' : 'stays at'} ${titleOf(service)}`;
   const gone = removed.length > 0 ? `; removed: ${removed.join(', ')}` : '';
-  return `${service.service} ${state}${gone}`;
+  const restored = added.length > 0 ? `; added: ${added.join(', ')}` : '';
+  return `${service.service} ${state}${restored}${gone}`;
 }
 
 function checkResultLine(service: ServiceJson): string {

@@ -10,10 +10,11 @@
 // - `definitionOf`: the code of one version, with the tables that all migrations so far lead to.
 // - `stepOf`: the same, plus the migration that brings the state there from an earlier version.
 
+import { must } from '../../base/assert.ts';
 import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
-import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
+import type { KnownMigration, NumberedBuild, OfferedMigration } from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
-import { canSplit, storageOf } from '../../services/service/store.ts';
+import { canSplit, type Storage, storageOf } from '../../services/service/store.ts';
 import { aliasMin } from '../../services/service/versions.ts';
 import type { Database, SqliteOptions } from '../../sqlite/api.ts';
 import {
@@ -24,7 +25,9 @@ import {
   keepsTimers,
   withCodecs,
 } from '../chain.ts';
-import { type BuildMigration, filesOf } from './format.ts';
+import type { Migration } from '../record.ts';
+import { counterpartsOf, dueOf } from './counterparts.ts';
+import { filesOf } from './format.ts';
 import { idOf } from './next-version.ts';
 import type { LoadedBuild, Require } from './script.ts';
 
@@ -84,7 +87,7 @@ function initialOf(
   { build, sourceDefinition }: LoadedBuild,
   history: VersionHistory,
 ): Initial {
-  const schema = schemaOf(build.migrations, history.migrations);
+  const schema = sqlOfFiles(appliedFilesOf(build.migrations, history.migrations));
   const isOwn = schema === sqlOfFiles(filesOf(build.migrations));
   if (!build.hasFolder || (isOwn && sourceDefinition.initial !== undefined))
     return sourceDefinition.initial as Initial;
@@ -95,17 +98,15 @@ function initialOf(
 }
 
 /**
- * The SQL of all applied migration files, in the order in which the cluster has run them. A file's
- * text comes from the build if it has that file, and otherwise from the cluster's history.
+ * All applied migration files, in the order in which the cluster has run them. A file's name and
+ * text come from the build if it has that file, and otherwise from the cluster's history.
  */
-function schemaOf(
-  buildMigrations: readonly BuildMigration[],
-  appliedMigrations: readonly KnownMigration[],
-): string {
-  const sqlByName = new Map(buildMigrations.map(({ name, sql }) => [name, sql]));
-  return sqlOfFiles(
-    filesOf(appliedMigrations.map(({ name, sql }) => ({ name, sql: sqlByName.get(name) ?? sql }))),
-  );
+function appliedFilesOf(
+  migrations: readonly OfferedMigration[],
+  applied: readonly KnownMigration[],
+): Migration[] {
+  const counterparts = counterpartsOf(applied, migrations);
+  return filesOf(applied.map((each) => counterparts.get(each.name) ?? each));
 }
 
 function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
@@ -114,38 +115,60 @@ function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
 }
 
 /** The option `keys` of an `initial` that `sqlite()` has made: each table's routing key column. */
-function keysOf(initial: object | undefined): Keys | undefined {
+export function keysOf(initial: object | undefined): Keys | undefined {
   const { _shape = '{}' } = Object(initial) as { readonly _shape?: string };
   return (JSON.parse(_shape) as SqliteOptions).keys;
+}
+
+function storageFor(linker: Linker, files: readonly Migration[]): Storage {
+  return must(storageOf({ initial: tablesOf(linker, sqlOfFiles(files)) }), 'SQLite is a storage');
+}
+
+/**
+ * Checks that the due migrations lose nothing where they run after other ones than in their build.
+ *
+ * @param migrations those of the build that brings the due ones
+ * @param running those of a build that has the SQL which the history does not store
+ * @throws what they would lose
+ */
+export function checkLosses(
+  linker: Linker,
+  applied: readonly KnownMigration[],
+  { migrations, running }: Record<'migrations' | 'running', readonly OfferedMigration[]>,
+): void {
+  const due = new Set(dueOf(applied, migrations).map(({ name }) => name));
+  const own = filesOf(migrations).map((each) => ({ ...each, isDue: due.has(each.name) }));
+  const course = { applied: appliedFilesOf(running, applied), own };
+  const isOwnOrder = course.applied.every(({ sql }, at) => own[at]?.sql === sql && !own[at].isDue);
+  const loss = isOwnOrder ? undefined : storageFor(linker, []).lossIn?.(course);
+  if (loss !== undefined) throw new Error(loss);
 }
 
 /**
  * Checks that a build can work on tables that other builds' migrations have changed, as after a
  * rollback. ("Foreign" means "of other builds" here, not SQL foreign keys.)
  *
- * @param last the definition of the version before
+ * @param given `otherKeys` gives the key columns that other builds name
  * @returns the routing key column of each table that the build does not know
  * @throws why the build cannot work on those tables
  */
 export function foreignKeysOf(
   linker: Linker,
   { build, sourceDefinition }: LoadedBuild,
-  given: { readonly migrations: VersionHistory['migrations']; last(): AnyDefinition | undefined },
+  given: { readonly migrations: VersionHistory['migrations']; otherKeys(): Keys },
 ): NumberedBuild['keys'] {
-  const schema = schemaOf(build.migrations, given.migrations);
-  const ownSchema = sqlOfFiles(filesOf(build.migrations));
-  if (!build.hasFolder || schema === ownSchema) return [];
-  const storageFor = (sql: string) => storageOf({ initial: tablesOf(linker, sql) });
-  const presentStorage = storageFor(schema);
+  const files = appliedFilesOf(build.migrations, given.migrations);
+  const ownFiles = filesOf(build.migrations);
+  if (!build.hasFolder || sqlOfFiles(files) === sqlOfFiles(ownFiles)) return [];
+  const presentStorage = storageFor(linker, files);
   // The bundle may embed the SQL files as its `schema`. Those lines are not code, so skip them.
   const code = build.text.split('\n').filter((line) => !hasFiles(line));
-  const misfit =
-    presentStorage && storageFor(ownSchema)?.misfitWith?.(presentStorage, code.join('\n'));
+  const misfit = storageFor(linker, ownFiles).misfitWith?.(presentStorage, code.join('\n'));
   if (misfit !== undefined) throw new Error(misfit);
   const ownKeys = keysOf(sourceDefinition.initial);
   if (ownKeys === undefined) return [];
-  return Object.entries(keysOf(given.last()?.initial) ?? {}).flatMap(([table, column]) =>
-    presentStorage?.tables?.includes(table) && !Object.hasOwn(ownKeys, table)
+  return Object.entries(given.otherKeys()).flatMap(([table, column]) =>
+    presentStorage.tables?.includes(table) && !Object.hasOwn(ownKeys, table)
       ? { table, column }
       : [],
   );

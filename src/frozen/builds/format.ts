@@ -3,6 +3,7 @@
 // its builds in the same form, so every later release must read it. It is a list with one item on
 // each line, which Git can merge.
 
+import type { OfferedMigration } from '../../ports/builds.ts';
 import { exactHash } from '../hashes.ts';
 import type { Migration, Origin } from '../record.ts';
 
@@ -33,18 +34,13 @@ export interface Build {
  * One migration: an SQL file if it has `sql`, and otherwise the options `migrate` and
  * `migrateTimer` of a definition.
  */
-export interface BuildMigration {
-  readonly name: string;
-  readonly hash: string;
+export interface BuildMigration extends OfferedMigration {
   /** The `serial` with which it was frozen. */
   readonly serial: number;
-  readonly sql?: string | undefined;
   /** The build whose definition has the options, unless that is this one. */
   readonly build?: string | undefined;
   /** For a state in memory: the build before that one, whose fields `migrate` may expect. */
   readonly before?: string | undefined;
-  /** The hashes of earlier texts. A cluster that has run one of those does not run this one. */
-  readonly replaces?: readonly string[] | undefined;
 }
 
 /** A reduced source map: the origin of each line of a bundle that does not come from a package. */

@@ -10,9 +10,11 @@ import {
   historyLimits,
   type KnownMigration,
   type NumberedBuild,
+  type OfferedMigration,
 } from '../../ports/builds.ts';
 import { exactHash } from '../hashes.ts';
-import type { Build, BuildMigration } from './format.ts';
+import { counterpartsOf, dueOf, hasTextOf } from './counterparts.ts';
+import type { Build } from './format.ts';
 
 /**
  * The comment by which an SQL file says that it changes the meaning of data. A build that lacks
@@ -27,21 +29,43 @@ const rollbackAdvice =
  * Why the build must never run on a state with this history. The text completes a sentence that
  * begins with "the build".
  */
-export function refusalOf(build: Build, { migrations }: BuildHistory): string | undefined {
-  const buildMigrations = new Map(build.migrations.map((each) => [each.name, each]));
-  const appliedNames = new Set(migrations.map(({ name }) => name));
-  for (const { name, hash, isReversible } of migrations) {
-    const found = buildMigrations.get(name);
-    const renamed =
-      !found && build.migrations.find((it) => it.hash === hash && !appliedNames.has(it.name));
-    if (renamed)
-      return `has ${renamed.name}, which the cluster has run as ${name} and would run again. Give it that name back`;
-    if (found === undefined && !isReversible)
-      return `lacks the migration ${name}, which has changed the data in a way that this build does not know. ${rollbackAdvice}`;
-    if (found !== undefined && found.hash !== hash && !found.replaces?.includes(hash))
-      return `has another ${name} than the cluster has run. Put that back, and make the change in a new migration`;
+export function refusalOf(
+  migrations: readonly OfferedMigration[],
+  { migrations: applied }: BuildHistory,
+): string | undefined {
+  const counterparts = counterpartsOf(applied, migrations);
+  for (const known of applied) {
+    const own = counterparts.get(known.name);
+    if (own === undefined && !known.isReversible)
+      return `lacks the migration ${known.name}, which has changed the data in a way that this build does not know. ${rollbackAdvice}`;
+    if (own !== undefined && !hasTextOf(own, known))
+      return `has another ${known.name} than the cluster has run. Put that back, and make the change in a new migration`;
   }
   return undefined;
+}
+
+/**
+ * The files of a build that can run before it is deployed: the due ones, up to a migration in code.
+ *
+ * @throws Error one of them cannot
+ */
+export function earlyFilesOf(
+  migrations: readonly OfferedMigration[],
+  history: BuildHistory,
+): OfferedMigration[] {
+  const refusal = refusalOf(migrations, history);
+  if (refusal !== undefined) throw new Error(`the new build ${refusal}`);
+  const due = dueOf(history.migrations, migrations);
+  const files = due.filter(({ sql }) => sql !== undefined);
+  for (const [at, file] of files.entries()) {
+    if (file !== due[at])
+      throw new Error(
+        `${file.name} must run after ${due[at]?.name}, which is code of the new build`,
+      );
+    if (!knownOf(file).isReversible)
+      throw new Error(`${file.name} is irreversible, so the running build cannot work after it`);
+  }
+  return files;
 }
 
 /** What a proposal is made from. */
@@ -50,6 +74,8 @@ export interface ProposalBasis {
   readonly number: number;
   /** The build of the history's last version, if the node has it. It is loaded only if needed. */
   lastBuild(): Build | undefined;
+  /** Files of a later build, which are to run although this build lacks them. */
+  readonly earlyFiles?: readonly OfferedMigration[];
 }
 
 /**
@@ -61,22 +87,35 @@ export interface ProposalBasis {
  * @throws Error the SQL that only other builds have is too long
  */
 export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | undefined {
-  const { history, number } = basis;
+  const { history, number, earlyFiles = [] } = basis;
   const applied = history?.migrations ?? [];
-  const buildMigrations = new Set(build.migrations.map(({ name }) => name));
-  const withNewlyStoredSql: KnownMigration[] = [];
+  const counterparts = counterpartsOf(applied, build.migrations);
   // A version's tables are defined by the SQL of all applied migrations. The history normally has
   // only their names and hashes, because the build has their SQL. If this build lacks one, the
   // history must keep that SQL from now on. Where it does not have it yet, take it from the last
-  // build.
-  for (const each of applied.filter(
-    ({ name, sql }) => !buildMigrations.has(name) && sql === undefined,
-  )) {
-    const sql = basis.lastBuild()?.migrations.find(({ name }) => name === each.name)?.sql;
-    if (sql === undefined) return undefined;
-    withNewlyStoredSql.push({ ...each, sql });
-  }
-  const length = [...applied, ...withNewlyStoredSql].reduce(
+  // build. It also keeps that of a renamed file, which release 0.6.0 would not find in the build.
+  const unstored = applied.filter(({ name, sql }) => {
+    const own = counterparts.get(name);
+    return sql === undefined && (own === undefined || (own.name !== name && own.sql !== undefined));
+  });
+  const ofLastBuild = counterpartsOf(
+    applied,
+    (unstored.length > 0 ? basis.lastBuild()?.migrations : undefined) ?? [],
+  );
+  const withNewlyStoredSql = unstored.map((each) => ({
+    ...each,
+    sql: (ofLastBuild.get(each.name) ?? counterparts.get(each.name))?.sql,
+  }));
+  if (withNewlyStoredSql.some(({ sql }) => sql === undefined)) return undefined;
+  const appliedNames = new Set(applied.map(({ name }) => name));
+  // On another branch, the name of a new file may have belonged to one that this build has too.
+  const added = [
+    ...dueOf(applied, build.migrations).map(knownOf),
+    ...earlyFiles.map((each) => ({ ...knownOf(each), sql: each.sql })),
+  ].map((each) =>
+    appliedNames.has(each.name) ? { ...each, name: `${each.name} ${each.hash}` } : each,
+  );
+  const length = [...applied, ...withNewlyStoredSql, ...added].reduce(
     (sum, { sql = '' }) => sum + sql.length,
     0,
   );
@@ -84,8 +123,6 @@ export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | 
     throw new Error(
       `it lacks migrations of ${length} characters, of which the cluster can keep ${historyLimits.sqlLengthMax}. ${rollbackAdvice}`,
     );
-  const appliedNames = new Set(applied.map(({ name }) => name));
-  const added = build.migrations.filter(({ name }) => !appliedNames.has(name)).map(knownOf);
   const version = {
     ...plainVersion(build, number),
     migrationCount: applied.length + added.length,
@@ -109,7 +146,7 @@ export function plainVersion(build: Build, number: number): NumberedBuild {
 }
 
 /** A migration as the history first records it: without its SQL. */
-export function knownOf({ name, hash, sql }: BuildMigration): KnownMigration {
+export function knownOf({ name, hash, sql }: OfferedMigration): KnownMigration {
   return { name, hash, isReversible: sql !== undefined && !irreversible.test(sql), sql: undefined };
 }
 

@@ -9,7 +9,8 @@
 //    bundles of release 0.5.0.
 // 2. The versions that the history records.
 // 3. The candidate: the build that this node was deployed with, unless it is the last version
-//    already. It provisionally gets the next number.
+//    already. It provisionally gets the next number. For a `request` of `kommander migrate`, the
+//    last version's build is the candidate once more, with the files of a later build.
 //
 // The `image` is the folder of builds that the node was deployed with, and `image.deployedBuild`
 // its current build. The `library` finds builds there or on the node's disk. A version's
@@ -17,14 +18,24 @@
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { BuildHistory, BuildProposal, NumberedBuild } from '../../ports/builds.ts';
+import type {
+  BuildHistory,
+  BuildProposal,
+  MigrationRequest,
+  NumberedBuild,
+  OfferedMigration,
+} from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { type Version, versionFrom, versionsOf } from '../../services/service/versions.ts';
 import { define } from '../chain.ts';
+import { exactHash } from '../hashes.ts';
+import { counterpartsOf, dueOf } from './counterparts.ts';
 import {
+  checkLosses,
   type DueMigration,
   definitionOf,
   foreignKeysOf,
+  keysOf,
   type Linker,
   stepOf,
   type VersionHistory,
@@ -32,6 +43,7 @@ import {
 import type { Image, Library } from './library.ts';
 import {
   cancelledFor,
+  earlyFilesOf,
   idOf,
   knownOf,
   plainVersion,
@@ -82,29 +94,52 @@ export class Numbering {
   readonly candidate: Candidate | undefined;
   /** The version of this node's own build: the candidate, or else the last version. */
   readonly newest: Version;
+  readonly request: MigrationRequest | undefined;
+  /** Why the request cannot be met, if it cannot. */
+  readonly requestRefusal: string | undefined;
   readonly #setting: Setting;
   readonly #steps = new Map<string, Version | Error>();
 
   /** @throws INVALID_OPTION the node's own build is no valid definition */
-  constructor(setting: Setting, history: BuildHistory | undefined) {
+  constructor(setting: Setting, history: BuildHistory | undefined, request?: MigrationRequest) {
     const { build: ownBuild } = setting.image.deployedBuild;
     const last = history?.versions.at(-1);
     this.#setting = setting;
     this.history = history;
+    this.request = request;
     this.base = this.#baseOf(history?.versions[0]);
     this.lastNumber = last?.number ?? this.base?.number ?? 0;
     this.lastBuild = last?.build ?? this.base?.build ?? '';
     const isNumbered =
       this.lastBuild === ownBuild.id && cancelledFor(ownBuild, history).length === 0;
     this.candidate = isNumbered ? undefined : this.#candidateOf();
-    this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
     // Check that the last version can be upgraded to the candidate. A new cluster skips this: it
     // has no state, and `freeze` has compared the build with the one before it.
-    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild())
-      return;
-    const step = this.#step(last.number, this.newest.number);
-    if (step instanceof Error)
-      this.candidate = this.#refusedCandidate(this.candidate.history, step);
+    if (last !== undefined && this.candidate?.proposal !== undefined && this.#hasLastBuild()) {
+      const step = this.#step(last.number, last.number + 1);
+      if (step instanceof Error)
+        this.candidate = this.#refusedCandidate(this.candidate.history, step);
+    }
+    try {
+      const early = request && this.#earlyCandidateOf(request);
+      this.candidate ??= early;
+      if (early !== undefined) this.between(this.lastNumber, this.lastNumber + 1);
+    } catch (error) {
+      // A refused request is no fault of this node's build.
+      if (isNumbered) this.candidate = undefined;
+      this.requestRefusal = messageOf(error);
+    }
+    const newestNumber = this.lastNumber + Number(this.candidate !== undefined);
+    this.newest = must(this.at(newestNumber), 'a node has its own build');
+  }
+
+  /** The names of the files of SQL that the cluster has not run: the request's, or this build's. */
+  get dueFiles(): string[] {
+    const { migrations } = this.request ?? this.#setting.image.deployedBuild.build;
+    const applied =
+      this.history?.migrations ??
+      migrations.filter(({ name }) => this.base?.migrationNames.includes(name) ?? true);
+    return dueOf(applied, migrations).flatMap(({ name, sql }) => (sql === undefined ? [] : name));
   }
 
   recordAt(number: number): NumberedBuild | undefined {
@@ -143,12 +178,21 @@ export class Numbering {
    * mean the same code by a number.
    */
   ids(): string[] {
-    const recorded = this.history?.versions.filter(({ isFirst }) => !isFirst) ?? [];
+    const { versions = [], migrations = [] } = this.history ?? {};
     const numbered = this.base?.history === undefined ? (this.base?.versions() ?? []) : [];
-    return [
-      ...numbered.flatMap(({ definition }) => definition._code?.id ?? []),
-      ...[...recorded, ...(this.candidate ? [this.candidate.history.version] : [])].map(idOf),
-    ].reverse();
+    const meanings = versions.map((version): VersionHistory => ({ version, migrations }));
+    if (this.candidate !== undefined) meanings.push(this.candidate.history);
+    const ids = meanings.flatMap(({ version, migrations: all }, at) => {
+      const before = versions[at - 1];
+      // The versions that two requests make of one build differ only in their migrations.
+      const early =
+        before?.build === version.build
+          ? all.slice(before.migrationCount, version.migrationCount)
+          : [];
+      const suffix = early.length === 0 ? '' : `-${exactHash(early.map(nameAndHash).join())}`;
+      return version.isFirst ? [] : idOf(version) + suffix;
+    });
+    return [...numbered.flatMap(({ definition }) => definition._code?.id ?? []), ...ids].reverse();
   }
 
   /** Reads the build instead of asking `library.has`, because a stored build may be damaged. */
@@ -172,7 +216,7 @@ export class Numbering {
   #versionOf(meaning: VersionHistory): Version | undefined {
     const { image, library, linker, withSource, versionCache } = this.#setting;
     const { number, build, keys, isFirst } = meaning.version;
-    const names = meaning.migrations.map(({ name }) => name);
+    const names = meaning.migrations.map(nameAndHash);
     const key = JSON.stringify([number, idOf(meaning.version), isFirst, keys, names]);
     const loaded = versionCache.has(key) ? undefined : library.load(build);
     if (loaded === undefined) return versionCache.get(key);
@@ -224,9 +268,8 @@ export class Numbering {
   }
 
   #candidateOf(): Candidate {
-    const { image, library, linker } = this.#setting;
     const { history, lastNumber } = this;
-    const { build } = image.deployedBuild;
+    const { build } = this.#setting.image.deployedBuild;
     const cancelled = cancelledFor(build, history);
     // The fallback if the build cannot be proposed. It supplies the schemas for the node's own
     // calls, but no partition ever switches to it.
@@ -234,28 +277,63 @@ export class Numbering {
       version: { ...plainVersion(build, lastNumber + 1), cancelled },
       migrations: build.migrations.map(knownOf),
     };
-    const refusal = history && refusalOf(build, history);
+    const refusal = history && refusalOf(build.migrations, history);
     if (refusal !== undefined) return { history: unproposed, refusal };
     try {
-      const lastBuild = () => library.find(this.lastBuild);
-      const draft = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
-      const all = [...(history?.migrations ?? []), ...(draft?.migrations ?? [])];
-      const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
-      // As after a rollback, the cluster has run migrations that this build lacks. Then the last
-      // build is needed, for the routing keys of the tables that this build does not know.
-      const hasForeignMigrations = migrations.length > build.migrations.length;
-      if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild()))
-        return { history: unproposed };
-      const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
-      const keys = foreignKeysOf(linker, image.deployedBuild, { migrations, last });
-      const proposal = { ...draft, version: { ...draft.version, keys } };
-      const meaning = { version: proposal.version, migrations };
-      // Throws if the definition is invalid with these tables.
-      this.#versionOf(meaning);
-      return { history: meaning, proposal };
+      return this.#proposed({ migrations: build.migrations, keys: [] }) ?? { history: unproposed };
     } catch (error) {
       return this.#refusedCandidate(unproposed, error);
     }
+  }
+
+  /** Undefined if the cluster has run the request's files. @throws why they cannot run now */
+  #earlyCandidateOf(request: MigrationRequest): Candidate | undefined {
+    const { history, candidate, lastBuild } = this;
+    const { build } = this.#setting.image.deployedBuild;
+    if (history === undefined) throw new Error('the cluster has not recorded its first build yet');
+    const earlyFiles = earlyFilesOf(request.migrations, history);
+    if (earlyFiles.length === 0) return undefined;
+    if (candidate !== undefined)
+      throw new Error(
+        `a deployment is under way: this node has build ${build.id}, and the cluster runs ${lastBuild}`,
+      );
+    if (!build.hasFolder) throw new Error('the running build has no folder of migrations');
+    return this.#proposed(request, earlyFiles);
+  }
+
+  /**
+   * This node's build as the next version. Undefined if that needs the last build, which it lacks.
+   *
+   * @param target the migrations that lead there: the build's own, or those of a request
+   * @throws why it cannot become that version
+   */
+  #proposed(
+    target: MigrationRequest,
+    earlyFiles: readonly OfferedMigration[] = [],
+  ): Candidate | undefined {
+    const { image, library, linker } = this.#setting;
+    const { history, lastNumber } = this;
+    const { build } = image.deployedBuild;
+    const lastBuild = () => library.find(this.lastBuild);
+    const draft = proposalOf(build, { history, number: lastNumber + 1, lastBuild, earlyFiles });
+    const all = [...(history?.migrations ?? []), ...(draft?.migrations ?? [])];
+    const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
+    // As after a rollback, the cluster has run migrations that this build lacks. Then the last
+    // build is needed, for the routing keys of the tables that this build does not know.
+    const hasForeignMigrations = migrations.length > build.migrations.length;
+    if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild())) return undefined;
+    const applied = migrations.slice(0, history?.migrations.length ?? 0);
+    checkLosses(linker, applied, { migrations: target.migrations, running: build.migrations });
+    const otherKeys = () => ({
+      ...keysOf(this.at(lastNumber)?.definition.initial),
+      ...Object.fromEntries(target.keys.map(({ table, column }) => [table, column])),
+    });
+    const keys = foreignKeysOf(linker, image.deployedBuild, { migrations, otherKeys });
+    const proposal = { ...draft, version: { ...draft.version, keys } };
+    const meaning = { version: proposal.version, migrations };
+    // Throws if the definition is invalid with these tables.
+    this.#versionOf(meaning);
+    return { history: meaning, proposal };
   }
 
   #refusedCandidate(history: VersionHistory, error: unknown): Candidate {
@@ -297,14 +375,11 @@ export class Numbering {
         : this.#historyAt(from)?.migrations.map(({ name }) => name),
     );
     const targetBuild = this.#loaded(meaning.version.build);
+    const counterparts = counterpartsOf(meaning.migrations, targetBuild.build.migrations);
     const dueMigrations = meaning.migrations.flatMap(
       ({ name, sql: recordedSql }): DueMigration[] => {
         if (appliedNames.has(name)) return [];
-        const {
-          sql = recordedSql,
-          build,
-          before,
-        } = targetBuild.build.migrations.find((it) => it.name === name) ?? {};
+        const { sql = recordedSql, build, before } = counterparts.get(name) ?? {};
         if (sql !== undefined) return [{ name, sql }];
         const code = build === undefined ? targetBuild : this.#loaded(build);
         return [{ code, previousBuild: before === undefined ? undefined : this.#loaded(before) }];
@@ -326,4 +401,8 @@ export class Numbering {
     if (loaded !== undefined) return loaded;
     throw new Error(`a migration needs build ${id}; freeze with \`--keep ${id}\``);
   }
+}
+
+function nameAndHash({ name, hash }: Pick<OfferedMigration, 'name' | 'hash'>): string {
+  return `${name} ${hash}`;
 }

@@ -16,7 +16,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
 import { asError, messageOf } from '../../base/thrown.ts';
-import type { BuildFacts, BuildHistory, BuildNews, BuildProposal } from '../../ports/builds.ts';
+import type {
+  BuildFacts,
+  BuildHistory,
+  BuildNews,
+  BuildProposal,
+  MigrationRequest,
+} from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import type { Builds, BuildsHome, Version, Versions } from '../../services/service/versions.ts';
 import { codecsOf, draftOf } from '../chain.ts';
@@ -37,7 +43,12 @@ export class BuildVersions implements Versions, Builds {
   #isOwnBuildStored = false;
   #storeFailure: string | undefined;
   /** Lazily cached values that are derived from the numbering. */
-  #derived: { all?: readonly Version[]; oldest?: Versions['oldest']; ids?: string[] } = {};
+  #derived: {
+    all?: readonly Version[];
+    oldest?: Versions['oldest'];
+    ids?: string[];
+    dueFiles?: string[];
+  } = {};
 
   /**
    * @param source the definition as it is now, if there is one
@@ -150,9 +161,10 @@ export class BuildVersions implements Versions, Builds {
    * history is empty, `adoption` is the proposal that records the folder's first build in it.
    */
   facts(): BuildFacts {
-    const { history, base, candidate, lastNumber, lastBuild } = this.#numbering;
+    const { history, base, candidate, lastNumber, lastBuild, requestRefusal } = this.#numbering;
     const { id: build } = this.#setting.image.deployedBuild.build;
     const { number: oldest } = this.oldest;
+    this.#derived.dueFiles ??= this.#numbering.dueFiles;
     const unrecordedFirst = history?.versions.length ? undefined : base?.history;
     return {
       build,
@@ -164,6 +176,8 @@ export class BuildVersions implements Versions, Builds {
       isRefused: candidate?.refusal !== undefined,
       proposal: candidate?.proposal,
       adoption: unrecordedFirst && { after: 0, ...unrecordedFirst },
+      dueFiles: this.#derived.dueFiles,
+      requestRefusal,
     };
   }
 
@@ -171,7 +185,7 @@ export class BuildVersions implements Versions, Builds {
    * Takes the cluster's present history, and stores the node's own build. With `neededVersion`, the
    * oldest version that a replica on this node still needs, it also deletes obsolete builds.
    */
-  hear({ space, history, neededVersion }: BuildNews): void {
+  hear({ space, history, neededVersion, request }: BuildNews): void {
     const { library, image } = this.#setting;
     if (this.#home === undefined) return;
     if (this.#space === undefined) library.open(new BuildStore(this.#home.store, space));
@@ -179,7 +193,7 @@ export class BuildVersions implements Versions, Builds {
     // A machine that was made in a dry run, or whose partition is gone, may report another hash
     // space. That history is not this service's.
     if (space !== this.#space) return;
-    if (history !== undefined && history !== this.#numbering.history) this.#takeHistory(history);
+    this.#renumber(history ?? this.#numbering.history, request);
     if (!this.#isOwnBuildStored) this.#storeOwnBuild();
     if (neededVersion === undefined) return;
     const from = Math.min(neededVersion, this.#oldestVersionInUse);
@@ -192,23 +206,22 @@ export class BuildVersions implements Versions, Builds {
     this.#derived = {};
   }
 
-  #takeHistory(history: BuildHistory): void {
-    const previousHistory = this.#numbering.history;
-    if (isDeepStrictEqual(history, previousHistory)) return;
+  #renumber(history: BuildHistory | undefined, request: MigrationRequest | undefined): void {
+    const { history: previousHistory, request: previousRequest } = this.#numbering;
+    if (isDeepStrictEqual(history, previousHistory) && isDeepStrictEqual(request, previousRequest))
+      return;
+    const { versions = [] } = history ?? {};
     const previousLast = previousHistory?.versions.at(-1);
     const sameNumbered =
-      history.versions.find(({ number }) => number === previousLast?.number) ?? previousLast;
+      versions.find(({ number }) => number === previousLast?.number) ?? previousLast;
     assert(
       sameNumbered?.build === previousLast?.build,
       'Invariant: a number never goes to another build',
     );
-    assert(
-      (history.versions.at(-1)?.number ?? 0) >= (previousLast?.number ?? 0),
-      'a history only grows',
-    );
-    this.#numbering = new Numbering(this.#setting, history);
+    assert((versions.at(-1)?.number ?? 0) >= (previousLast?.number ?? 0), 'a history only grows');
+    this.#numbering = new Numbering(this.#setting, history, request);
     this.#derived = {};
-    for (const { number, build } of history.versions)
+    for (const { number, build } of versions)
       if (number >= this.#oldestVersionInUse) this.#setting.library.tryKeep(build);
   }
 

@@ -27,6 +27,8 @@ export interface Order extends Service {
    * build's `serial`, which stands for all migrations frozen with that build or later.
    */
   readonly replaced?: string | number | undefined;
+  /** The values of `--repeat`: frozen migrations in code that may run once more. */
+  readonly repeated?: readonly string[] | undefined;
 }
 
 /**

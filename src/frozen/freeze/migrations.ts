@@ -6,6 +6,8 @@
 import { join } from 'node:path';
 import { failedAfter, sqlOfFiles } from '../../base/migration-files.ts';
 import { messageOf } from '../../base/thrown.ts';
+import type { MigrationCourse } from '../../services/service/store.ts';
+import { counterpartsOf, dueOf } from '../builds/counterparts.ts';
 import { type Build, type BuildMigration, filesOf } from '../builds/format.ts';
 import { exactHash } from '../hashes.ts';
 import type { Migration, VersionsRecord } from '../record.ts';
@@ -13,16 +15,25 @@ import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
 /**
- * The migrations of the current builds. After a Git merge, those of one branch follow the other's.
+ * The migrations of the current builds. After a Git merge, those of one branch follow the other's,
+ * and one that both have counts once, whatever each has named it.
  */
-export function inheritedFrom(builds: readonly Build[]): BuildMigration[] {
+export function inheritedFrom(
+  builds: readonly Pick<Build, 'id' | 'migrations'>[],
+): BuildMigration[] {
   const all = new Map<string, BuildMigration>();
-  for (const { id, migrations } of builds)
-    for (const each of migrations) {
-      const known = all.get(each.name);
-      if (known !== undefined && !each.replaces?.includes(known.hash)) continue;
-      all.set(each.name, each.sql === undefined ? { ...each, build: each.build ?? id } : each);
+  for (const { id, migrations } of builds) {
+    const own = migrations.map((each) =>
+      each.sql === undefined ? { ...each, build: each.build ?? id } : each,
+    );
+    const earlier = [...all.values()];
+    const counterparts = counterpartsOf(earlier, own);
+    for (const { name, hash } of earlier) {
+      const counterpart = counterparts.get(name);
+      if (counterpart?.replaces?.includes(hash)) all.set(name, { ...counterpart, name });
     }
+    for (const each of dueOf(earlier, own)) if (!all.has(each.name)) all.set(each.name, each);
+  }
   return [...all.values()];
 }
 
@@ -83,18 +94,28 @@ export function withFiles(
  * source.
  *
  * @param code `hash` is undefined if the source has neither option. For a state in memory, `before`
- * is the previous build, whose fields `migrate` may expect.
+ * is the previous build, whose fields `migrate` may expect. With `isRepeated`, they become a new
+ * migration although they are frozen.
  */
 export function withCode(
   { frozen, isReplaced, serial }: Inheritance,
-  { hash, before }: { readonly hash: string | undefined; readonly before: string | undefined },
+  {
+    hash,
+    isRepeated,
+    before,
+  }: {
+    readonly hash: string | undefined;
+    readonly isRepeated: boolean;
+    readonly before: string | undefined;
+  },
 ): BuildMigration[] {
   const replaced = frozen.filter((each) => each.sql === undefined && isReplaced(each));
   const kept = frozen.filter((each) => !replaced.includes(each));
   const isOwn = ({ hash: known, replaces }: BuildMigration): boolean =>
     known === hash || replaces?.includes(hash ?? '') === true;
-  if (hash === undefined || kept.some(isOwn)) return kept;
-  const sourceMigration = { name: `migrate-${hash.slice(0, 8)}`, hash, serial, before };
+  if (hash === undefined || (kept.some(isOwn) && !isRepeated)) return kept;
+  const name = `migrate-${hash.slice(0, 8)}${isRepeated ? `-${serial}` : ''}`;
+  const sourceMigration = { name, hash, serial, before };
   const last = replaced.at(-1);
   if (last === undefined) return [...kept, sourceMigration];
   const successor = replacementFor(last, {
@@ -119,6 +140,57 @@ export interface RebuildSearches {
     added: string,
   ) => readonly { readonly name: string; readonly table: string }[];
   readonly lostCounter: (schema: string, added: string) => string | undefined;
+  readonly lossIn: (course: MigrationCourse) => string | undefined;
+}
+
+/**
+ * After a Git merge, the files of one branch run after those of the other, which their author has
+ * not seen. A cluster cannot tell that from the merged build, so only this check protects it.
+ *
+ * @param branches the builds that were merged, in the order of their migrations
+ * @throws INVALID_ARGUMENT
+ */
+export function checkMerge(
+  { lossIn }: Pick<RebuildSearches, 'lossIn'>,
+  branches: readonly Pick<Build, 'migrations'>[],
+  merged: readonly BuildMigration[],
+): void {
+  const files = merged.filter(({ sql }) => sql !== undefined);
+  const earlier = new Set<BuildMigration>();
+  for (const { migrations } of branches) {
+    const ofBranch = migrations.filter(({ sql }) => sql !== undefined);
+    const counterparts = counterpartsOf(ofBranch, files);
+    // A file that `--replace` has corrected may need both branches, and so may those behind it.
+    const end = ofBranch.findIndex(({ name, hash }) => counterparts.get(name)?.hash !== hash);
+    const own = ofBranch
+      .slice(0, end === -1 ? undefined : end)
+      .flatMap(({ name }) => counterparts.get(name) ?? []);
+    const course = {
+      applied: filesOf(files.filter((each) => earlier.has(each))),
+      own: own.map((each) => ({ name: each.name, sql: each.sql ?? '', isDue: !earlier.has(each) })),
+      later: filesOf(files.filter((each) => !earlier.has(each) && !own.includes(each))),
+    };
+    const loss = earlier.size === 0 ? undefined : lossIn(course);
+    if (loss !== undefined) throw refusal(`after the merge of two branches, ${loss}`);
+    for (const each of counterparts.values()) earlier.add(each);
+  }
+}
+
+/**
+ * Refuses a file that a Git merge has brought in a second time, under its name in another branch.
+ * @throws INVALID_ARGUMENT
+ */
+export function checkBackports(
+  branches: readonly Build[],
+  merged: readonly BuildMigration[],
+): void {
+  const inherited = inheritedFrom(branches);
+  for (const { migrations } of branches)
+    for (const [name, own] of counterpartsOf(inherited, migrations)) {
+      const isCopy = (each: BuildMigration) => each.name === own.name && each.hash === own.hash;
+      if (own.name !== name && merged.some(isCopy) && !inherited.some(isCopy))
+        throw refusal(`${own.name} is ${name} of another branch, and would run twice; delete it`);
+    }
 }
 
 /**

@@ -45,7 +45,13 @@ import type { Esbuild } from './esbuild.ts';
 import { type Contents, contentsOf, hasIndex, storedIn } from './folder.ts';
 import { checkDefinition, loaded, tryBuild } from './load-check.ts';
 import { sourceMigrationOf } from './migration-identity.ts';
-import { checkRebuilds, type RebuildSearches, withCode } from './migrations.ts';
+import {
+  checkBackports,
+  checkMerge,
+  checkRebuilds,
+  type RebuildSearches,
+  withCode,
+} from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 
@@ -58,6 +64,8 @@ export interface Plan {
   readonly isNew: boolean;
   /** The migrations that the folder has not had so far. */
   readonly migrations: readonly string[];
+  /** The frozen migration that one of them repeats. */
+  readonly repeated?: string | undefined;
 }
 
 interface Tools {
@@ -105,7 +113,7 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
     return { service, contents, changes, isNew: false, migrations: [] };
   }
   if (bundle.refusal !== undefined) throw bundle.refusal;
-  const build = await newBuild(tools, { start: baseline, bundle, made });
+  const { build, repeated } = await newBuild(tools, { start: baseline, bundle, made });
   // The serial counts the folder's builds. The first build continues from a hand-written `version`.
   const serial = baseline.isFirst ? (build.version ?? 1) : baseline.serial;
   const earlierBuildIds = [
@@ -116,7 +124,9 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
   const first = baseline.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
   const head: Head = { current: build.id, serial, earlier: earlierBuildIds, first, ...origin };
   const contents = contentsAfterFreeze(service, { ...stored, head, build });
+  checkBackports(baseline.currentBuilds, build.migrations);
   await tryBuild(baseline, contents);
+  checkMerge(tools.rebuildChecks, baseline.currentBuilds, build.migrations);
   const known = new Set(baseline.frozen.map(({ hash, name }) => `${hash} ${name}`));
   const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
   const files = build.migrations.filter(({ sql }) => sql !== undefined);
@@ -128,6 +138,7 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
     contents,
     changes: changes.length > 0 ? changes : [cause],
     isNew: true,
+    repeated,
     migrations: build.migrations.flatMap((each) => (isKnown(each) ? [] : each.name)),
   };
 }
@@ -191,7 +202,7 @@ async function withUpdatedSourceLines(
 async function newBuild(
   { esbuild, schemaIn }: Tools,
   { start, bundle, made }: BundledSource & Pick<Build, 'made'>,
-): Promise<Build> {
+): Promise<{ readonly build: Build } & Pick<Plan, 'repeated'>> {
   const { order: service, currentBuilds, migrationsFolder } = start;
   const module = withSchemas(bundle, schemaIn);
   const { definition } = await loaded(service, module);
@@ -200,10 +211,14 @@ async function newBuild(
   const isInMemory = migrationsFolder === undefined && !storageOf({ initial: definition.initial });
   // The options `migrate` and `migrateTimer` become a new migration, unless they are frozen
   // already.
-  const hash = await sourceMigrationOf(esbuild, start, definition);
+  const { hash, repeated } = await sourceMigrationOf(esbuild, start, definition);
   const migrations = withCode(
     { ...start, frozen: start.migrations },
-    { hash, before: isInMemory ? currentBuilds[0]?.id : undefined },
+    {
+      hash,
+      isRepeated: repeated !== undefined,
+      before: isInMemory ? currentBuilds[0]?.id : undefined,
+    },
   );
   const { imports, places, text } = await scriptOf(esbuild, service, bundle);
   const migrationIdentities = migrations.map((each) => [
@@ -223,7 +238,7 @@ async function newBuild(
     made,
   };
   const whole = { ...parts, places, text: withSchemas({ ...bundle, text }, schemaIn) };
-  return { ...parts, checksum: checksumOf(whole), ...whole };
+  return { build: { ...parts, checksum: checksumOf(whole), ...whole }, repeated };
 }
 
 function changesOf(

@@ -45,5 +45,6 @@ export { type Api, newApi } from './state/context.ts';
 export { timeMethods } from './timestamps.ts';
 export { apiTopics } from './topics.ts';
 export { cancelTimers } from './upgrade/cancel-timers.ts';
+export { migrateFirst } from './upgrade/migrate-first.ts';
 export { requireVersion } from './upgrade/required-version.ts';
 export { upgradeStatus } from './upgrade/status.ts';

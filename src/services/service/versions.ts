@@ -60,6 +60,9 @@ export interface Builds {
   on(home: BuildsHome): Versions;
 }
 
+/** Under this key, a result of `node.service` has a function that returns `BuildFacts.dueFiles`. */
+export const dueFilesKey: unique symbol = Symbol.for('kommander.dueFiles');
+
 /** What a node gives a service with builds. */
 export interface BuildsHome {
   /** Whether the node's own build is replaced by the present source. */

@@ -185,6 +185,8 @@ export interface ActiveModel {
   /** Whether no replica can delete the range in a split, or take it in a merge. */
   readonly failsAt: ((partitionId: PartitionId, range: KeyRange) => boolean) | undefined;
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
+  /** Whether the model expects this error of a start. The node is then started again. */
+  readonly expectsRefusal: ((nodeId: NodeId, error: unknown) => boolean) | undefined;
   keyOf(entry: CommittedEntry): string | undefined;
   /** The partitions with a machine in memory that is never split or merged. */
   readonly fixedIds: readonly PartitionId[];

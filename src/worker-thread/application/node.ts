@@ -84,6 +84,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),
+    _migrateFirst: (...given) => thread.call('_migrateFirst', given),
     _life: lifecycle,
     _lacksQuorum: (id) => view.lacksQuorum(id),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

@@ -15,6 +15,7 @@ import { awaitMessages } from '../../node/api/messages/delivery-wait.ts';
 import { unreadyReasons } from '../../node/api/readiness/verdict.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
 import { cancelTimers } from '../../node/api/upgrade/cancel-timers.ts';
+import { migrateFirst } from '../../node/api/upgrade/migrate-first.ts';
 import { awaitMachinePartitions } from '../../node/control/partitions/named-partitions.ts';
 import type { Layers } from '../../node/layers.ts';
 import { leaveCluster } from '../../node/node.ts';
@@ -118,6 +119,7 @@ function methodsOf(parts: ThreadParts): Methods {
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
+    _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
     awaitPlaced: (name, options) => awaitMachinePartitions(layers.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     awaitMessages: (command, options) => awaitMessages(layers.api, command, options),

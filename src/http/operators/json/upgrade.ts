@@ -9,6 +9,7 @@ import type {
 } from '../../../node/shared/api/upgrade.ts';
 import type {
   MachineVersions,
+  MigrationProgress,
   RunningMigration,
   VersionObstacle,
 } from '../../../node/shared/api/versions.ts';
@@ -64,3 +65,5 @@ export interface CancelledTimersJson {
   /** The switch to this build cancels the timers. */
   readonly build: string;
 }
+
+export type MigrationJson = MigrationProgress;

@@ -55,7 +55,11 @@ function heldBackFinding(status: MachineVersions): Finding {
 
 const automaticSwitchText = 'The partitions switch by themselves once none of this is left.';
 
+const otherServiceAdvice =
+  'See the finding about the other service. To switch without it, name that service in the option holdVersions.';
+
 function adviceForManualVersions(obstacles: readonly VersionObstacle[]): string {
+  if (obstacles.every(({ reason }) => reason === 'otherService')) return otherServiceAdvice;
   return obstacles.some(({ reason }) => reason === 'migration')
     ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The dry run is repeated automatically.'
     : automaticSwitchText;
@@ -79,6 +83,7 @@ function adviceFor(machine: string, { nodeId, reason }: VersionObstacle): string
     return 'Add the lacking build to the image with `kommander freeze FILE --keep BUILD`.';
   if (reason === 'down')
     return `Start ${nodeId}, or remove it with \`kommander members remove ${nodeId}\`.`;
+  if (reason === 'otherService') return otherServiceAdvice;
   if (reason !== 'migration') return undefined;
   return [
     `If a migration fails, correct the data, in SQLite with \`kommander sql ${machine}\` and \`--write\`; the dry run is repeated by itself, and the log event migration-failed has the stack.`,

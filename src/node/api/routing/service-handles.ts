@@ -2,6 +2,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { attempted } from '../../../base/attempted.ts';
+import { dueFilesKey } from '../../../services/service/versions.ts';
 import type { ReadOptions } from '../../shared/index.ts';
 import { commandCaller } from './commands.ts';
 import { countedQuery } from './queries.ts';
@@ -40,5 +41,7 @@ function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
     return [method.name, Object.assign(call, { attempt, live: liveOf(method) })];
   });
   const handle = Object.fromEntries([...commands, ...queries]) as object;
+  const dueFiles = (): readonly string[] => access.versions.builds?.facts().dueFiles ?? [];
+  Object.defineProperty(handle, dueFilesKey, { value: dueFiles });
   return Object.freeze(Object.defineProperty(handle, accessKey, { value: access }));
 }

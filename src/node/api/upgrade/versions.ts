@@ -4,12 +4,17 @@
 // members' answers (`facts`). A build is the bundled code of a version, and a trial is the dry run
 // of a migration that each replica makes before the switch.
 
+import { invalidArgument } from '../../../base/errors.ts';
+import { shownJson } from '../../../base/shown-json.ts';
+import { listed } from '../../../base/wording.ts';
 import { historyOf } from '../../../cluster/builds.ts';
 import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
   buildProblemOf,
   machineNameOf,
+  machinesBehind,
+  planOtherMachine,
   planSwitch,
   runningMigrations,
   type Survey,
@@ -57,19 +62,42 @@ export async function machineVersions(
     (each) => machineField(map, each.id).machine ?? machineNameOf(replicas, each),
   );
   const running = runningMigrations(replicas);
+  const whole = { ...memberFacts, changingIds: [], isOutdated: false };
+  const behind = machinesBehind(replicas).map((each) => ({
+    ...each,
+    ...planOtherMachine(whole, each),
+  }));
   return [...byName].flatMap(([machine, partitions]) => {
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
     const progress = progressOf(memberFacts, ids, running);
-    const status = withBackupNeeds(api, versionsOf(memberFacts, machine, ids));
+    const isBuiltIn = partitions.every(({ versionState }) => versionState?.facts.isBuiltIn);
+    const ofOthers = behind.flatMap(({ partitionIds, obstacles }) =>
+      isBuiltIn || partitionIds.includes(ids[0] ?? 0) ? [] : obstacles,
+    );
+    const status = withBackupNeeds(api, versionsOf(memberFacts, { machine, ids, ofOthers }));
     const builds = buildsOf(api, ids[0] ?? 0, status);
     const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versionState }) => versionState?.facts.isPlain);
     const isOnDemand = partitions.every(({ versionState }) => versionState?.facts.isOnDemand);
     const hasNoSwitchAhead = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
     if (isPlain && hasNoSwitchAhead) return [];
-    const isBuiltIn = partitions.every(({ versionState }) => versionState?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
+}
+
+/** As `machineVersions`, for one service of the application. @throws INVALID_ARGUMENT */
+export async function serviceVersions(
+  api: Api,
+  machine: string,
+  limits: WaitLimits,
+): Promise<MachineVersions> {
+  const all = await machineVersions(api, undefined, limits);
+  const services = all.filter(({ isBuiltIn }) => !isBuiltIn);
+  const service = services.find((each) => each.machine === machine);
+  if (service !== undefined) return service;
+  const names = listed(services.map((each) => each.machine)) || 'none';
+  const reason = `this node has no service ${shownJson(machine, 64)}; it has ${names}`;
+  throw invalidArgument('service', reason);
 }
 
 /** The build of each version that a restart of a replica, or a restore, may still need. */
@@ -106,17 +134,29 @@ function progressOf(
   return running.length + passedCount > 0 ? { trialCount, passedCount, running } : undefined;
 }
 
+/** @param ofOthers what blocks the machines that are to switch with this one */
 function versionsOf(
   memberFacts: Survey,
-  machine: string,
-  ids: readonly PartitionId[],
+  {
+    machine,
+    ids,
+    ofOthers,
+  }: {
+    readonly machine: string;
+    readonly ids: readonly PartitionId[];
+    readonly ofOthers: readonly VersionObstacle[];
+  },
 ): MachineVersions {
   // `planSwitch` gives a partition's present version, and the obstacles to its switch.
   const plans = ids.map((partitionId) => ({
     partitionId,
     ...planSwitch(memberFacts, partitionId),
   }));
-  const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
+  const highestVersion = plans.reduce((most, { version }) => Math.max(most, version), 0);
+  const isFirstSwitchDue =
+    highestVersion > 0 && plans.some(({ nextVersion }) => nextVersion > highestVersion);
+  const all = [...plans.flatMap((plan) => plan.obstacles), ...(isFirstSwitchDue ? ofOthers : [])];
+  const obstacles = new Map(all.map((each) => [each.message, each]));
   const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
   const neededVersions = memberFacts.members.flatMap(({ facts }) =>
     ids.flatMap((id) => facts?.get(id)?.neededVersion || []),

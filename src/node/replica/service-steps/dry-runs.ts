@@ -80,6 +80,14 @@ export function lastDryRunOf({ versionState }: Partition): DryRun | undefined {
   return dryRun && facts && dryRun.id === codeIdAt(facts, dryRun.version) ? dryRun : undefined;
 }
 
+/** Drops a dry run of other code, so that it does not count if that code comes back. */
+export function forgetOutdatedDryRun(replicas: Replicas, partition: Partition): void {
+  const { versionState } = partition;
+  if (versionState === undefined || lastDryRunOf(partition) !== undefined) return;
+  replicas.serviceSteps.dryRunsMs -= costMs(replicas, versionState.dryRun);
+  versionState.dryRun = undefined;
+}
+
 /** Whether a dry run can be repeated without taking much of the node's time. */
 export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: DryRun): boolean {
   return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
@@ -154,8 +162,11 @@ function tryFromPause(
   };
   const attempt = async (): Promise<void> => {
     const [index, beganMs] = [triedIndex(), nowMs(replicas)];
-    const verdict = await verdictOf(replicas, partition, version);
-    if (verdict !== undefined)
+    // The version of a request that is withdrawn may cease to exist at any time.
+    const exists = (): boolean =>
+      version <= versioning.facts.newestVersion && id === codeIdAt(versioning.facts, version);
+    const verdict = exists() ? await verdictOf(replicas, partition, version) : undefined;
+    if (verdict !== undefined && exists())
       recordDryRun({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
     // The machine may have found that it can start no process, which makes its migrations
     // `blocking`. So its facts are read again.

@@ -17,6 +17,7 @@ import { noteVersion } from '../versions/own-version.ts';
 import { tickNumbers } from './build-numbers.ts';
 import { tickBuilds } from './build-upkeep.ts';
 import { tickHolds } from './held-version-dry-run.ts';
+import { tickRequests } from './migration-requests.ts';
 import { tickMigrations } from './running-migrations.ts';
 import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
@@ -42,6 +43,7 @@ export function tickServiceSteps(replicas: Replicas): void {
   tickHolds(replicas);
   tickNumbers(replicas);
   tickBuilds(replicas);
+  tickRequests(replicas);
   if (changedPartitions.size + agendas.size === 0) return;
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of agendas) {

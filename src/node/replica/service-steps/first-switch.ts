@@ -1,7 +1,8 @@
 // Decides when the first partition of a machine may switch to a later version, which migrates its
 // state. That switch rules out a return to the earlier code for the whole machine, so it waits
-// until the migration has passed its dry run on all of the machine's partitions. These rules are
-// pure, like those of `versions/switch-plan.ts`.
+// until the migration has passed its dry run on all of the machine's partitions. The machines of a
+// node are deployed and rolled back together, so it also waits until the others can switch. These
+// rules are pure, like those of `versions/switch-plan.ts`.
 //
 // The input is a survey: what each member has reported (its `facts`) about its code and its replica
 // of each partition. `planSwitch` sums that up for one partition: `plan.version` is the latest
@@ -20,11 +21,19 @@ export interface MachineSurvey extends Survey {
   readonly changingIds: readonly PartitionId[];
   /** Whether there may be further partitions by now. */
   readonly isOutdated: boolean;
+  /** The other machines that may have a switch ahead. The survey covers their partitions too. */
+  readonly others: readonly MachinePartitions[];
+}
+
+export interface MachinePartitions {
+  readonly name: string;
+  readonly partitionIds: readonly PartitionId[];
 }
 
 export interface DueDryRun {
   readonly partitionId: PartitionId;
   readonly nodeId: NodeId;
+  readonly version: number;
   /** Whether the last dry run there has failed. */
   readonly hasFailed: boolean;
 }
@@ -36,19 +45,63 @@ export interface FirstSwitch {
   readonly obstacles: readonly VersionObstacle[];
 }
 
-/**
- * What the partitions of a machine need before any of them may have `version`. A replica that is
- * down holds back only the switch of its own partition, provided that another replica can make the
- * dry run.
- */
+const allowed: FirstSwitch = { isAllowed: true, dueDryRuns: [], obstacles: [] };
+
+/** What must happen before any partition of a machine may have `version`. */
 export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
+  // If some partition has the version already, this switch is not the first.
+  if (survey.partitionIds.some((id) => planSwitch(survey, id).version >= version)) return allowed;
+  const plans = [
+    planDryRuns(survey, version),
+    ...survey.others.map((other) => planOtherMachine(survey, other)),
+  ];
+  return {
+    isAllowed: plans.every(({ isAllowed }) => isAllowed),
+    dueDryRuns: plans.flatMap(({ dueDryRuns }) => dueDryRuns),
+    obstacles: plans.flatMap(({ obstacles }) => obstacles),
+  };
+}
+
+/**
+ * What another machine needs before its own first switch. It holds nothing up once it has begun to
+ * switch, or if `holdVersions` says that it is to stay behind.
+ */
+export function planOtherMachine(
+  survey: Omit<MachineSurvey, 'partitionIds' | 'others'>,
+  { name, partitionIds }: MachinePartitions,
+): FirstSwitch {
+  const plans = partitionIds.map((id) => planSwitch(survey, id));
+  const highest = (field: 'version' | 'nextVersion' | 'newestVersion'): number =>
+    plans.reduce((most, plan) => Math.max(most, plan[field]), 0);
+  const [version, newestVersion] = [highest('version'), highest('newestVersion')];
+  const isHeld = survey.members.some(({ facts }) =>
+    partitionIds.some((id) => (facts?.get(id)?.heldVersion ?? Infinity) < newestVersion),
+  );
+  if (isHeld || version === newestVersion) return allowed;
+  const blocking = plans.flatMap(({ obstacles }) => obstacles);
+  const plan =
+    version > 0 && highest('nextVersion') > version
+      ? planDryRuns({ ...survey, partitionIds }, highest('nextVersion'))
+      : { isAllowed: blocking.length === 0, dueDryRuns: [], obstacles: blocking };
+  const obstacles = plan.obstacles.map(({ nodeId, reason, message }) => ({
+    nodeId,
+    reason: reason === 'migration' ? ('otherService' as const) : reason,
+    message: `it switches only together with "${name}", where ${message}`,
+  }));
+  return { ...plan, obstacles };
+}
+
+/**
+ * The dry runs that a machine needs before its first switch to `version`. A replica that is down
+ * holds back only the switch of its own partition, provided that another replica can make the dry
+ * run.
+ */
+function planDryRuns(survey: Omit<MachineSurvey, 'others'>, version: number): FirstSwitch {
   const dueDryRuns: DueDryRun[] = [];
   const obstacles: VersionObstacle[] = [];
   let isSurveyComplete = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
   const highestVersion = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
-  // If some partition has the version already, this switch is not the first.
-  if (highestVersion >= version) return { isAllowed: true, dueDryRuns: [], obstacles: [] };
   for (const [partitionId, plan] of plans) {
     // With builds (bundled code), a rollback is a switch to a new version too. A partition that has
     // missed the last switch is left out, so that it does not keep the others from a rollback. Only
@@ -74,7 +127,7 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
     for (const { nodeId, triedVersion, failure } of replicasWithCode) {
       if (triedVersion === version && failure === undefined) continue;
       const hasFailed = triedVersion === version && failure !== undefined;
-      dueDryRuns.push({ partitionId, nodeId, hasFailed });
+      dueDryRuns.push({ partitionId, nodeId, version, hasFailed });
       if (hasFailed) obstacles.push(failedDryRun({ partitionId, nodeId, version }, failure));
     }
   }

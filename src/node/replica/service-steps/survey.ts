@@ -34,7 +34,7 @@ import type { Offer } from '../versions/build-rules.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
 import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
 import { lastDryRunOf, validDryRun } from './dry-runs.ts';
-import type { MachineSurvey } from './first-switch.ts';
+import type { MachinePartitions, MachineSurvey } from './first-switch.ts';
 import { busyText } from './running-migrations.ts';
 
 /** The partitions that one call asks about. */
@@ -136,7 +136,10 @@ function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
  * demand, and has a leader look at the partition at once. The note lasts two election timeouts: the
  * caller polls, but each of its surveys may wait for a silent member.
  */
-function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
+export function noteAwaited(
+  { serviceSteps, node, settings }: Replicas,
+  partition: Partition,
+): void {
   if (partition.versionState === undefined) return;
   partition.versionState.awaitedUntilTick = node.tickCount + 2 * settings.electionTicks;
   if (serviceSteps.outdatedPartitions.has(partition)) serviceSteps.surveyAtTick = 0;
@@ -235,22 +238,49 @@ export function sharedSurvey(replicas: Replicas, partitionId: PartitionId): Prom
   );
 }
 
-/** As `surveyVersions`, for all partitions that have the machine of this one. */
+/**
+ * As `surveyVersions`, for all partitions that have the machine of this one, and those of the other
+ * machines that are to switch with it.
+ */
 export async function surveyMachine(
   replicas: Replicas,
   partition: Partition,
 ): Promise<MachineSurvey> {
   const { map } = replicas.cluster;
   const name = machineNameOf(replicas, partition);
-  const partitionIds = [...replicas.partitions.values()]
-    .filter((each) => each.versionState && map.entries.has(each.id))
-    .flatMap((each) => (machineNameOf(replicas, each) === name ? each.id : []))
-    .sort((one, other) => one - other);
-  const versionSurvey = await surveyVersions(replicas, partitionIds);
+  const partitionIds =
+    typedPartitionsOf(replicas)
+      .get(name)
+      ?.map(({ id }) => id) ?? [];
+  const others = machinesBehind(replicas).filter((each) => each.name !== name);
+  const askedIds = [...partitionIds, ...others.flatMap((each) => each.partitionIds)];
+  const versionSurvey = await surveyVersions(replicas, askedIds);
   // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
   const isOutdated = replicas.cluster.map.nextPartitionId !== map.nextPartitionId;
-  const changingIds = partitionIds.filter((id) => changeOf(map, id) !== undefined);
-  return { ...versionSurvey, partitionIds, changingIds, isOutdated };
+  const changingIds = askedIds.filter((id) => changeOf(map, id) !== undefined);
+  return { ...versionSurvey, partitionIds, changingIds, isOutdated, others };
+}
+
+/**
+ * The application's machines whose newest version on this node may not have reached all partitions.
+ * One that switches only on demand is not waited for.
+ */
+export function machinesBehind(replicas: Replicas): MachinePartitions[] {
+  const isBehind = ({ versionState }: Partition): boolean => {
+    const { version = 0, newestVersion = 0, isBuiltIn, isOnDemand } = versionState?.facts ?? {};
+    return Math.max(1, version) < newestVersion && !isBuiltIn && !isOnDemand;
+  };
+  return [...typedPartitionsOf(replicas)].flatMap(([name, partitions]) =>
+    partitions.some(isBehind) ? { name, partitionIds: partitions.map(({ id }) => id) } : [],
+  );
+}
+
+/** By the names of their machines, and in the same order on every node. */
+function typedPartitionsOf(replicas: Replicas): Map<string, Partition[]> {
+  const partitions = [...replicas.partitions.values()]
+    .filter((each) => each.versionState && replicas.cluster.map.entries.has(each.id))
+    .sort((one, other) => one.id - other.id);
+  return Map.groupBy(partitions, (each) => machineNameOf(replicas, each));
 }
 
 /** As `surveyMachine`, for callers who wait. Those who ask meanwhile get the same result. */

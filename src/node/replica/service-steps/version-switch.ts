@@ -4,7 +4,7 @@
 //
 // 1. A survey of the members (`survey.ts`) shows that they can run the version (`../versions`).
 // 2. The migration passes a dry run on each replica (`dry-runs.ts`). The first switch of a machine
-//    waits for the dry runs on all its partitions (`first-switch.ts`).
+//    waits for the dry runs on all partitions of all machines (`first-switch.ts`).
 // 3. If the migration can fail on new data, the leader blocks writes and makes a last dry run
 //    (`last-dry-run.ts`).
 // 4. If the service is deployed as builds (bundled code), the cluster commits the build's version
@@ -110,7 +110,7 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
       void switchMachine(replicas, name, machineGroups);
 }
 
-/** Never rejects. The long migration of one machine does not hold up the others. */
+/** Never rejects. The long switch of one machine does not hold up the others. */
 async function switchMachine(
   replicas: Replicas,
   name: string,
@@ -200,8 +200,8 @@ async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Pro
   // `dueDryRuns` has the dry runs that have not passed yet. Those that have failed are asked for
   // first.
   const failed = dueDryRuns.filter(({ hasFailed }) => hasFailed);
-  for (const { partitionId, nodeId } of failed) {
-    if (await askForDryRun(replicas, nodeId, { partitionId, version })) continue;
+  for (const { nodeId, hasFailed: _, ...request } of failed) {
+    if (await askForDryRun(replicas, nodeId, request)) continue;
     // While one dry run fails, the other partitions are tried once, so that the administrator
     // learns of all failures.
     for (const partition of partitions)
@@ -211,8 +211,9 @@ async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Pro
   }
   for (const [partitionId, dryRuns] of Map.groupBy(dueDryRuns, (each) => each.partitionId)) {
     const nodeIds = dryRuns.map(({ nodeId }) => nodeId);
+    const request = { partitionId, version: must(dryRuns[0], 'a group is not empty').version };
     if (!partitions.some((each) => isBehind(replicas, each))) return false;
-    if (!(await passesDryRunsOn(replicas, nodeIds, { partitionId, version }))) return false;
+    if (!(await passesDryRunsOn(replicas, nodeIds, request))) return false;
   }
   return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
 }

@@ -3,6 +3,7 @@
 // switch (migrate) to a later version. A machine's `agenda()` reports its versions and when its
 // next timer is due. Before a switch, the replicas try the migration in a dry run.
 
+import type { MigrationRequest } from '../../../ports/builds.ts';
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -59,6 +60,11 @@ export interface ServiceSteps<Partition> {
     number,
     { readonly neededVersion: number; readonly problem: string | undefined }
   >;
+  /** The requests of `kommander migrate` by hash space, and when each expires. */
+  readonly migrationRequests: Map<
+    number,
+    { readonly request: MigrationRequest; untilTick: number }
+  >;
 }
 
 /** A migration that a replica is running: a dry run (`trial`), or the real switch of version. */
@@ -105,6 +111,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     askingNumbers: new Map(),
     storingNumbers: undefined,
     buildStates: new Map(),
+    migrationRequests: new Map(),
   };
 }
 

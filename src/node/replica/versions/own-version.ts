@@ -66,7 +66,8 @@ export function reviewVersion(
  */
 export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
   const space = spaceHere(replicas, id) ?? 0;
-  return { space, history: historyOf(replicas.cluster.map.builds, space) };
+  const { request } = replicas.serviceSteps.migrationRequests.get(space) ?? {};
+  return { space, history: historyOf(replicas.cluster.map.builds, space), request };
 }
 
 /** The id of a version's code. Only the latest versions made by `kommander freeze` have one. */

@@ -2,6 +2,7 @@
 
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
+import type { MigrationRequest } from '../../../ports/builds.ts';
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
 import type { CertificateState } from '../../../ports/certificates.ts';
 import type { Clock } from '../../../ports/clock.ts';
@@ -37,6 +38,7 @@ import type { TicketMethods } from './tickets.ts';
 import type { TimeMethods } from './time.ts';
 import type { TypedPartition, TypedRoute } from './typed.ts';
 import type { UpgradeMethods } from './upgrade.ts';
+import type { MigrationProgress } from './versions.ts';
 
 /** What `readmit` has committed for a member that had lost its disk. */
 export interface ReadmissionResult {
@@ -553,6 +555,11 @@ export interface OwnNode extends KommanderNode {
     timers: { readonly machine: string; readonly command: string },
     options?: WaitOptions,
   ) => Promise<string>;
+  /** For the HTTP port: one round of `kommander migrate`. */
+  readonly _migrateFirst?: (
+    order: { readonly machine: string; readonly request: MigrationRequest },
+    options?: WaitOptions,
+  ) => Promise<MigrationProgress>;
   /** Lets subscriptions and other long-running work end when the node closes. */
   readonly _life?: Life;
   /**

@@ -19,6 +19,7 @@ export interface VersionObstacle {
    * - `unanswered`: it has not told its versions yet, or is busy with a migration.
    * - `migration`: the migration has failed there in a dry run, or its build does not fit the
    * state.
+   * - `otherService`: the same holds for another service, which is to switch with this one.
    */
   readonly reason:
     | 'olderCode'
@@ -29,7 +30,8 @@ export interface VersionObstacle {
     | 'earlierRelease'
     | 'down'
     | 'unanswered'
-    | 'migration';
+    | 'migration'
+    | 'otherService';
   /** A sentence with the facts, and what to do. */
   readonly message: string;
 }
@@ -92,4 +94,14 @@ export interface MachineVersions {
   readonly backupNeededVersion?: number;
   /** Present if the code of all versions comes with Kommander, so that nobody has to keep it. */
   readonly isBuiltIn?: true;
+}
+
+/** How far a request of `kommander migrate` is. @internal */
+export interface MigrationProgress {
+  /** Whether all partitions have run the request's files of SQL. */
+  readonly isDone: boolean;
+  /** Those that no partition has begun to run. */
+  readonly dueFiles: readonly string[];
+  /** Says which member is down, if the switch waits for one. */
+  readonly absence?: string | undefined;
 }

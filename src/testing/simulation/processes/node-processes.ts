@@ -154,6 +154,10 @@ function noteOpenFailed(world: World, nodeProcess: NodeProcess, error: unknown):
     startLater(world, host, world.random.below(500));
     return;
   }
+  if (world.activeModel?.expectsRefusal?.(nodeId, error) === true) {
+    startLater(world, host, world.random.below(500));
+    return;
+  }
   if (isInjectedCorruption(host, error)) {
     loseCorruptedHost(world, host);
     return;

@@ -67,6 +67,8 @@ export interface ModelParts<Machine extends StateMachine> {
   readonly failsAt?: (partitionId: PartitionId, range: KeyRange) => boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
+  /** Whether this error of a node's start is no violation. The node is then started again. */
+  readonly expectsRefusal?: (nodeId: NodeId, error: unknown) => boolean;
   /** Milliseconds by which an item that a node sends now is held back; `Infinity` loses it. */
   readonly delayOf?: (item: FrameItem, from: NodeId, to: NodeId) => number;
   /**

@@ -1,0 +1,96 @@
+// `kommander migrate` runs the SQL files of a build in a cluster before that build is deployed. The
+// nodes give the request up unless it is repeated, so the command asks until the switch is done.
+
+import { basename, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { KommanderError } from '../../base/errors.ts';
+import type { MigrationJson } from '../../http/operators/json/upgrade.ts';
+import { addClusterCommand } from '../command.ts';
+import { callRoute } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { waitUntil } from '../remote/waiting.ts';
+import { show } from '../terminal/output.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { linesText } from '../terminal/table.ts';
+
+const pollMs = 200;
+/** A day: longer than any migration that a cluster would bear. */
+const waitMs = 86_400_000;
+/** A member that has just been restarted is back within this many polls. */
+const absentPollsMax = 50;
+
+interface ServiceJson {
+  readonly service: string;
+  readonly build: string;
+  /** The files that the cluster had not run before. */
+  readonly migrations: readonly string[];
+}
+
+export function addMigrateCommand(program: Command): void {
+  addClusterCommand(program, {
+    name: 'migrate',
+    summary: 'run the SQL migrations of a build before you deploy it',
+    description:
+      'Runs those SQL files of the current build that the cluster has not run, while the cluster keeps its running build. ' +
+      'It refuses if that build could not work on the result. It is safe to run it again.',
+    examples: {
+      'Add the new columns before the rollout':
+        'kommander migrate shop.versions --url 10.0.0.1:7101',
+    },
+  })
+    .argument(
+      '<FOLDER...>',
+      'the folder NAME.versions of each service; SERVICE=FOLDER if the nodes have it by another name',
+    )
+    .action(migrate);
+}
+
+async function migrate(folders: readonly string[], _: object, command: Command): Promise<void> {
+  const { migrationRequestIn } = await import('../../frozen/freeze/migration-request.ts');
+  const orders = folders.map((text) => {
+    const [, name, path = text] = /^([^=/\\]+)=(.+)$/s.exec(text) ?? [];
+    const folder = resolve(path);
+    return { service: name ?? basename(folder, '.versions'), ...migrationRequestIn(folder) };
+  });
+  const services: ServiceJson[] = [];
+  for (const { build, ...body } of orders)
+    services.push({ service: body.service, build, migrations: await run(command, body) });
+  show(command, { services }, () => linesText(services.flatMap(resultLines)));
+}
+
+/**
+ * @param body the service, and the migrations and keys of its build
+ * @returns the files that were due
+ */
+function run(command: Command, body: { readonly service: string }): Promise<string[]> {
+  const target = targetOf(command);
+  return withProgress(command, `migrating ${body.service}`, async (progress) => {
+    const files = new Set<string>();
+    let absentPolls = 0;
+    const isDone = async (): Promise<boolean> => {
+      const round = await callRoute<MigrationJson>(target, '/v1/upgrade/migrate', { body });
+      for (const name of round.dueFiles) files.add(name);
+      const { absence: reason } = round;
+      absentPolls = reason === undefined ? 0 : absentPolls + 1;
+      if (reason !== undefined && absentPolls > absentPollsMax)
+        throw new KommanderError(`"${body.service}" is not migrated: ${reason}`, {
+          code: 'REQUEST_REFUSED',
+          details: { reason },
+        });
+      progress(reason ?? (round.dueFiles.length > 0 ? 'the dry runs' : 'the switch'));
+      return round.isDone;
+    };
+    if (await waitUntil(isDone, { waitMs, pollMs })) return [...files];
+    throw new KommanderError('the migration has not ended; see kommander upgrade status', {
+      code: 'WAIT_TIMEOUT',
+      details: { timeoutMs: waitMs },
+    });
+  });
+}
+
+function resultLines({ service, build, migrations }: ServiceJson): string[] {
+  return [
+    ...migrations.map((name) => `${service} has run ${name}`),
+    `${service} has the tables of build ${build}`,
+  ];
+}

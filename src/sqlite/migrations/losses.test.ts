@@ -1,0 +1,135 @@
+// What the files of one branch lose on the tables of another, and what a build lacks there.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { checkedSchema } from '../schema.ts';
+import { incompatibilityOf } from '../schema-compatibility.ts';
+import { lossIn } from './losses.ts';
+
+const first = 'CREATE TABLE t (id INTEGER PRIMARY KEY, a TEXT, b TEXT); CREATE TABLE p (id UNIQUE)';
+
+/** Rebuilds `t` with these definitions of `a` and `b`. */
+function rebuild(columns = 'a TEXT, b TEXT'): string {
+  return `CREATE TABLE new (id INTEGER PRIMARY KEY, ${columns});
+    INSERT INTO new (id, a, b) SELECT id, a, b FROM t; DROP TABLE t; ALTER TABLE new RENAME TO t`;
+}
+
+/** Both lists follow `first`. A file that is in both has run already. */
+function lossOf(applied: readonly string[], own: readonly string[]): string {
+  const files = (all: readonly string[]) =>
+    [first, ...all].map((sql, at) => ({
+      name: `${at}.sql`,
+      sql,
+      isDue: at > 0 && !applied.includes(sql),
+    }));
+  return lossIn({ applied: files(applied), own: files(own) }) ?? '';
+}
+
+const [addC, addD] = ['ALTER TABLE t ADD c', 'ALTER TABLE t ADD d'] as const;
+const index = 'CREATE UNIQUE INDEX i ON t (a)';
+const trigger = (text: string): string =>
+  `DROP TRIGGER IF EXISTS g; CREATE TRIGGER g AFTER DELETE ON t BEGIN SELECT '${text}'; END`;
+
+type Case = readonly [applied: readonly string[], own: readonly string[], loss: RegExp];
+
+const losses: Readonly<Record<string, Case>> = {
+  'a column of another branch': [[addC], [rebuild()], /^1\.sql would delete the column t\.c with/],
+  'a column that the same file adds again': [[addC], [`${rebuild()}; ${addC}`], /column t\.c/],
+  'a column of a table that is renamed first': [
+    [addC],
+    ['ALTER TABLE t RENAME TO old; CREATE TABLE t (id); DROP TABLE old'],
+    /column t\.c/,
+  ],
+  'a table that is dropped if it exists': [
+    ['CREATE TABLE u (x)'],
+    ['DROP TABLE IF EXISTS u; CREATE TABLE u (x)'],
+    /delete the table u/,
+  ],
+  'an index': [[index], [rebuild()], /remove the index i, .* `DROP INDEX IF EXISTS i`/],
+  'an index that the build has from a backport': [[index], [rebuild(), index], /the index i/],
+  'an index of a table that is copied to another name': [
+    [index],
+    ['CREATE TABLE u AS SELECT id, a, b FROM t; DROP TABLE t'],
+    /the index i/,
+  ],
+  'a revision of a trigger': [[trigger('x')], [trigger('y')], /the trigger g, .* --replace 1\.sql/],
+  'a UNIQUE constraint': [[rebuild('a TEXT, b TEXT, UNIQUE (a, b)')], [rebuild()], /UNIQUE \(a, b/],
+  'a NOT NULL': [[rebuild('a TEXT NOT NULL, b TEXT')], [rebuild()], /NOT NULL of t\.a/],
+  'a default': [[rebuild("a TEXT DEFAULT 'x', b TEXT")], [rebuild()], /DEFAULT 'x' of t\.a/],
+  'a foreign key': [[rebuild('a REFERENCES p (id), b')], [rebuild()], /foreign key from t\.a to p/],
+  'a CHECK': [[rebuild('a, b CHECK (b > 1.5)')], [rebuild()], /CHECK \( b > 1 \. 5 \) of t/],
+  'the removal of an index': [
+    [index, 'DROP INDEX i'],
+    [index, `${rebuild()}; ${index}`, 'DROP INDEX i'],
+    /bring back the index i/,
+  ],
+  ...Object.fromEntries(
+    [
+      'CREATE TABLE u (id, a, b, c, d); INSERT INTO u SELECT * FROM t',
+      'CREATE TABLE u (id, a, b, c, d); INSERT INTO u (id, a, b, c, d) SELECT t.* FROM t',
+      "INSERT INTO main.t VALUES (1, 'a', 'b', 'c', 'd')",
+      "INSERT OR IGNORE INTO `t` AS row SELECT 1, 'a', 'b', 'c', 'd'",
+    ].map((sql): [string, Case] => [
+      `the order of values in ${sql}`,
+      [[addD], [addC, addD, sql], /of t as \(id, a, b, c, d\), but they are \(id, a, b, d, c\)/],
+    ]),
+  ),
+};
+for (const [what, [applied, own, loss]] of Object.entries(losses))
+  test(`a migration does not lose ${what} unnoticed`, () =>
+    assert.match(lossOf(applied, own), loss));
+
+const harmless: Readonly<Record<string, readonly [readonly string[], readonly string[]]>> = {
+  'rebuilds another table': [['ALTER TABLE p ADD c'], [rebuild()]],
+  'renames a table with an unknown column and index': [
+    [addC, index],
+    ['DROP TABLE p; ALTER TABLE t RENAME TO u; ALTER TABLE u RENAME a TO x'],
+  ],
+  'drops a column that it knows': [
+    [addC, index],
+    [addC, 'ALTER TABLE t DROP c'],
+  ],
+  'gives up a table with an unknown index': [[index], ['DROP TABLE t']],
+  'creates the lost index again': [[index], [rebuild(), index.replace('X', 'X IF NOT EXISTS')]],
+  'drops the lost index by its name': [[index], [rebuild(), 'DROP INDEX IF EXISTS "I"']],
+  'has had the lost index, and drops it': [[index], [rebuild(), index, `-- again\n${rebuild()}`]],
+  'makes the same change in other words': [
+    [rebuild("a TEXT DEFAULT 'x' CHECK (a <> ''), b TEXT")],
+    [rebuild('`a` text default \'x\', `b` text, CONSTRAINT full CHECK("new"."a" <> \'\')')],
+  ],
+  'names its columns, or uses no value of a *': [
+    [addD],
+    [
+      addC,
+      addD,
+      `INSERT INTO t (c, d) SELECT * FROM p, (SELECT 2);
+       INSERT INTO p SELECT count(*) * 2 FROM t WHERE EXISTS (SELECT * FROM t);
+       INSERT INTO t DEFAULT VALUES`,
+    ],
+  ],
+};
+for (const [what, [applied, own]] of Object.entries(harmless))
+  test(`a migration may run if it ${what}`, () => assert.equal(lossOf(applied, own), ''));
+
+function lackOf(own: readonly string[], present: readonly string[]): string {
+  const schemaOf = (all: readonly string[]) =>
+    checkedSchema({ schema: [first, ...all].join(';') }, true);
+  return incompatibilityOf(schemaOf(own), schemaOf(present), '') ?? '';
+}
+
+test('a build needs its indexes as they are, and its triggers and views in any revision', () => {
+  const view = 'CREATE VIEW v (one) AS SELECT 1';
+  assert.match(lackOf([index], []), /needs the index i/);
+  assert.match(lackOf([index], [index.replace('UNIQUE', '')]), /needs the index i/);
+  assert.match(lackOf([rebuild('a UNIQUE, b')], []), /needs UNIQUE \(a\) of t/);
+  assert.match(lackOf([trigger('x')], []), /needs the trigger g/);
+  assert.match(lackOf([view], []), /needs the column v\.one/);
+  assert.equal(lackOf([trigger('x'), view], [trigger('y'), `${view} + 1`]), '');
+  assert.equal(lackOf([rebuild("a DEFAULT 'x' NOT NULL, b")], [index]), '');
+});
+
+test('a trigger that inserts by position needs its order of the columns', () => {
+  const copying = 'CREATE TRIGGER g AFTER DELETE ON p BEGIN INSERT INTO t VALUES (1,2,3,4,5); END';
+  assert.match(lackOf([addC, addD, copying], [addD, addC, copying]), /^the trigger g copies/);
+  assert.equal(lackOf([addC, addD, copying], [addC, addD, copying, index]), '');
+});

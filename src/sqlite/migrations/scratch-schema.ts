@@ -1,0 +1,168 @@
+// An empty database in memory, on which migrations are tried, and the list of all that its schema
+// has. Two such lists show how the tables of a cluster differ from those of a new one.
+
+import { Connection } from '../connection.ts';
+import { Changes } from '../migration-changes.ts';
+import { runStages } from '../migration-stages.ts';
+import { dryRunSources } from '../schema.ts';
+import { isSign, libraryPrefix, normalized, statementsOf, type Token, wordOf } from '../sql.ts';
+
+/** One thing that a schema has. */
+export interface SchemaObject {
+  /** `unique` is a primary key or a UNIQUE constraint, and `constraint` any other, or a default. */
+  readonly kind: 'table' | 'column' | 'index' | 'trigger' | 'view' | 'unique' | 'constraint';
+  /** Its name in a message, such as `the index by_title`. */
+  readonly title: string;
+  /** In lower case. */
+  readonly table: string;
+  /** Its row in `sqlite_schema`, or that of its table. A renamed object keeps its row. */
+  readonly row: number;
+  /** The statement that has created an index, a trigger or a view. */
+  readonly sql: string | null;
+}
+
+/** By keys that are equal if two objects have the same name and definition. */
+export type SchemaObjects = ReadonlyMap<string, SchemaObject>;
+
+/** The tables behind a virtual table are left out, because they depend on the version of SQLite. */
+const objectsSql = `WITH
+  own AS (SELECT rowid AS row, type, lower(name) AS name, lower(tbl_name) AS "table", sql
+    FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '${libraryPrefix}*'
+      AND name NOT IN (SELECT name FROM pragma_table_list WHERE type = 'shadow')),
+  tables AS (SELECT * FROM own WHERE type = 'table'),
+  columns AS (SELECT row, "table", "table" || '.' || lower(part.name) AS name, "notnull", dflt_value
+    FROM tables, pragma_table_xinfo("table") part)
+  SELECT type AS kind, 'the ' || type || ' ' || name AS title, "table", row, sql FROM own
+  UNION ALL SELECT 'column', 'the column ' || name, "table", row, NULL FROM columns
+  UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, "table", row, NULL
+    FROM columns WHERE "notnull"
+  UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, "table", row, NULL
+    FROM columns WHERE dflt_value NOT NULL
+  UNION ALL SELECT 'unique', 'UNIQUE (' || group_concat(lower(part.name), ', ') || ') of ' || "table",
+      "table", row, NULL
+    FROM tables, pragma_index_list("table") list, pragma_index_info(list.name) part
+    WHERE origin <> 'c' GROUP BY list.name
+  UNION ALL SELECT 'constraint',
+      'the foreign key from ' || tables.name || '.' || lower("from") || ' to ' || lower(pair."table"),
+      tables.name, row, NULL
+    FROM tables, pragma_foreign_key_list(tables.name) pair`;
+
+export class ScratchSchema {
+  readonly #connection = new Connection(':memory:');
+  readonly #sources = dryRunSources();
+
+  constructor() {
+    this.#connection.raw.exec('PRAGMA foreign_keys = OFF');
+  }
+
+  /** @throws the error of a statement, with its file */
+  run(sql: string): void {
+    const stage = { step: sql, changes: new Changes([]), checks: () => [] };
+    runStages(this.#connection, [stage], this.#sources);
+  }
+
+  all<Row>(sql: string, ...values: string[]): Row[] {
+    return this.#connection.raw.prepare(sql).all(...values) as Row[];
+  }
+
+  objects(): SchemaObjects {
+    const all = this.all<SchemaObject>(objectsSql).flatMap((each) =>
+      each.kind === 'table' ? [{ ...each, sql: null }, ...checksOf(each)] : each,
+    );
+    return new Map(all.map((each) => [normalized(each.sql ?? each.title), each]));
+  }
+
+  /** The rows of `sqlite_schema`. SQLite may give the row of a dropped object to the next one. */
+  rows(): Set<number> {
+    const found = this.all<{ readonly row: number }>('SELECT rowid AS row FROM sqlite_schema');
+    return new Set(found.map(({ row }) => row));
+  }
+
+  /** The columns of a table or a view, in their order; empty if there is none of this name. */
+  columnsOf(table: string): string {
+    const sql = 'SELECT lower(name) AS name FROM pragma_table_xinfo(?)';
+    const found = this.all<{ readonly name: string }>(sql, table);
+    return found.map(({ name }) => name).join(', ');
+  }
+
+  close(): void {
+    this.#connection.close();
+  }
+}
+
+/** Runs `compare` on two empty databases. */
+export function withTwoSchemas<Result>(
+  compare: (one: ScratchSchema, other: ScratchSchema) => Result,
+): Result {
+  const [one, other] = [new ScratchSchema(), new ScratchSchema()];
+  try {
+    return compare(one, other);
+  } finally {
+    one.close();
+    other.close();
+  }
+}
+
+/**
+ * A table whose columns the statement takes by position, although their order in `present` is not
+ * the one in `expected`. The result completes a sentence about that statement.
+ */
+export function misplacementBy(
+  tokens: readonly Token[],
+  { expected, present }: { readonly expected: ScratchSchema; readonly present: ScratchSchema },
+): string | undefined {
+  for (const table of positionalNames(tokens)) {
+    const [wanted, found] = [expected.columnsOf(table), present.columnsOf(table)];
+    if (wanted !== '' && found !== '' && wanted !== found)
+      return `copies values by position, and expects the columns of ${table} as (${wanted}), but they are (${found})`;
+  }
+  return undefined;
+}
+
+/** The target of each insert without a list of columns, and all names that a `*` may stand for. */
+function positionalNames(tokens: readonly Token[]): Set<string> {
+  const hasStar = tokens.some((_, at) => isStar(tokens, at));
+  const names = new Set<string>();
+  for (const [at, { kind, value }] of tokens.entries()) {
+    if (kind === 'sign') continue;
+    const verb = wordOf(tokens[isSign(tokens[at - 1], '.') ? at - 3 : at - 1]);
+    const next = tokens[wordOf(tokens[at + 1]) === 'as' ? at + 3 : at + 1];
+    const namesColumns = isSign(next, '(') || wordOf(next) === 'default';
+    if (verb === 'into' ? !namesColumns : hasStar && verb !== 'update') names.add(value);
+  }
+  return names;
+}
+
+/** Whether the token is a `*` that stands for columns whose values are used. */
+function isStar(tokens: readonly Token[], at: number): boolean {
+  if (!isSign(tokens[at], '*') || wordOf(tokens[at - 3]) === 'exists') return false;
+  const before = tokens[at - 1];
+  return (
+    ['select', 'distinct', 'all'].includes(wordOf(before)) ||
+    isSign(before, ',') ||
+    isSign(before, '.')
+  );
+}
+
+/** No pragma lists the CHECK constraints of a table. */
+function checksOf(table: SchemaObject): SchemaObject[] {
+  const tokens = statementsOf(table.sql ?? '')[0]?.tokens ?? [];
+  return tokens.flatMap((token, at) => {
+    if (wordOf(token) !== 'check') return [];
+    const title = `CHECK ${parenthesisAt(tokens, at + 1)} of ${table.table}`;
+    return { ...table, kind: 'constraint', title, sql: null };
+  });
+}
+
+/** The text from a parenthesis to its match. drizzle-kit may put a table before each column. */
+function parenthesisAt(tokens: readonly Token[], start: number): string {
+  const parts: string[] = [];
+  let depth = 0;
+  for (const token of tokens.slice(start)) {
+    depth += Number(isSign(token, '(')) - Number(isSign(token, ')'));
+    if (isSign(token, '.') && /^\D/.test(parts.at(-1) ?? '')) parts.pop();
+    else parts.push(token.kind === 'text' ? `'${token.value}'` : token.value);
+    if (depth === 0) break;
+  }
+  return parts.join(' ');
+}
