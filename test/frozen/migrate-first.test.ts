@@ -113,6 +113,10 @@ test(
     const rebuild = `CREATE TABLE new (id TEXT PRIMARY KEY, email TEXT); INSERT INTO new SELECT * FROM users;
     DROP TABLE users; ALTER TABLE new RENAME TO users`;
     refused(await migrate(a, await withFile(old, '3.sql', rebuild)), /remove the index by_email/);
+    const dropping = await withFile(unique, '3.sql', 'DROP INDEX by_email');
+    const restarted = await hosts.start('a', (await dropping.deployed()).shop);
+    await restarted.reached(3);
+    refused(await migrate(restarted, unique), /could not be deployed: it needs the index by_email/);
   },
 );
 

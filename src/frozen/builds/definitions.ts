@@ -145,6 +145,23 @@ export function checkLosses(
 }
 
 /**
+ * Checks that a build which is not deployed yet will find what it needs. Its code is not known.
+ *
+ * @param running as for `checkLosses`
+ * @throws what it would lack
+ */
+export function checkLaterBuild(
+  linker: Linker,
+  applied: readonly KnownMigration[],
+  { migrations, running }: Record<'migrations' | 'running', readonly OfferedMigration[]>,
+): void {
+  const [own, files] = [filesOf(migrations), appliedFilesOf(running, applied)];
+  if (sqlOfFiles(own) === sqlOfFiles(files)) return;
+  const misfit = storageFor(linker, own).misfitWith?.(storageFor(linker, files), '');
+  if (misfit !== undefined) throw new Error(`the new build could not be deployed: ${misfit}`);
+}
+
+/**
  * Checks that a build can work on tables that other builds' migrations have changed, as after a
  * rollback. ("Foreign" means "of other builds" here, not SQL foreign keys.)
  *

@@ -31,6 +31,7 @@ import { define } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { counterpartsOf, dueOf } from './counterparts.ts';
 import {
+  checkLaterBuild,
   checkLosses,
   type DueMigration,
   definitionOf,
@@ -292,13 +293,17 @@ export class Numbering {
     const { build } = this.#setting.image.deployedBuild;
     if (history === undefined) throw new Error('the cluster has not recorded its first build yet');
     const earlyFiles = earlyFilesOf(request.migrations, history);
-    if (earlyFiles.length === 0) return undefined;
+    if (candidate !== undefined && earlyFiles.length === 0) return undefined;
     if (candidate !== undefined)
       throw new Error(
         `a deployment is under way: this node has build ${build.id}, and the cluster runs ${lastBuild}`,
       );
-    if (!build.hasFolder) throw new Error('the running build has no folder of migrations');
-    return this.#proposed(request, earlyFiles);
+    if (earlyFiles.length > 0 && !build.hasFolder)
+      throw new Error('the running build has no folder of migrations');
+    const early = earlyFiles.length === 0 ? undefined : this.#proposed(request, earlyFiles);
+    const builds = { migrations: request.migrations, running: build.migrations };
+    checkLaterBuild(this.#setting.linker, (early?.history ?? history).migrations, builds);
+    return early;
   }
 
   /**

@@ -104,6 +104,7 @@ test('the status names the generation of each node, and who holds each feature b
       'importCycles bcde',
       'builds bcde',
       'standbys bcde',
+      'migrateFirst bcde',
     ],
   );
 });
