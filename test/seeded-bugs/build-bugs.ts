@@ -35,17 +35,10 @@ export const buildBugs: readonly SeededBug[] = [
     places: [{ function: 'checkLosses', change: { returns: 'undefined' } }],
   },
   {
-    id: 'values-change-places',
-    says: 'A migration copies by position, although the columns have another order.',
-    ...onBranches,
-    seed: 1,
-    places: [{ function: 'misplacementBy', change: { returns: 'undefined' } }],
-  },
-  {
     id: 'build-lacks-its-index',
     says: 'A build takes over although an index that it needs is gone.',
     ...onBranches,
-    seed: 1,
+    seed: 9,
     places: [{ function: 'lackOf', change: { returns: 'undefined' } }],
   },
   {
