@@ -22,10 +22,14 @@ interface Part {
 /** The oldest Node.js that the package admits, and the newest. */
 const [oldestNode, newestNode] = ['22.18.0', '26.15.1'];
 
-/** The tests of services, SQLite, workflows and logs, which rely most on what Node.js does. */
+/**
+ * The tests of services, SQLite, workflows, logs and the command line, which rely most on what
+ * Node.js does.
+ */
 const runtimeFiles = [
-  /^src\/(?:services|sqlite|wal|workflows)\//,
-  /^test\/(?:services|sqlite|workflows)\//,
+  /^src\/(?:cli|services|sqlite|wal|workflows)\//,
+  /^test\/(?:cli|services|sqlite|workflows)\//,
+  /^test\/http\/services\/sql/,
   /^test\/(?:backup\/cluster|recipes)\/.*(?:services|versions)\./,
   /^test\/.*\/(?:killed-writers|mistakes|user-paths)\./,
 ];

@@ -42,7 +42,10 @@ export async function send(path: string, { body, signal }: RequestOptions): Prom
   const token = sessionStorage.getItem(tokenKey);
   const response = await fetch(`v1/${path}`, {
     signal,
-    headers: token === null ? {} : { authorization: `Bearer ${token}` },
+    headers: {
+      ...(token !== null && { authorization: `Bearer ${token}` }),
+      ...(body && { 'content-type': 'application/json' }),
+    },
     ...(body && { method: 'POST', body: JSON.stringify(body) }),
   });
   if (response.ok) return response;

@@ -55,6 +55,8 @@ const company = defineMachine({
         manager INTEGER REFERENCES staff, mentor TEXT REFERENCES Staff (CODE));
       CREATE INDEX mentors ON staff (mentor);
       CREATE TABLE typed (${declaredTypes.map((type, at) => `c${at} ${type}`).join()});
+      CREATE TABLE notes (id INTEGER PRIMARY KEY NOT NULL, level INTEGER NOT NULL DEFAULT 9);
+      CREATE TABLE mails (address TEXT, name TEXT);
       CREATE TABLE items (id INTEGER PRIMARY KEY, note TEXT NOT NULL DEFAULT plain, tag TEXT,
         token BLOB NOT NULL UNIQUE DEFAULT (randomblob(8)), price NUMERIC, weight REAL)`,
   }),
@@ -106,6 +108,9 @@ async function proxy(
 ): Promise<string> {
   let count = 0;
   const pass = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    // As a framework in front of a mounted node does.
+    if (request.headers['content-type'] !== 'application/json')
+      return void response.writeHead(403).end();
     const headers = { authorization: `Bearer ${portTokens.full}` };
     const init = { method: 'POST', headers, body: await text(request) };
     const answer = await fetch(`${cluster.url('a')}${request.url}`, init);
@@ -307,6 +312,60 @@ test('rows that lack different columns share a batch, and each gets its own defa
   assert.equal(batchCount, 1);
   const sql = "SELECT max(id), sum(note = 'plain'), count(tag), count(DISTINCT token) FROM items";
   assert.deepEqual(await node().service(company).get(sql), [307, 201, 100, 301]);
+});
+
+test('an explicit NULL never becomes the default of a column', async (t) => {
+  const files = [
+    [['{"id":1}', '{"id":2,"level":null}']],
+    [['id,level', '1,NULL']],
+    [['id,level', '1,nil'], '--null', 'nil'],
+    [['id\tlevel', '1\t\\N'], '--format', 'text'],
+  ] as const;
+  for (const [lines, ...flags] of files) {
+    const { stderr } = await run([...(await companyFile(t, 'notes', lines)), ...flags]);
+    assert.match(stderr, /line 2: the column level is NOT NULL, but is null here.*Nothing was/s);
+  }
+  for (const lines of [['{"id":null,"level":1}'], ['id,level', '2,']])
+    assert.equal((await run(await companyFile(t, 'notes', lines))).code, 0);
+  const sql = "SELECT group_concat(id || ':' || level) FROM notes";
+  assert.deepEqual(await node().service(company).get(sql), ['1:1,2:9']);
+});
+
+test('rows that an earlier release has imported with the default are not refused or doubled', async (t) => {
+  // An empty field has the same digest as the null, and gets the default as that did.
+  await run(await companyFile(t, 'notes', ['id,level', '50,']));
+  const again = await run(await companyFile(t, 'notes', ['{"id":50,"level":null}']));
+  assert.match(again.stdout, /an earlier run has imported/);
+});
+
+test('a file is not imported again if 0.5.0 has counted its rows differently', async (t) => {
+  const count = async () => (await node().service(company).get('SELECT count(*) FROM mails'))[0];
+  const many = Array.from({ length: 2 * batchLimits.rowsMax }, (_, at) => `m${at}`);
+  // Each file as 0.5.0 has read it, and then as it is written.
+  const files = [
+    [
+      ['address', 'a', 'b'],
+      ['address', 'a', '', ' ', 'b'],
+    ],
+    [
+      ['address,name', 'c,d'],
+      ['address,name', ',', 'c,d'],
+    ],
+    [['address,name', 'e,"NULL"'], ['address,name', 'e,NULL'], '--null', 'NULL'],
+    [
+      ['address', ...many],
+      ['address', '', ...many],
+    ],
+  ] as const;
+  for (const [read, written, ...flags] of files) {
+    const before = Number(await count());
+    await run(await companyFile(t, 'mails', read), await cutAt(t, 1));
+    assert.equal((await run([...(await companyFile(t, 'mails', written)), ...flags])).code, 0);
+    assert.equal(await count(), before + read.length - 1);
+  }
+  const before = Number(await count());
+  await run(await companyFile(t, 'mails', ['address', 'new', '', 'newer']));
+  assert.equal(await count(), before + 3);
 });
 
 test('a REAL is rounded, a NUMERIC is not, and lines that are left out are counted', async (t) => {

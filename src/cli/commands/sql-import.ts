@@ -94,7 +94,7 @@ async function importRest(
       counts.writtenCount += count;
       progress(`${counts.doneCount.toLocaleString('en')} of ${rowsText(rowCount)}`);
     };
-    return writeBatches(source, {
+    return writeBatches(survey.source, {
       target,
       service,
       tableDescription,

@@ -108,8 +108,8 @@ async function* recordsOf(
 async function* withNulls(lines: AsyncIterable<Line>, nullText: string): AsyncGenerator<Line> {
   const marked = (field: Field): Field => {
     if (field.kind !== 'bare') return field;
-    if (field.text === nullText) return { kind: 'null', text: '' };
-    return field.text === '' ? { kind: 'quoted', text: '' } : field;
+    if (field.text === nullText) return { kind: 'null', text: '', written: nullText };
+    return field.text === '' ? { kind: 'quoted', text: '', written: '' } : field;
   };
   for await (const each of lines) yield { ...each, fields: each.fields.map(marked) };
 }
@@ -228,14 +228,14 @@ function splitUnescaped(text: string, separator: string): string[] {
   return [...parts, text.slice(start)];
 }
 
-function unescaped({ kind, text }: Field, line: number): Field {
+function unescaped({ kind, text, written = text }: Field, line: number): Field {
   const plain = text.replace(/\\(.?)/gs, (found, sign: string) => {
     const character = escapes[sign];
     if (character !== undefined) return character;
     const advice = 'if a backslash is an ordinary character in this file, give --format csv';
     throw invalidLine(line, `${shownJson(found, 8)} is no escape of the format text; ${advice}`);
   });
-  return { kind, text: plain };
+  return { kind, text: plain, written };
 }
 
 /** The delimiter that occurs most often in the first line. */

@@ -18,6 +18,8 @@ export interface Field {
    */
   readonly kind: 'bare' | 'quoted' | 'null' | 'string' | 'literal' | 'json';
   readonly text: string;
+  /** An unquoted field as it is written, if `--null` or an escape has changed it. */
+  readonly written?: string;
 }
 
 /** What the fields of a file may mean besides the obvious. */

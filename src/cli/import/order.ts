@@ -153,14 +153,14 @@ function* sorted<InputRow>(
     for (let [row] = query(first); row !== undefined; [row] = query(first)) {
       query('DELETE FROM ready WHERE id = ?', row.id);
       query(
-        `INSERT INTO ready SELECT child FROM waits own WHERE parent = ?1
-          AND NOT EXISTS (SELECT 1 FROM waits WHERE child = own.child AND parent <> ?1)`,
+        `INSERT INTO ready SELECT child FROM waits own WHERE parent = ?
+          AND NOT EXISTS (SELECT 1 FROM waits WHERE child = own.child AND parent <> own.parent)`,
         row.id,
       );
       query('DELETE FROM waits WHERE parent = ?', row.id);
       const group =
         row.count > 1
-          ? query('SELECT json FROM rows WHERE id = ?1 OR head = ?1 ORDER BY id', row.id)
+          ? query('SELECT json FROM rows WHERE id = ? OR head = ? ORDER BY id', row.id, row.id)
           : [row];
       for (const [at, { json }] of group.entries())
         yield { ...(JSON.parse(json) as InputRow), isJoined: at + 1 < group.length };
@@ -195,12 +195,12 @@ function joinCycle(
   const bytes = members.reduce((sum, each) => sum + each.bytes, 0);
   if (count <= countMax && bytes <= bytesMax) {
     for (const { id } of others) {
-      query('UPDATE rows SET head = ?1 WHERE id = ?2 OR head = ?2', head.id, id);
+      query('UPDATE rows SET head = ? WHERE id = ? OR head = ?', head.id, id, id);
       query('UPDATE OR REPLACE waits SET parent = ? WHERE parent = ?', head.id, id);
       query('UPDATE OR REPLACE waits SET child = ? WHERE child = ?', head.id, id);
     }
     query('UPDATE rows SET count = ?, bytes = ? WHERE id = ?', count, bytes, head.id);
-    query('DELETE FROM waits WHERE parent = ?1 AND child = ?1', head.id);
+    query('DELETE FROM waits WHERE parent = ? AND child = ?', head.id, head.id);
   } else if (skipsExisting) query('DELETE FROM waits WHERE child = ?', head.id);
   else
     throw invalidLine(
@@ -208,7 +208,8 @@ function joinCycle(
       `it is in a cycle of references with more than ${countMax.toLocaleString('en')} rows or ${sizeText(bytesMax)}, which no batch holds. If the columns that refer have no index, create one. Or leave some of these references empty, and set them afterwards with --write`,
     );
   query(
-    'INSERT INTO ready SELECT ?1 WHERE NOT EXISTS (SELECT 1 FROM waits WHERE child = ?1)',
+    'INSERT INTO ready SELECT ? WHERE NOT EXISTS (SELECT 1 FROM waits WHERE child = ?)',
+    head.id,
     head.id,
   );
   return head.id;

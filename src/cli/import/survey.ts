@@ -6,6 +6,7 @@
 // corrected.
 
 import { hash } from 'node:crypto';
+import { isKommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportMark, ImportsJson } from '../../http/operators/services/imports.ts';
 import { invalidLine } from './fields.ts';
@@ -19,6 +20,8 @@ export interface Covering {
 
 /** The result of the first pass: what the file contains, and how much of it is imported already. */
 export interface Survey {
+  /** The file, read in the way in which its rows were counted. */
+  readonly source: RowSource;
   /**
    * What this import's marks carry: its `id`, `target` (a hash of the table's name and the
    * idempotency key), and the digest of the file's first row.
@@ -55,10 +58,41 @@ interface EarlierImport {
   readonly tallies: readonly Tally[];
   /** The number of rows in this file that its marks cover. */
   doneCount: number;
+  /** The first row with an objection that they do not cover. */
+  refusedRow?: SourceRow;
 }
 
-/** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
+/**
+ * Release 0.5.0 has counted the rows of some files differently. If such a file matches no earlier
+ * import, it is therefore read once more in that way, so that its rows are not inserted again.
+ *
+ * @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted
+ */
 export async function surveyOf(source: RowSource, options: SurveyOptions): Promise<Survey> {
+  const surveying = surveyOnce(source, options);
+  const doneCount = await doneCountOf(surveying);
+  const hasMarks = options.tableDescription.ranges.some(({ marks }) => marks.length > 0);
+  const formerSource = doneCount === 0 && hasMarks ? source.asFormerlyRead() : undefined;
+  if (formerSource === undefined) return await surveying;
+  const counts = { ...source.ambiguityCounts };
+  const formerSurveying = surveyOnce(formerSource, options);
+  if ((await doneCountOf(formerSurveying)) > 0) return await formerSurveying;
+  Object.assign(source.ambiguityCounts, counts);
+  return await surveying;
+}
+
+/** 0 if the file is refused. */
+function doneCountOf(surveying: Promise<Survey>): Promise<number> {
+  return surveying.then(
+    ({ doneCount }) => doneCount,
+    (error: unknown) => {
+      if (!isKommanderError(error)) throw error;
+      return 0;
+    },
+  );
+}
+
+async function surveyOnce(source: RowSource, options: SurveyOptions): Promise<Survey> {
   const { tableDescription, idempotencyKey = '', skipBy, onRow } = options;
   const target = shortHash([tableDescription.table.name, idempotencyKey]);
   const tallies = tableDescription.ranges.map(({ marks }) =>
@@ -73,6 +107,7 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
   let rowCount = 0;
   let digest = 0;
   let firstDigest = 0;
+  let firstRefusedRow: SourceRow | undefined;
   const columns = new Set<string>();
   for await (const row of source.rows(tableDescription)) {
     const missingColumn = skipBy.find((name) => !row.columns.includes(name));
@@ -82,6 +117,7 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
         `it lacks ${missingColumn}, by which --skip-existing knows a row`,
       );
     if (rowCount === 0) firstDigest = row.digest;
+    if (row.objection !== undefined) firstRefusedRow ??= row;
     for (const name of row.columns) columns.add(name);
     rowCount = row.number;
     digest = addDigest(digest, row);
@@ -92,9 +128,12 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
   // back what was deleted since.
   const candidates = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;
   const sameImport = matchingImport(candidates, { rowCount, firstDigest });
+  const refusedRow = sameImport === undefined ? firstRefusedRow : sameImport.refusedRow;
+  if (refusedRow?.objection !== undefined) throw invalidLine(refusedRow.line, refusedRow.objection);
   // Two runs that begin together get the same id, so that only one of them inserts each batch.
   const id = sameImport?.tallies[0]?.mark.id ?? shortHash([target, digest, ...byId.keys()]);
   return {
+    source,
     identity: { id, target, firstDigest },
     rowCount,
     columns,
@@ -122,6 +161,7 @@ function countRow(earlier: EarlierImport, row: SourceRow): void {
     isDone = true;
   }
   if (isDone) earlier.doneCount += 1;
+  else if (row.objection !== undefined) earlier.refusedRow ??= row;
 }
 
 /** The earlier import of this very file that has come furthest, if there is one. */

@@ -136,9 +136,13 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
   const { method = 'GET', body = '', signal, credentials } = call;
   const { token, ca, cert, key } = credentials;
   const tls = { ca, cert, key };
+  // A framework in front of a mounted node takes a body without a type for a form, or drops it.
+  const type = typeof body === 'string' ? 'application/json' : 'application/octet-stream';
   const headers = {
+    ...(method === 'GET'
+      ? {}
+      : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),
     ...call.headers,
-    ...(method === 'GET' ? {} : { 'content-length': Buffer.byteLength(body) }),
     ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
   };
   // The path is cut from the string, because `URL` would normalise `..` segments away.
