@@ -81,9 +81,14 @@ export function destinationError(
     shorter: 'has an older copy of the backup, or another one',
     unknown: `lacks ${recordName(sequence)}, or has it damaged`,
   }[difference];
+  // `backup check` finds such a backup intact, because it cannot know of later records.
+  const deletion =
+    difference === 'shorter'
+      ? `. If its newest records were deleted, put them back up to ${recordName(sequence)}; \`kommander backup check\` shows only the times before them`
+      : '';
   const written = `this cluster has written ${sequence} records ${place === title ? 'there' : `to ${place}`}`;
   return new KommanderError(
-    `${title} ${reason}, but ${written}; check that it is mounted, and that all nodes share it. ${newDestinationAdvice}`,
+    `${title} ${reason}, but ${written}; check that it is mounted, and that all nodes share it${deletion}. ${newDestinationAdvice}`,
     {
       code: difference === 'unknown' ? 'BACKUP_STORE_FAILED' : 'BACKUP_CORRUPT',
       details: { reason },

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { begun, type Drafting, drafting } from '../../test/support/drafted-backup.ts';
+import { must } from '../base/assert.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import { recordName } from './format.ts';
 import { confirmedLoss, findLoss, isTooLongToList, seemsComplete } from './losses.ts';
@@ -18,7 +19,8 @@ async function threeRecords(): Promise<Drafting> {
 
 test('a backup seems whole while it lacks nothing and has no later record', async () => {
   const { chain, store } = await threeRecords();
-  const look = async () => [await seemsComplete(chain, chain.objects), await findLoss(chain)];
+  const listed = { objects: chain.objects, head: must(chain.head, 'it has records') };
+  const look = async () => [await seemsComplete(chain, listed), await findLoss(chain)];
   store.objects.delete(recordName(1));
   assert.deepEqual(await look(), [true, undefined]);
   store.objects.set(recordName(4), Buffer.of());
@@ -27,9 +29,8 @@ test('a backup seems whole while it lacks nothing and has no later record', asyn
   assert.deepEqual(await look(), [false, recordName(2)]);
 });
 
-test('an empty place is not whole, and has lost nothing', async () => {
+test('an empty place has lost nothing', async () => {
   const { chain } = await drafting();
-  assert.equal(await seemsComplete(chain, chain.objects), false);
   assert.equal((await findLoss(chain)) ?? (await confirmedLoss(chain, recordName(1))), undefined);
 });
 

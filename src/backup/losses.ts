@@ -7,8 +7,9 @@
 import type { Chain, Head } from './chain.ts';
 import { checkDestination, newestSequence } from './destination.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
-import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts';
+import { getObject, type Objects, problemOf, unlessDamaged } from './objects.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
+import { type Findings, noFindings, restorableTimes } from './restorable-times.ts';
 import { firstNeededSequence, missingObject, neededStateNames } from './retention.ts';
 
 /**
@@ -25,19 +26,60 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
 }
 
 /**
- * A shortcut for the periodic check: lists the whole destination once, instead of making three
- * separate listings, which are the main cost of an idle backup. Returns whether the destination has
- * every object that the newest recovery point needs, and no record from a later shipper.
- *
- * @returns undefined if one listing cannot tell
+ * A shortcut for the periodic check, by one listing of the whole destination. Separate listings are
+ * the main cost of an idle backup. Returns whether the destination has every object that the newest
+ * recovery point needs, and no record from a later shipper.
  */
-export async function seemsComplete(chain: Chain, objects: Objects): Promise<boolean | undefined> {
-  const { head, expectation } = chain;
-  if (head === undefined) return false;
-  const cachedListing = await listedOnce(objects);
-  if (cachedListing === undefined) return undefined;
-  if ((await newestSequence(cachedListing)) > expectation.sequenceMax) return false;
-  return (await missingObject(cachedListing, head)) === undefined;
+export async function seemsComplete({ expectation }: Chain, listed: Listed): Promise<boolean> {
+  if ((await newestSequence(listed.objects)) > expectation.sequenceMax) return false;
+  return (await missingObject(listed.objects, listed.head)) === undefined;
+}
+
+/** One listing of the whole destination, and the newest record from before it. */
+export interface Listed {
+  readonly objects: Objects;
+  readonly head: Head;
+}
+
+/** What a shipper knows of recovery points that have lost an object, also of old ones. */
+export interface PastLoss {
+  /** As `backup list` and `backup check` name it. */
+  reason: string | undefined;
+  /** When to look even if that costs listings, on the monotonic clock. */
+  dueMs: number;
+  findings: Findings;
+}
+
+/** The time between two such looks. */
+const pastLossIntervalMs = 300_000;
+/** The cache of `restorableTimes` grows with the records, and is emptied at this size. */
+const cachedLayoutsMax = 1_000;
+
+/**
+ * Brings `loss` up to date. With a whole listing, that costs nothing until something is lost.
+ * @throws as `checkDestination`
+ */
+export async function reviewPastLoss(
+  chain: Chain,
+  loss: PastLoss,
+  { objects, listed }: { readonly objects: Objects; readonly listed: Listed | undefined },
+): Promise<void> {
+  const nowMs = chain.origin.clock.monotonicMs();
+  if (chain.head === undefined || isTooLongToList(chain, chain.head)) return;
+  if (listed !== undefined && loss.reason === undefined) {
+    // After a failure or a loss, the cache must not be used again.
+    const { findings } = loss;
+    loss.findings = noFindings();
+    if ((await restorableTimes(listed.objects, listed.head, findings)).lossError === undefined) {
+      if (findings.layouts.size < cachedLayoutsMax) loss.findings = findings;
+      return;
+    }
+  } else if (nowMs < loss.dueMs) return;
+  // The whole listing may have missed objects that were merged or expired meanwhile.
+  const { lossError } = await restorableTimes(objects, chain.head);
+  if (lossError !== undefined) await checkDestination(objects, chain.expectation);
+  loss.reason = lossError && problemOf(lossError);
+  loss.dueMs = nowMs + pastLossIntervalMs;
 }
 
 /** Whether a layout (the list of bases) or a chunk of a base exists, and matches its checksum. */

@@ -30,6 +30,32 @@ export interface Objects extends OpenedStore {
    * read counts as a failure of the store.
    */
   readonly newestName?: () => string | undefined;
+  readonly calls?: OpenCalls;
+}
+
+/** The calls of one node to its store that have no answer yet. */
+export interface OpenCalls {
+  count: number;
+  /** Since when there has been such a call, and the store has answered none. Monotonic. */
+  silentSinceMs: number;
+}
+
+/** A store that has answered no call for this long is reported, long before the call times out. */
+export const silenceMsMax = 20_000;
+
+/** The failure of a store that hangs; undefined if it does not. */
+export function silenceOf(
+  opened: Pick<Objects, 'title'> & { readonly calls: OpenCalls },
+  nowMs: number,
+): KommanderError | undefined {
+  const { count, silentSinceMs } = opened.calls;
+  const isSilent = count > 0 && nowMs - silentSinceMs >= silenceMsMax;
+  return isSilent ? storeFailed(opened, unansweredText(silenceMsMax)) : undefined;
+}
+
+/** The reason of a call that has timed out. */
+export function unansweredText(timeoutMs: number): string {
+  return `it has not answered within ${timeoutMs} ms`;
 }
 
 /** `KBK`, and the version of the format. */
@@ -177,6 +203,12 @@ export function isDamage(error: unknown): error is KommanderError {
   return isKommanderError(error, 'BACKUP_CORRUPT');
 }
 
+/** What is wrong with an object, for an error that passes `isDamage`. */
+export function problemOf(error: KommanderError): string {
+  const { reason } = error.details as { readonly reason?: string };
+  return error.code === 'BACKUP_CORRUPT' && reason !== undefined ? reason : error.message;
+}
+
 /** Resolves to undefined if the read hits a missing or damaged object. */
 export function unlessDamaged<Value>(reading: Promise<Value>): Promise<Value | undefined> {
   return reading.catch((error: unknown) => {
@@ -310,12 +342,13 @@ async function callStoreOnce<Result>(
   objects: Objects,
   work: StoreOperation<Result>,
 ): Promise<Result> {
-  const { store, clock, timeoutMs, signal } = objects;
+  const { store, clock, timeoutMs, signal, calls } = objects;
   signal.throwIfAborted();
+  if (calls !== undefined && calls.count++ === 0) calls.silentSinceMs = clock.monotonicMs();
   const call = new AbortController();
   const { promise: interrupted, reject } = Promise.withResolvers<never>();
   const end = (): void => {
-    reject(new Error(`it has not answered within ${timeoutMs} ms`));
+    reject(new Error(unansweredText(timeoutMs)));
     call.abort();
   };
   const timer = clock.setTimer(timeoutMs, end);
@@ -324,6 +357,8 @@ async function callStoreOnce<Result>(
     return await Promise.race([interrupted, work(store, { signal: call.signal })]);
   } finally {
     timer.cancel();
+    if (calls !== undefined) calls.count -= 1;
+    if (calls !== undefined && !call.signal.aborted) calls.silentSinceMs = clock.monotonicMs();
     signal.removeEventListener('abort', end);
   }
 }

@@ -11,6 +11,7 @@ import {
   isBackupLocation,
 } from '../ports/backup-store.ts';
 import type { Clock } from '../ports/clock.ts';
+import type { OpenCalls } from './objects.ts';
 import { type OpenedStore, openStore } from './stores/open.ts';
 
 export interface BackupSettings extends OpenedStore {
@@ -19,6 +20,7 @@ export interface BackupSettings extends OpenedStore {
   readonly intervalMs: number;
   readonly heldBytesMax: number;
   readonly timeoutMs: number;
+  readonly calls: OpenCalls;
 }
 
 const keepMs = { min: 10_000, max: 3_650 * 864e5 } as const;
@@ -74,6 +76,7 @@ export async function backupSettings(given: BackupOptions, clock: Clock): Promis
     intervalMs: Math.round(millisecondsOf(interval)),
     heldBytesMax,
     timeoutMs: Number(access.timeoutMs),
+    calls: { count: 0, silentSinceMs: 0 },
   };
 }
 

@@ -20,13 +20,14 @@ import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
 import { type Cuts, forceNextCut, newCuts, recallCuts, takeNextCut } from './cuts.ts';
 import { checkDestination, needsOperator } from './destination.ts';
-import { confirmedLoss, findLoss, seemsComplete } from './losses.ts';
+import { confirmedLoss, findLoss, type PastLoss, reviewPastLoss, seemsComplete } from './losses.ts';
 import type { Gathered } from './memory.ts';
-import { damagedObject, type Objects } from './objects.ts';
+import { damagedObject, listedOnce, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwnership } from './ownership.ts';
 import { beginNeededUploads, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
+import { noFindings } from './restorable-times.ts';
 import { freeSpace, runMaintenance } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
@@ -43,6 +44,8 @@ export interface Shipped {
   readonly isRefused: boolean;
   /** The newest recovery point lacks an object. New bases are on their way. */
   readonly isDamaged: boolean;
+  /** Why some recovery points cannot be restored, even if the newest can. */
+  readonly loss: string | undefined;
 }
 
 /** The handle of a running shipper. */
@@ -70,6 +73,7 @@ interface Shipping {
   /** Undefined until it is loaded, and proved to be this cluster's. */
   chain: Chain | undefined;
   readonly failures: Map<ShipperTask, unknown>;
+  readonly pastLoss: PastLoss;
   /** The callbacks that wake the sleeping loops whenever the state changes. */
   readonly wakeCallbacks: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
@@ -117,6 +121,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
     cuts: newCuts(),
     chain: undefined,
     failures: new Map(),
+    pastLoss: { reason: undefined, dueMs: -Infinity, findings: noFindings() },
     wakeCallbacks: new Set(),
     cutMs: -Infinity,
     stuckMs: undefined,
@@ -131,7 +136,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
   };
 }
 
-function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped {
+function shippedBy({ chain, failures, pastLoss, unreadMs = Infinity }: Shipping): Shipped {
   const error = tasks.map((work) => failures.get(work)).find((each) => each !== undefined);
   // When the cluster was last found to have committed nothing beyond the stored cut.
   const seenMs = chain?.storedCut?.seenMs;
@@ -141,6 +146,7 @@ function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped 
     failure: error === undefined ? undefined : messageOf(error),
     isRefused: needsOperator(error),
     isDamaged: failures.has('damage'),
+    loss: pastLoss.reason,
   };
 }
 
@@ -368,12 +374,17 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
     if (signal.aborted) return;
     try {
       const nowMs = origin.clock.monotonicMs();
-      // Try the cheap check first: one listing of the whole destination. It gives undefined if one
-      // listing cannot tell. Unless it shows that all is there, the full checks follow.
-      const isComplete = nowMs >= nextWholeListingMs && (await seemsComplete(chain, objects));
-      if (isComplete === undefined) nextWholeListingMs = nowMs + wholeListingPauseMs;
+      // Try the cheap check first: one listing of the whole destination, if it fits into one.
+      // Unless it shows that all is there, the full checks follow.
+      const { head } = chain;
+      const mayList = head !== undefined && nowMs >= nextWholeListingMs;
+      const listing = mayList ? await listedOnce(objects) : undefined;
+      if (mayList && listing === undefined) nextWholeListingMs = nowMs + wholeListingPauseMs;
+      const listed = listing && head && { objects: listing, head };
+      const isComplete = listed !== undefined && (await seemsComplete(chain, listed));
       await checkDestination(objects, chain.expectation, !isComplete);
       if (!isComplete) noteDamage(shipping, chain, await findLoss(chain, objects));
+      await reviewPastLoss(chain, shipping.pastLoss, { objects, listed });
       failures.delete('look');
     } catch (error) {
       if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
@@ -432,6 +443,7 @@ function noteDamage(
   const error = known ?? damagedObject(chain.objects, missing, 'is missing, or cannot be read');
   origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing, error } });
   failures.set('damage', error);
+  shipping.pastLoss.dueMs = -Infinity;
   for (const partitionId of chain.bases.keys()) chain.brokenPartitions.add(partitionId);
   chain.lastCut = undefined;
   chain.storedCut = undefined;

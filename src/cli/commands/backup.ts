@@ -233,7 +233,7 @@ async function runCheck(flags: DestinationFlags, command: Command): Promise<void
   const [reason] = check.problems;
   if (reason === undefined) return;
   const advice =
-    'If the present is not among them, restart the nodes one at a time; they then upload new snapshots';
+    'A running cluster uploads new snapshots within 30 s if its newest recovery point lacks an object. If the present is still not among them then, restart the nodes one at a time';
   throw new KommanderError(
     `the backup is damaged; only the listed times can be restored. ${advice}`,
     {

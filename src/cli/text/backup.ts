@@ -8,6 +8,10 @@ import { linesText } from '../terminal/table.ts';
 /** While there are writes, a cut is at most this old. */
 const usualLagMsMax = 5_000;
 
+/** A backup whose newest records were deleted looks like that of a cluster without later writes. */
+const endAdvice =
+  'whether the cluster has later writes that are missing here, `kommander status` tells';
+
 export interface ListingJson {
   readonly clusterId: string;
   readonly periods: readonly { readonly from: string; readonly until: string }[];
@@ -46,7 +50,7 @@ export function checkText(check: CheckJson): string {
   return (
     linesText([`checked ${cuts}: ${verdict}`, ...problems]) +
     listingText(check) +
-    (needs.length > 0 ? linesText(needs) : '')
+    linesText([endAdvice, ...needs])
   );
 }
 
@@ -84,10 +88,16 @@ export function lagText({ time }: RestoreResult, atMs: number | undefined): stri
 /** For the status of a node, whose JSON has `null` for what is unknown. */
 export function backupLines(backup: BackupStatus | undefined): string[] {
   if (backup === undefined) return [];
-  const { to, ageMs, newestCutMs, failure } = backup;
+  const { to, ageMs, newestCutMs, failure, loss } = backup;
   const cut = newestCutMs
     ? `newest recovery point ${new Date(newestCutMs).toISOString()}`
-    : 'no recovery point yet';
+    : `no recovery point ${failure ? 'is known to be intact' : 'yet'}`;
   const line = `backup: ${to}, ${cut}, at most ${durationText(ageMs)} behind`;
-  return failure ? [line, `the backup waits: ${failure}`] : [line];
+  return [
+    line,
+    ...(failure ? [`the backup waits: ${failure}`] : []),
+    ...(loss
+      ? [`the backup is damaged, and some recovery points cannot be restored: ${loss}`]
+      : []),
+  ];
 }

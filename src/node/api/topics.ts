@@ -1,7 +1,7 @@
 // The remote procedure calls from peers that this layer answers. A topic is one kind of call.
 
 import type { Topic } from '../peers/index.ts';
-import { progressTopic } from './backup/continuous.ts';
+import { lossTopic, progressTopic } from './backup/continuous.ts';
 import { silenceTopic } from './backup/paused.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { memoryTopic } from './backup/progress-exchange.ts';
@@ -25,6 +25,7 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   ...backupTopics,
   positionsTopic,
   progressTopic,
+  lossTopic,
   memoryTopic,
   silenceTopic,
   messagesTopic,

@@ -4,8 +4,17 @@
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { BackupRecord } from '../../backup/format.ts';
-import { isDenial, newestSound, type Objects, storeFailed } from '../../backup/objects.ts';
+import { type BackupRecord, recordsPrefix } from '../../backup/format.ts';
+import {
+  isDenial,
+  namesIn,
+  newestSound,
+  type Objects,
+  problemOf,
+  silenceMsMax,
+  storeFailed,
+  unansweredText,
+} from '../../backup/objects.ts';
 import { locationRule } from '../../backup/options.ts';
 import { openStore } from '../../backup/stores/open.ts';
 import { timeOf } from '../../backup/times.ts';
@@ -47,8 +56,15 @@ const destinationOptionTable: OptionTable<BackupSource> = {
   ...accessOptionTable,
 };
 
-/** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
-export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBackup> {
+/**
+ * @param isInspection unless the source has a `timeoutMs`, a store that hangs is reported as soon
+ * as the nodes report it. A restore waits longer
+ * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
+ */
+export async function openBackupAt(
+  backupSource: BackupSource,
+  isInspection = false,
+): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(destinationOptionTable, backupSource);
   const openedStore = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
@@ -71,6 +87,7 @@ export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBa
     mayRetry: ({ details, cause }, count) =>
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
+  if (isInspection && backupSource.timeoutMs === undefined) await checkAnswers(objects);
   const newest = await newestSound(objects);
   if (newest === undefined) throw noBackup(openedStore.title, 'no recovery point was stored there');
   const head = newest.record;
@@ -81,10 +98,12 @@ export async function openBackupAt(backupSource: BackupSource): Promise<OpenedBa
   return { kind: 'continuous', objects, head, damage: damaged && problemOf(damaged.error) };
 }
 
-/** What is wrong with an object, for an error that passes `isDamage`. */
-export function problemOf(error: KommanderError): string {
-  const { reason } = error.details as { readonly reason?: string };
-  return error.code === 'BACKUP_CORRUPT' && reason !== undefined ? reason : error.message;
+/** @throws BACKUP_STORE_FAILED the store does not answer the smallest request */
+async function checkAnswers(objects: Objects): Promise<void> {
+  const mayRetry: Objects['mayRetry'] = (error, count) =>
+    error.details.reason !== unansweredText(silenceMsMax) && objects.mayRetry(error, count);
+  const impatient = { ...objects, timeoutMs: silenceMsMax, mayRetry };
+  await namesIn(impatient, recordsPrefix, { limit: 1 }).next();
 }
 
 /** @throws BACKUP_STORE_FAILED if the directory cannot be read, so that the answer is unknown */

@@ -13,7 +13,13 @@
 // restorable. Damage may divide a span into several periods.
 
 import { type Base, type Layout, layoutCodec, recordName, type Span } from '../../backup/format.ts';
-import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
+import {
+  getObject,
+  isDamage,
+  type Objects,
+  problemOf,
+  unlessDamaged,
+} from '../../backup/objects.ts';
 import { RecordReader } from '../../backup/record-reader.ts';
 import { restorableTimes } from '../../backup/restorable-times.ts';
 import { type Period, periodsOf } from '../../backup/spans.ts';
@@ -23,13 +29,7 @@ import { timestampWallMs } from '../../time/timestamp.ts';
 import { basePieces, decodeRecordEntries } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
 import { buildsFrom, mergeNeededBuilds, type NeededBuilds } from './needed-builds.ts';
-import {
-  type BackupSource,
-  keptAlive,
-  type OpenedBackup,
-  openBackupAt,
-  problemOf,
-} from './open-backup.ts';
+import { type BackupSource, keptAlive, type OpenedBackup, openBackupAt } from './open-backup.ts';
 import { singleSource } from './single-source.ts';
 import { checkSource } from './source.ts';
 
@@ -66,7 +66,7 @@ const problemsMax = 20;
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export function listBackup(backupSource: BackupSource): Promise<Listing> {
-  return keptAlive(async () => listingOf(await openBackupAt(backupSource)));
+  return keptAlive(async () => listingOf(await openBackupAt(backupSource, true)));
 }
 
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
@@ -90,7 +90,7 @@ export function checkBackup(
   onProgress?: (share: number) => void,
 ): Promise<Check> {
   return keptAlive(async () => {
-    const backup = await openBackupAt(backupSource);
+    const backup = await openBackupAt(backupSource, true);
     if (backup.kind === 'continuous') {
       const { head, damage } = backup;
       const objects = { ...backup.objects, newestName: () => recordName(head.sequence) };

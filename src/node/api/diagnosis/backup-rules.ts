@@ -1,4 +1,5 @@
-// The finding of a continuous backup that does not advance, or that not all nodes see.
+// The findings of a continuous backup that does not advance, that not all nodes see, or that has
+// lost recovery points.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, sizeText, timeText } from '../../../base/wording.ts';
@@ -6,9 +7,27 @@ import type { Finding } from '../../shared/index.ts';
 import type { BackupFacts } from '../state/backup.ts';
 import type { Facts } from './facts.ts';
 
-/** At most one finding. */
 export function backupFindings({ backup, ownReport }: Facts): Finding[] {
   if (backup === undefined) return [];
+  return [...behindFindings(backup, ownReport.nodeId), ...lossFindings(backup)];
+}
+
+function lossFindings({ to, loss }: BackupFacts): Finding[] {
+  if (loss === undefined) return [];
+  return [
+    {
+      cause: 'backup-damaged',
+      severity: 'warning',
+      summary: `the backup in ${to} is damaged: some recovery points cannot be restored`,
+      evidence: [loss],
+      nextStep:
+        'Find out what deletes objects there, such as a lifecycle rule. `kommander backup check` lists the times that can still be restored. The finding ends when the object is put back, or the lost times are older than `keep`.',
+    },
+  ];
+}
+
+/** At most one finding. */
+function behindFindings(backup: BackupFacts, nodeId: string): Finding[] {
   const { to, ageMs, newestCutMs, failure, isRefused, heldBytes } = backup;
   // The threshold allows for the default interval of one second; a longer interval adds to it.
   const isLate = ageMs >= thresholds.backupAgeMs + backup.intervalMs - 1_000;
@@ -23,7 +42,7 @@ export function backupFindings({ backup, ownReport }: Facts): Finding[] {
         newestCutMs === undefined
           ? 'no recovery point is known that can be restored'
           : `its newest recovery point is of ${timeText(newestCutMs)}`,
-        `node ${ownReport.nodeId} holds ${sizeText(heldBytes)} of its log for it`,
+        `node ${nodeId} holds ${sizeText(heldBytes)} of its log for it`,
       ],
       nextStep:
         'Remove the cause; the backup then continues by itself. `kommander backup list` shows the times that can be restored.',

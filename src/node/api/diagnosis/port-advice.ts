@@ -31,6 +31,7 @@ const causesThatNeedPort: ReadonlySet<FindingCause> = new Set<FindingCause>([
   'range-change-stuck',
   'replica-lagging',
   'backup-behind',
+  'backup-damaged',
   'messages-failed',
   'schedule-overdue',
   'schedule-failed',

@@ -166,6 +166,9 @@ export interface Continuous extends LoadedBackup {
   currentMs: number;
   newestCutMs: number | undefined;
   failure: string | undefined;
+  /** The shipper's last answer about lost recovery points, and when to ask again. */
+  loss: string | undefined;
+  askLossAtMs: number;
   askAtMs: number;
   readonly logHolds: Map<Partition, BackupHold>;
   heldBytes: number;

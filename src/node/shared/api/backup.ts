@@ -21,4 +21,6 @@ export interface BackupStatus {
   readonly failure: string | undefined;
   /** The failure will not pass by itself. */
   readonly isRefused: boolean;
+  /** Present while some recovery points cannot be restored: the object that they lack. */
+  readonly loss?: string;
 }

@@ -40,6 +40,7 @@ export const findingCauses = [
   'replica-lagging',
   // Problems that do not stop any write yet.
   'backup-behind',
+  'backup-damaged',
   'consumer-stuck',
   'events-failed',
   'messages-waiting',

@@ -17,7 +17,8 @@ export async function runTwin(
   script.timesMs.length = 100_000;
   const origin = { ...originOf(script), isForeignName: () => true, async *entries() {} };
   const limits = { keepMs: 10_000, intervalMs: 1_000, heldBytesMax: 1_024, timeoutMs: 60_000 };
-  const shipper = startShipper(origin, { store, title: 'the given store', ...limits });
+  const calls = { count: 0, silentSinceMs: 0 };
+  const shipper = startShipper(origin, { store, title: 'the given store', calls, ...limits });
   await process.sleep(durationMs);
   shipper.stop();
 }
