@@ -28,7 +28,7 @@ import { type SessionEntry, sessionEntryCodec } from '../node/shared/formats/ses
 import type { NamedSnapshot } from '../node/shared/formats/snapshot-descriptor.ts';
 import { systemTypes } from '../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../ports/clock.ts';
-import { type AppliedStep, serviceStepCodec } from '../ports/service-steps.ts';
+import { type LeaderStep, serviceStepCodec, statementLimitIn } from '../ports/service-steps.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
@@ -197,7 +197,10 @@ function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): C
 /** Bytes that are shown of each command. */
 const shownBytesMax = 256;
 
-function serviceText(step: AppliedStep): string {
+function serviceText(step: LeaderStep): string {
+  const bytes = statementLimitIn(step);
+  if (bytes !== undefined)
+    return `fire the timers that are due, and ${bytes > 0 ? `limit a statement to ${bytes} bytes` : 'lift the limit for statements'}`;
   if (step.kind === 'fire' || step.kind === 'fireExcept') return 'fire the timers that are due';
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;
   return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;

@@ -19,6 +19,8 @@ export interface Agenda {
    * Only the library's machines report this: the size of their store at the last `appliedIndex`.
    */
   readonly _storeBytes?: number;
+  /** Only a state in SQLite reports this: the memory that its node can give to one statement. */
+  readonly _statementBytesMax?: number;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
@@ -94,7 +96,11 @@ export type ServiceStep =
  * The step `journal` is `begin`, and also upgrades the journal. A replica on a release of
  * generation 6 does not know this step, and stops at it.
  */
-export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
+export type LeaderStep =
+  | ServiceStep
+  | { readonly kind: 'journal'; readonly version: number }
+  /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
+  | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
 
 /** The most `codeIds` that an agenda has. */
 export const codeIdsMax = 16;
@@ -102,17 +108,27 @@ export const codeIdsMax = 16;
 /** The most timers that `fireExcept` can skip: as many as one entry fires. */
 export const timersSkippedMax = 256;
 
-/** No leader appends `fireExcept`: a `fire` becomes one when some of its timers are skipped. */
-export type AppliedStep =
-  | LeaderStep
-  | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
+/**
+ * Fires timers, and limits the memory of an SQL statement for the rest of the term; 0 lifts the
+ * limit. The bytes are written as the number of a timer that no entry has. So an earlier release
+ * takes the step for a plain `fire`, and a downgrade stays possible.
+ */
+export function statementLimitStep(bytes: number): LeaderStep {
+  return { kind: 'fireExcept', timers: [timersSkippedMax + bytes] };
+}
+
+/** The reverse of `statementLimitStep`; undefined for any other step. */
+export function statementLimitIn(step: LeaderStep): number | undefined {
+  const [first = 0] = step.kind === 'fireExcept' ? step.timers : [];
+  return first >= timersSkippedMax ? first - timersSkippedMax : undefined;
+}
 
 /** The type of the entry. Earlier releases stop at it. */
 export const serviceStepType = '_service';
 
-export const serviceStepCodec: Codec<AppliedStep> = versioned(
+export const serviceStepCodec: Codec<LeaderStep> = versioned(
   1,
-  variant<AppliedStep>({
+  variant<LeaderStep>({
     switch: { version: whole },
     fire: {},
     begin: { version: whole },

@@ -17,13 +17,16 @@ import { keyedTables, type Summary } from './own-tables.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { rowid, type Table } from './schema.ts';
 import { lastRowid, libraryPrefix, quoted } from './sql.ts';
+import { heapBytesMax } from './statement-memory.ts';
 import { directCall, type RowListener, stagedCall } from './trigger-calls.ts';
 
 /** What one digest reads. The tables share it equally. */
 export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 
 /** What the triggers of one statement may pass as arguments (`trigger-calls.ts`). */
-export const triggerLimits = { argumentBytesMax: 33_554_432 };
+export const triggerLimits: { argumentBytesMax: number } = {
+  argumentBytesMax: Math.min(33_554_432, heapBytesMax / 16),
+};
 /** About the memory that an argument takes beside its content. */
 const bytesPerArgument = 64;
 

@@ -33,6 +33,11 @@ export const randomBytesMax = 1_048_576;
 /** A connection with SQLite's own functions, and its statements by function and arity. */
 let builtInDatabase: DatabaseSync;
 const calls = new Map<string, StatementSync>();
+/** The results of `randomblob()` by their length. Logs are replayed with this limit. */
+const sharedBlobs = new Map<number, Uint8Array<ArrayBuffer>>();
+const sharedBytesMax = 2_048;
+
+type SqlFunction = (...values: SQLOutputValue[]) => SQLOutputValue;
 
 /**
  * The name of the twin of a time function or keyword: the same function, registered as
@@ -42,36 +47,68 @@ export function deterministicNameOf(name: string): string {
   return `_kommander_${name}`;
 }
 
+interface Replacing {
+  /** The connection runs only queries, so its time functions can be deterministic. */
+  readonly isReader?: boolean;
+  /** Is told of every call, and may throw. It gets no result that all calls share. */
+  readonly onCall?: (name: string, values: SQLOutputValue[], result?: SQLOutputValue) => void;
+}
+
 /**
  * Registers the replacements as non-deterministic, so that SQLite refuses them in indexes and
  * generated columns, where a stored `'now'` would damage the index. Each time function also gets a
  * deterministic twin, which the application's SQL is not allowed to name.
- *
- * @param isReader the connection runs only queries, so its time functions can be deterministic
  */
 export function replaceFunctions(
   database: DatabaseSync,
   sources: () => SqlSources,
-  isReader = false,
+  { isReader = false, onCall }: Replacing = {},
 ): void {
   // The programs of child processes include this file, so it does not load the module itself.
   builtInDatabase ??= new (database.constructor as typeof DatabaseSync)(':memory:');
+  const reported =
+    (name: string, compute: SqlFunction): SqlFunction =>
+    (...values) => {
+      const result = compute(...values);
+      onCall?.(name, values, result);
+      return result;
+    };
   for (const name of [...Object.keys(timeArguments), ...Object.keys(timeKeywords)]) {
     const options = { varargs: Object.hasOwn(timeArguments, name), useBigIntArguments: true };
-    const call = timeFunction(timeKeywords[name] ?? name, sources);
+    const call = reported(name, timeFunction(timeKeywords[name] ?? name, sources));
     database.function(name, { ...options, deterministic: isReader }, call);
     database.function(deterministicNameOf(name), { ...options, deterministic: true }, call);
   }
-  database.function(nullFunction, () => null);
-  database.function('random', () => randomBytes(8, sources()).readBigInt64BE());
-  database.function('randomblob', (length) => randomBytes(Number(length), sources()));
+  database.function(
+    nullFunction,
+    reported(nullFunction, () => null),
+  );
+  database.function(
+    'random',
+    reported('random', () => randomBytes(8, sources()).readBigInt64BE()),
+  );
+  database.function('randomblob', (length) => {
+    const bytes = randomBytes(Number(length), sources());
+    const shared = sharedCopyOf(bytes);
+    onCall?.('randomblob', [length], shared === undefined ? bytes : undefined);
+    return shared ?? bytes;
+  });
+}
+
+/**
+ * SQLite copies a result at once, but node:sqlite keeps the object until the statement returns. So
+ * all short results of one length use the same object.
+ */
+function sharedCopyOf(bytes: Uint8Array): Uint8Array<ArrayBuffer> | undefined {
+  if (bytes.length > sharedBytesMax) return undefined;
+  const shared = sharedBlobs.get(bytes.length) ?? new Uint8Array(bytes.length);
+  sharedBlobs.set(bytes.length, shared);
+  shared.set(bytes);
+  return shared;
 }
 
 /** It keeps its last result, because a view, a trigger or a default calls it for every row. */
-function timeFunction(
-  name: string,
-  sources: () => SqlSources,
-): (...args: SQLOutputValue[]) => SQLOutputValue {
+function timeFunction(name: string, sources: () => SqlSources): SqlFunction {
   let last: { timeMs: number; given: SQLOutputValue[]; result: SQLOutputValue } | undefined;
   return (...args) => {
     const { timeMs } = sources();
@@ -79,8 +116,15 @@ function timeFunction(
       last?.timeMs !== timeMs ||
       last.given.length !== args.length ||
       last.given.some((value, at) => !Object.is(value, args[at]))
-    )
-      last = { timeMs, given: args, result: timeCall(name, [...args], timeMs) };
+    ) {
+      const result = timeCall(name, [...args], timeMs);
+      // Of two equal strings, the earlier one is kept anyway until the statement returns.
+      last = {
+        timeMs,
+        given: args,
+        result: Object.is(last?.result, result) ? (last?.result ?? null) : result,
+      };
+    }
     return last.result;
   };
 }
@@ -108,7 +152,7 @@ function wordIn(value: SQLOutputValue): string | undefined {
 }
 
 /** Logs are replayed with this function, so it must never change. */
-function randomBytes(wanted: number, { random }: SqlSources): Buffer {
+function randomBytes(wanted: number, { random }: SqlSources): Buffer<ArrayBuffer> {
   if (wanted > randomBytesMax)
     throw new RangeError(`randomblob() gives at most ${randomBytesMax} bytes`);
   const outputLength = Math.max(1, Math.trunc(wanted) || 1);

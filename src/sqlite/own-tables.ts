@@ -11,10 +11,11 @@
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { block, decode, encode, list, record, whole } from '../base/codec.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
-import type { LogIndex } from '../raft/types.ts';
+import type { LogIndex, Term } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
 import { checkedHeader, firstHeader, type Header } from '../services/service/header.ts';
 import type { Timer, TimerTable } from '../services/service/store.ts';
+import { computedIndexes, rebuildIndex, sqliteVersion } from './computed-indexes.ts';
 import type { Connection } from './connection.ts';
 import { SqliteJournal } from './journal-table.ts';
 import type { Table } from './schema.ts';
@@ -39,6 +40,13 @@ export interface Summary {
    * digest, because earlier releases do not notice such a change.
    */
   otherKeyChange?: { readonly version: number; readonly table: string };
+  /** What a statement may hold in the commands of this term (`statement-memory.ts`). */
+  statementLimit?: { readonly term: Term; readonly bytes: number } | undefined;
+  /**
+   * The version of SQLite that has written the database, up to this entry. Earlier releases keep
+   * the field unchanged, so it counts only if it has the summary's own `index`.
+   */
+  writer?: { readonly sqlite: string; readonly index: LogIndex };
 }
 
 interface StoredResult {
@@ -86,6 +94,11 @@ export function timerRow(timer: Timer): (string | number)[] {
   return [timer.key, timer.id, timer.dueMs, JSON.stringify(timer)];
 }
 
+/** The value for `ownStatements.saveSummary`. */
+export function summaryText(summary: Summary): string {
+  return JSON.stringify({ ...summary, writer: { sqlite: sqliteVersion, index: summary.index } });
+}
+
 /** The timers that a version upgrade holds in memory at a time. */
 const timersPerPage = 256;
 
@@ -104,25 +117,34 @@ export class OwnTables {
   /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
   #timerCount: number | undefined;
 
-  /** Creates the tables in an empty database. @throws MalformedBytesError, APPLY_FAILED */
+  /**
+   * Creates the tables in an empty database. In one that another SQLite may have written, it builds
+   * the computed indexes again. After an error, close the connection.
+   * @throws MalformedBytesError, APPLY_FAILED
+   */
   constructor(connection: Connection, logId: string) {
     this.#connection = connection;
     const isEmpty = connection.prepareInternal('SELECT 1 FROM sqlite_schema').get() === undefined;
     this.summary = isEmpty ? firstSummary(logId) : storedSummary(connection);
     this.timers = this.#timerTable();
     this.journal = new SqliteJournal(connection, this.summary);
-    if (!isEmpty) return;
-    connection.atomically(() => {
-      connection.raw.exec(definitions);
-      this.save();
-    });
+    const { writer, index } = this.summary;
+    if (writer?.sqlite === sqliteVersion && writer.index === index) return;
+    // Every save names this SQLite as the writer, so the indexes must be its own before the first.
+    const staleIndexes = computedIndexes(connection);
+    if (!isEmpty && staleIndexes.length === 0) return;
+    connection.step('BEGIN IMMEDIATE');
+    if (isEmpty) connection.raw.exec(definitions);
+    for (const name of staleIndexes) rebuildIndex(connection, name);
+    this.save();
+    connection.step('COMMIT');
   }
 
   /** Writes what is kept in memory, before a commit. */
   save(): void {
     this.#saveResults(this.#unsavedResults.map(withBytes));
     this.#forgetResults();
-    this.#connection.prepareInternal(ownStatements.saveSummary).run(JSON.stringify(this.summary));
+    this.#connection.prepareInternal(ownStatements.saveSummary).run(summaryText(this.summary));
   }
 
   /** The last entry of the last commit, which may be that of another process. */
@@ -136,7 +158,7 @@ export class OwnTables {
     const stored = storedSummary(this.#connection);
     const known = new Map(stored.sums);
     this.#connection.changeHashSums = sums.map(([name]) => known.get(name) ?? 0);
-    Object.assign(this.summary, stored, { logId, sums });
+    Object.assign(this.summary, stored, { logId, sums, statementLimit: stored.statementLimit });
     this.#forgetResults();
     this.journal.forgetTally();
     this.#timerCount = undefined;

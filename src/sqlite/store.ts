@@ -53,6 +53,7 @@ import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
 import { checkStored, dryRunSources, migrate, schemaOf } from './schema.ts';
+import { ownStatementBytesMax } from './statement-memory.ts';
 import type { EntryApplier } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
@@ -166,6 +167,16 @@ export class SqliteStore implements ServiceStore {
     return this.#file.found()?.connection.unpreparedCount ?? 0;
   }
 
+  /** Under the clock of a test there is none, so that the log does not depend on the host. */
+  get statementBytesMax(): number | undefined {
+    const isLimited = this.#instance.home?.isRealTime === true && this.header.version > 0;
+    return isLimited ? ownStatementBytesMax() : undefined;
+  }
+
+  limitStatements(term: number, bytes: number): void {
+    this.#file.created().own.summary.statementLimit = bytes > 0 ? { term, bytes } : undefined;
+  }
+
   get migrationStep(): string | undefined {
     return this.#migrator.step;
   }
@@ -217,7 +228,9 @@ export class SqliteStore implements ServiceStore {
     const database = this.#file.created();
     const { connection, own } = database;
     own.resetCounters();
-    const scope: Scope = { role: 'command', sources };
+    const limit = own.summary.statementLimit;
+    const bytesMax = limit?.term === sources.entry.term ? limit.bytes : undefined;
+    const scope: Scope = { role: 'command', sources, bytesMax };
     const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
       reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);

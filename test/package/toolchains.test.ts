@@ -128,7 +128,7 @@ test('on Bun, whose heap has no limit, only the memory of the machine bounds it'
   Object.assign(process.versions, { bun: '1.5.0' });
   t.after(() => Reflect.deleteProperty(process.versions, 'bun'));
   const { ownHeapLimit } = (await import(
-    `../../src/node/shared/memory/process-limits.ts${onBun}`
-  )) as typeof import('../../src/node/shared/memory/process-limits.ts');
+    `../../src/ports/process-limits.ts${onBun}`
+  )) as typeof import('../../src/ports/process-limits.ts');
   assert.equal(ownHeapLimit(), Math.min(process.constrainedMemory() || Infinity, totalmem()));
 });

@@ -16,7 +16,7 @@ import { findVersion, type Version, type Versions, versionsBetween } from './ver
 
 export function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
-  const { header, timers, splitObstacle, durableBytes } = store;
+  const { header, timers, splitObstacle, durableBytes, statementBytesMax } = store;
   const { builds, oldest, newest } = versions;
   const currentVersion = findVersion(versions, header.version);
   // A new partition has no version yet, and a node may lack the code of the state's version. The
@@ -35,6 +35,7 @@ export function agendaOf(replica: Replica): Agenda {
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
     ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
+    ...(statementBytesMax !== undefined && { _statementBytesMax: statementBytesMax }),
     // `oldest` begins the unbroken series of versions that this node has. The node may also have
     // the build of the state's version, but lack a later one that this partition has skipped. So
     // the current version may be below `oldest`.

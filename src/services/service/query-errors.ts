@@ -6,6 +6,7 @@ import { isKommanderError, KommanderError, UntypedKommanderError } from '../../b
 import type { PartitionId } from '../../ports/wal.ts';
 import { deserializeCause, type StoredValue, serializeCause } from '../commands/kept-cause.ts';
 import { reasonOf } from '../commands/thrown.ts';
+import { type Unmovable, unmovableTexts } from '../incidents.ts';
 
 /**
  * How long a query may block the event loop if its limits have `isBrief`. A client sets that when
@@ -90,6 +91,16 @@ export function queryNotBrief({ partitionId, name }: NamedQuery): KommanderError
   return new KommanderError(
     `the query ${name} holds a node for more than ${briefMs} ms, and may be what keeps another node from answering; it was stopped here. Let it compute less`,
     { code: 'READ_TIMEOUT', details: { partitionId, query: name, stoppedBy: 'brevity' } },
+  );
+}
+
+/** The query would block the node for longer than a call without `timeoutMs` may. */
+export function queryBlocks({ partitionId, name }: NamedQuery, why?: Unmovable): KommanderError {
+  const advice =
+    why === undefined ? 'Let its JavaScript compute less.' : unmovableTexts[why].advice;
+  return new KommanderError(
+    `the query ${name} would block its node for too long, and was stopped. ${advice} To let it block, call it through node.service with a timeoutMs`,
+    { code: 'READ_TIMEOUT', details: { partitionId, query: name, stoppedBy: 'blocking' } },
   );
 }
 

@@ -13,6 +13,7 @@ import { reasonOf } from '../../services/commands/thrown.ts';
 import { isExhaustion } from '../../services/service/commands.ts';
 import type { Version } from '../../services/service/versions.ts';
 import type { Database, SqlInput, SqlValue } from '../api.ts';
+import { parametersMax } from '../numbered-parameters.ts';
 
 /** One statement, with a value for each `?`. */
 export interface Step {
@@ -137,9 +138,6 @@ function run(database: Database, { sql, parameters }: Step): StepResult {
 function narrowed<Value>(value: Value): Value | number {
   return typeof value === 'bigint' && Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
-
-/** SQLite's own limit. Many more would overflow the stack of every replica. */
-export const parametersMax = 32_766;
 
 const stepsSchema: Schema<Steps> = {
   '~standard': {

@@ -17,7 +17,7 @@ import type { Sources, Timer, TimerTable } from '../../services/service/store.ts
 import { migrateTimers } from '../../services/service/timer-migration.ts';
 import { noteSums, unwatch, watch } from '../digest.ts';
 import { begin, type OpenDatabase, tablesOf } from '../open-database.ts';
-import { ownStatements, type Summary, timerRow } from '../own-tables.ts';
+import { ownStatements, type Summary, summaryText, timerRow } from '../own-tables.ts';
 import { stagesOf } from '../schema.ts';
 import { inPlace, type Job } from './in-place.ts';
 import type { RemoteConnection, Values } from './remote.ts';
@@ -150,7 +150,7 @@ async function writeOwnTables(
     await remote.run(ownStatements.deleteTimer, deleted);
     await remote.run(ownStatements.setTimer, set);
   }
-  await remote.run(ownStatements.saveSummary, [[JSON.stringify(summary)]]);
+  await remote.run(ownStatements.saveSummary, [[summaryText(summary)]]);
 }
 
 /**

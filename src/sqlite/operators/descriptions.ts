@@ -40,12 +40,12 @@ export function describeTables(version: Version): TableDescription[] {
 }
 
 function columnsOf(raw: Raw, table: string): TableDescription['columns'] {
-  const sql = `SELECT own.*, (SELECT "table" FROM pragma_foreign_key_list(?1) WHERE "from" = own.name)
-    AS parent FROM pragma_table_xinfo(?1) own WHERE hidden != 1 ORDER BY cid`;
+  const sql = `SELECT own.*, (SELECT "table" FROM pragma_foreign_key_list(:table) WHERE "from" = own.name)
+    AS parent FROM pragma_table_xinfo(:table) own WHERE hidden != 1 ORDER BY cid`;
   try {
     return raw
       .prepare(sql)
-      .all(table)
+      .all({ table })
       .map((column) => ({
         name: column.name as string,
         type: column.type as string,

@@ -14,9 +14,9 @@ type Pair = Readonly<Record<'from' | 'to', string> & { id: number }>;
 
 /** A foreign key that names no columns of its parent refers to the primary key. */
 const selfReferencesSql = `SELECT pair.id, pair."from", parent.name AS "to"
-  FROM pragma_foreign_key_list(?1) pair JOIN pragma_table_xinfo(?1) parent
+  FROM pragma_foreign_key_list(:table) pair JOIN pragma_table_xinfo(:table) parent
     ON iif(pair."to" IS NULL, parent.pk = pair.seq + 1, parent.name = pair."to" COLLATE NOCASE)
-  WHERE pair."table" = ?1 COLLATE NOCASE ORDER BY pair.id, pair.seq`;
+  WHERE pair."table" = :table COLLATE NOCASE ORDER BY pair.id, pair.seq`;
 
 /** @throws REQUEST_REFUSED there is no such table */
 export function shapeOf(version: Version, wanted: string): TableShape {
@@ -48,7 +48,7 @@ export function shapeOf(version: Version, wanted: string): TableShape {
     });
     const key = columns.find(({ name }) => quoted(name) === table.key)?.name ?? null;
     const indexed = indexedColumns(schema, table, raw);
-    const pairs = raw.prepare(selfReferencesSql).all(table.name) as unknown as Pair[];
+    const pairs = raw.prepare(selfReferencesSql).all({ table: table.name }) as unknown as Pair[];
     const selfReferences = [...Map.groupBy(pairs, ({ id }) => id).values()].map((parts) =>
       parts.map(({ from, to }) => {
         const traits =

@@ -5,6 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { assert } from '../../base/assert.ts';
 import { sizeText } from '../../base/wording.ts';
+import { containerBytes } from '../../ports/process-limits.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 
 /** Why a process has given no answer. */
@@ -43,12 +44,13 @@ export class SqlProcess {
   /**
    * @param program one of `../generated/programs.ts`. It is a string, so that it needs no file of
    *   its own in a bundle.
-   * @param residentBytesMax with more memory, the process ends
+   * @param wantedBytesMax with more memory, the process ends. It gets less in a small container
    * @throws ProcessFailure
    */
-  constructor(program: string, residentBytesMax: number) {
-    this.#child = spawnChild(program, residentBytesMax);
-    const ended = `its process has ended, most likely because it needed more than ${sizeText(residentBytesMax)} of memory`;
+  constructor(program: string, wantedBytesMax: number) {
+    const limits = childLimitsOf(wantedBytesMax);
+    this.#child = spawnChild(program, limits);
+    const ended = `its process has ended, most likely because it needed more than ${sizeText(limits.ownBytesMax)} of memory, or more than the node has left for it`;
     this.#child
       .on('message', (answer) => {
         this.#hasAnswered = true;
@@ -125,10 +127,27 @@ export class SqlProcess {
   }
 }
 
-function spawnChild(program: string, residentBytesMax: number): ChildProcess {
+/** Shares of the container's memory. Beyond all of it, the system would kill the node as well. */
+export const containerShares = { child: 0.5, family: 0.9 };
+
+interface ChildLimits {
+  readonly ownBytesMax: number;
+  /** For the node and all its children together. */
+  readonly familyBytesMax: number;
+}
+
+function childLimitsOf(wantedBytesMax: number): ChildLimits {
+  const bytes = containerBytes();
+  return {
+    ownBytesMax: Math.min(wantedBytesMax, Math.floor(containerShares.child * bytes)),
+    familyBytesMax: Math.floor(containerShares.family * bytes),
+  };
+}
+
+function spawnChild(program: string, { ownBytesMax, familyBytesMax }: ChildLimits): ChildProcess {
   const obstacle = processObstacle();
   if (obstacle !== undefined) throw notStarted(obstacle);
-  const limits = [process.pid, residentBytesMax].map(String);
+  const limits = [process.pid, ownBytesMax, familyBytesMax].map(String);
   try {
     return spawn(process.execPath, ['--eval', program, ...limits], {
       // A minimal environment: without the node's secrets, and without NODE_OPTIONS.

@@ -55,7 +55,7 @@ function open(request: { readonly path: string; readonly temporaryDirectory?: st
   } catch {
     // The directory is not writable, which matters only to a large sort.
   }
-  replaceFunctions(opened, () => ({ timeMs: selecting?.timeMs ?? 0 }), true);
+  replaceFunctions(opened, () => ({ timeMs: selecting?.timeMs ?? 0 }), { isReader: true });
   return begin();
 }
 

@@ -40,6 +40,11 @@ export const guardLimits = {
   pauseMs: 100,
   /** Each statement adds this many to the row count, however few rows it reads. */
   statementRowCount: 20,
+  /**
+   * For a call without `timeoutMs`, the longest run, with the time of its JavaScript. It leaves
+   * time to stop within 5 s.
+   */
+  blockingMs: 4_900,
 };
 
 /** The clock is read once in so many rows. */
@@ -75,6 +80,8 @@ export class Guard implements SelectRunner {
    * in the second case. `shortage` says that it was stopped for lack of memory, and not of time.
    */
   stop: { readonly select: Select | undefined; readonly shortage?: KommanderError } | undefined;
+  /** Whether the present run was stopped because it has lasted for `blockingMs`. */
+  hasBlocked = false;
   quickStatements: Trust;
   readonly #clock: Clock;
   readonly #checkHeap: CheckHeap;
@@ -82,6 +89,7 @@ export class Guard implements SelectRunner {
   readonly #guarded = new WeakMap<Prepared, Guarded>();
   #budgetMs = 0;
   #mayRefuse = true;
+  #runEndMs = Infinity;
   /** The time of the statements that have ended in this run of the query. */
   #spentMs = 0;
   #rowCount = 0;
@@ -100,13 +108,18 @@ export class Guard implements SelectRunner {
     connection.raw.function(rowFunction, () => this.#tick(1));
   }
 
-  /** @param mayRefuse a reader process can take over the statements that cannot be stopped */
-  beginRun(budgetMs: number, mayRefuse: boolean): void {
+  /**
+   * @param mayRefuse a reader process can take over the statements that cannot be stopped
+   * @param isUntimed the run may last only `blockingMs`
+   */
+  beginRun(budgetMs: number, mayRefuse: boolean, isUntimed = false): void {
     assert(!Number.isNaN(budgetMs), 'a run has a time budget');
     this.stop = undefined;
     this.#uncheckedBytes = 0;
     this.#budgetMs = budgetMs;
     this.#mayRefuse = mayRefuse;
+    this.#runEndMs = isUntimed ? this.#clock.monotonicMs() + guardLimits.blockingMs : Infinity;
+    this.hasBlocked = false;
     this.#spentMs = 0;
     this.#rowCount = 0;
     this.#rowCountAtClockCheck = 0;
@@ -238,6 +251,8 @@ export class Guard implements SelectRunner {
   #timed<Result>(select: Select, guarded: Guarded, step: () => Result): Result {
     assert(this.stop === undefined, 'a run that is stopped reads no further row');
     this.#beganMs = this.#clock.monotonicMs();
+    this.hasBlocked = this.#beganMs > this.#runEndMs;
+    if (this.hasBlocked) throw this.#stopAt(undefined);
     try {
       return this.connection.attempt(select.sql, step);
     } catch (error) {
@@ -260,7 +275,9 @@ export class Guard implements SelectRunner {
     this.#rowCount += rowCount;
     if (this.#rowCount - this.#rowCountAtClockCheck < rowsPerClockCheck) return 1;
     this.#rowCountAtClockCheck = this.#rowCount;
-    this.#isOverdue = this.#isOverBudget(this.#spentMs + this.#clock.monotonicMs() - this.#beganMs);
+    const nowMs = this.#clock.monotonicMs();
+    this.hasBlocked = nowMs > this.#runEndMs;
+    this.#isOverdue = this.hasBlocked || this.#isOverBudget(this.#spentMs + nowMs - this.#beganMs);
     if (this.#isOverdue) throw queryStoppedError;
     return 1;
   }

@@ -17,12 +17,12 @@ import { thresholds } from '../../base/thresholds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Unmovable } from '../../services/incidents.ts';
 import type { Instance } from '../../services/instance.ts';
-import { queryTooLarge } from '../../services/service/query-errors.ts';
+import { queryBlocks, queryTooLarge } from '../../services/service/query-errors.ts';
 import type { QueryJob, QueryRun } from '../../services/service/store.ts';
 import type { Connection, Scope } from '../connection.ts';
 import { describedStatement } from '../plans.ts';
 import { readers } from '../processes/readers.ts';
-import { Guard } from './guard.ts';
+import { Guard, guardLimits } from './guard.ts';
 import type { Trust } from './known-quick-statements.ts';
 import { type CheckHeap, memoryLimits, memoryShortageOf } from './memory.ts';
 import { type Fetched, Replay, type RowRequest, type Stop } from './replay.ts';
@@ -64,6 +64,11 @@ export interface Start<Result> {
   readonly trust: Trust;
   /** The statement at which the query was stopped on the event loop. */
   readonly slowSql: string | undefined;
+}
+
+interface Run<Result> {
+  readonly result: Result;
+  readonly stop: Stop | undefined;
 }
 
 /** Ends the runs of a query that has to stay on the event loop. */
@@ -117,7 +122,8 @@ export class MovedQuery<Result> {
       if (stop.request === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.request);
-        const recheck = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
+        const isSoon = await this.#endsWithin(fetching, queryLimits.recheckMs);
+        const recheck = isSoon ? undefined : await this.#recheck(fetching);
         if (recheck !== undefined && recheck.stop === undefined) return recheck.result;
         this.#addFetched(stop, await fetching);
         await pausing;
@@ -132,7 +138,7 @@ export class MovedQuery<Result> {
    * @throws CannotMove the run has stopped at another statement or other values than an earlier run
    * had there (`isNondeterministic`), or the rows are too large to keep
    */
-  #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
+  #runOnce(): Run<Result> {
     const { clock, runInScope } = this.#runner;
     const { session, run } = this.#start;
     const replay = this.#replay;
@@ -184,10 +190,28 @@ export class MovedQuery<Result> {
     });
   }
 
-  /** Whether the statement ends within `recheckMs`. @throws what it throws */
-  async #endsSoon(fetching: Promise<Fetched>): Promise<boolean> {
+  /**
+   * Runs the query while the reader is at work. If it cannot move, the reader first shows whether
+   * the statement is quick enough for the event loop, where it may be impossible to stop.
+   * @throws as `#runOnce`; READ_TIMEOUT
+   */
+  async #recheck(fetching: Promise<Fetched>): Promise<Run<Result>> {
+    const { job } = this.#start;
+    try {
+      return this.#runOnce();
+    } catch (error) {
+      if (!(error instanceof CannotMove) || job.limits.isUntimed !== true) throw error;
+      const restMs = Math.max(0, guardLimits.blockingMs - queryLimits.recheckMs);
+      if (await this.#endsWithin(fetching, restMs)) throw error;
+      job.unmovable = error.reason;
+      throw queryBlocks(job, error.reason);
+    }
+  }
+
+  /** @throws what the statement throws */
+  async #endsWithin(fetching: Promise<Fetched>, waitMs: number): Promise<boolean> {
     const late = Promise.withResolvers<undefined>();
-    const timer = this.#runner.clock.setTimer(queryLimits.recheckMs, () => late.resolve(undefined));
+    const timer = this.#runner.clock.setTimer(waitMs, () => late.resolve(undefined));
     try {
       return (await Promise.race([fetching, late.promise])) !== undefined;
     } finally {
@@ -234,6 +258,7 @@ export class MovedQuery<Result> {
       elapsedMs,
       heldMs: this.#longestRunMs,
       isRunning,
+      ...(job.unmovable && { unmovable: job.unmovable }),
       ...described,
     };
     instance.onIncident?.({ kind: 'query', ...work });

@@ -18,6 +18,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import {
   briefMs,
+  queryBlocks,
   queryGivenUp,
   queryNotBrief,
   queryQueueFull,
@@ -87,31 +88,36 @@ export class Queries {
     const guard = this.#guardOf(source);
     if (job.unmovable !== undefined) return this.#runToTheEnd(guard, job);
     // The more calls of this query are in reader processes, the sooner the next one joins them.
-    guard.beginRun(guardLimits.sliceMs / (1 + readers.countOf(job.name)), true);
+    guard.beginRun(
+      guardLimits.sliceMs / (1 + readers.countOf(job.name)),
+      true,
+      job.limits.isUntimed,
+    );
     const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
     return this.#runWithReader({ job, source, slowSql: guard.stop.select?.sql });
   }
 
-  /** On the event loop, the guard can only end the query when its caller's timeout has passed. */
+  /** On the event loop, the guard ends the query at its caller's timeout, or at `blockingMs`. */
   #runToTheEnd<Result>(guard: Guard, job: QueryJob<Result>): Result {
-    const { deadlineMs, isBrief = false } = job.limits;
+    const { deadlineMs, isBrief = false, isUntimed } = job.limits;
     const transaction = this.#host.file.found()?.transaction;
     transaction?.useTemporaryFiles();
     transaction?.checkCurrent();
     const remainingMs = deadlineMs - this.#host.clock.monotonicMs();
-    guard.beginRun(isBrief ? Math.min(remainingMs, briefMs) : remainingMs, false);
+    guard.beginRun(isBrief ? Math.min(remainingMs, briefMs) : remainingMs, false, isUntimed);
     const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
     throw isBrief && remainingMs > briefMs ? queryNotBrief(job) : queryTimedOut(job);
   }
 
-  /** @throws MEMORY_FULL */
+  /** @throws MEMORY_FULL, READ_TIMEOUT */
   #runOn<Result>(guard: Guard, job: QueryJob<Result>): Result {
     const { timeMs, read } = job.prepare();
     const scope: Scope = { role: 'query', sources: { timeMs }, runner: guard };
     const result = this.#host.runInScope(guard.connection, scope, read);
     if (guard.stop?.shortage !== undefined) throw queryTooLarge(job, guard.stop.shortage);
+    if (guard.hasBlocked) throw queryBlocks(job, job.unmovable);
     return result;
   }
 

@@ -128,8 +128,15 @@ for (const [where, node] of Object.entries(nodes)) {
     await Promise.all(callers.map(ask));
     const slow = await node.service(reports).slow(undefined, { caller: 'ada' });
     assert.equal(slow, 'ada 1000000');
-    await assert.rejects(service.mine(undefined, { caller: '' }), { code: 'INVALID_ARGUMENT' });
-    await assert.rejects(service.mine.live(undefined, { caller: '' }).next(), /caller/);
+    const anonymous = await service.mine();
+    assert.deepEqual(await service.mine(undefined, { caller: '' }), anonymous);
+    for await (const answer of service.mine.live(undefined, { caller: '' })) {
+      assert.deepEqual(answer, anonymous);
+      break;
+    }
+    const caller = 'a'.repeat(256);
+    await assert.rejects(service.mine(undefined, { caller }), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(service.mine.live(undefined, { caller }).next(), /caller/);
     await assert.rejects(
       node.subscribe(boards, { from: { query: 'mine', caller: '' } }).next(),
       /caller/,

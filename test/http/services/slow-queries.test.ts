@@ -296,6 +296,29 @@ test('without a timeoutMs, a query has as long as it needs, on whichever node it
   await until(isIdle);
 });
 
+test('without a timeoutMs, a query that cannot move is given up before it blocks its node', async (t) => {
+  limit(t, guardLimits, { blockingMs: 200 });
+  limit(t, queryLimits, { recheckMs: 10 });
+  const blocked = (advice: RegExp) => ({ code: 'READ_TIMEOUT', message: advice });
+  // A join in parentheses cannot be stopped on the event loop.
+  const unstoppable = `${numbers} SELECT count(*) FROM (n JOIN accounts ON 1)`;
+  let runCount = 0;
+  reading = (db) => db.get(unstoppable, endless - ++runCount);
+  for (const nodeId of ['a', 'b', 'c'] as const)
+    await assert.rejects(on(nodeId).run([]), blocked(/would block.*context\.timeMs/), nodeId);
+  // This one returns to the event loop before a reader has seen its endless statement.
+  queryLimits.runCountMax = 0;
+  reading = (db) => sumTo(db, endless);
+  await assert.rejects(on('a').run([]), blocked(/would block.*Join the statements/));
+  reading = (db) => {
+    for (const endMs = performance.now() + 250; performance.now() < endMs; );
+    return totalOf(db);
+  };
+  await assert.rejects(on('a').run([]), blocked(/JavaScript compute less/));
+  assert.equal(typeof (await on('a').run([], patient)), 'number');
+  await until(isIdle);
+});
+
 test('a query is reported again for as long as it runs', async (t) => {
   limit(t, thresholds as { slowMs: number }, { slowMs: 0 });
   limit(t, queryLimits, { runningMs: 0, reportMs: 0 });

@@ -10,8 +10,8 @@ import * as kysely from 'kysely';
 import { must } from '../../../src/base/assert.ts';
 import { createToken } from '../../../src/client/with-recipes.ts';
 import { defineMachine } from '../../../src/index.ts';
-import { parametersMax } from '../../../src/sqlite/driver/calls.ts';
 import { type Database, sqlCalls, sqlDriver, sqlite } from '../../../src/sqlite/index.ts';
+import { parametersMax } from '../../../src/sqlite/numbered-parameters.ts';
 import { testCluster } from '../../support/seeded-cluster.ts';
 import { fullToken, openPorts, prefixToken } from './support.ts';
 
@@ -218,6 +218,15 @@ test('the habits of other drivers are refused with what to do instead', async ()
   const migrator = local.execute('CREATE TABLE IF NOT EXISTS "__drizzle_migrations" (id)');
   await assert.rejects(migrator, invalid(/no library's migrator.*kommander freeze/));
   await assert.rejects(local.execute('BEGIN'), invalid(/option for transactions off/));
+});
+
+test('a statement with too few parameters is refused, and so is its whole batch', async () => {
+  for (const sql of ['SELECT ?, ?', 'SELECT ?2', 'SELECT ?, :a', 'DELETE FROM users WHERE ? IS ?'])
+    await assert.rejects(local.execute(sql, [1]), invalid(/needs 2, but has 1/), sql);
+  const batch = local.batch([{ sql: 'SELECT 1' }, { sql: 'SELECT ?' }]);
+  await assert.rejects(batch, invalid(/needs 1, but has 0/));
+  const { rows } = await local.execute("SELECT ?1 || '?' || ?1 AS text -- ?", ['a']);
+  assert.deepEqual(rows, [{ text: 'a?a' }]);
 });
 
 test('a blob may have 780 KB, and a larger one is told the option', async () => {

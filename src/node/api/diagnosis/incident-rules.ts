@@ -5,39 +5,12 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';
-import type { Unmovable } from '../../../services/incidents.ts';
+import { unmovableTexts } from '../../../services/incidents.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Facts, IncidentReport } from './facts.ts';
 import { partitionFields } from './partition-rules.ts';
 
 type Verdict = Pick<Finding, 'cause' | 'severity' | 'summary' | 'nextStep'>;
-
-/**
- * Why a slow query cannot move to a reader (a child process that runs it without blocking the
- * node), and what to do about it. A peer's report has only the text of `error`, so the advice is
- * looked up by that text.
- */
-export const unmovableTexts: Readonly<Record<Unmovable, Record<'error' | 'advice', string>>> = {
-  values: {
-    error: 'it cannot move to a reader: a statement differs each time that the query runs',
-    advice:
-      'Use `context.timeMs` instead of `Date.now`, and take random numbers from the input or from `random()` in SQL. Then the query can move to a reader.',
-  },
-  rows: {
-    error: 'it cannot move to a reader: it reads more rows than the node can keep',
-    advice:
-      'Let SQL filter and sum the rows, or read one page in each call. Then the query can move to a reader.',
-  },
-  statements: {
-    error: 'it cannot move to a reader: it has too many slow statements',
-    advice: 'Join the statements into one. Then the query can move to a reader.',
-  },
-  process: {
-    error: 'it cannot move to a reader: the node cannot start one',
-    advice:
-      'A reader needs the program `node`, the permission to start a child process, and until the first command a writable temporary directory.',
-  },
-};
 
 export function incidentFindings({ incidents = [] }: Facts): Finding[] {
   const byName = Map.groupBy(incidents, ({ kind, machine, name }) =>

@@ -7,12 +7,11 @@
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
-import type { Incident } from '../../../services/incidents.ts';
+import { type Incident, unmovableTexts } from '../../../services/incidents.ts';
 import type { Topic } from '../../peers/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { IncidentReport } from './facts.ts';
-import { unmovableTexts } from './incident-rules.ts';
 
 export const incidentLimits = {
   /**

@@ -12,7 +12,7 @@
 // only among readers with the same caller.
 
 import { isDeepStrictEqual } from 'node:util';
-import { aCallerId } from '../../../base/caller-id.ts';
+import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { type ConcurrencyLimit, concurrencyLimit } from '../../../base/concurrency-limit.ts';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
@@ -68,7 +68,10 @@ interface QueryVariants {
 
 type CallerOptions = WaitOptions & Pick<LiveOptions, 'caller'>;
 
-const optionTable = { ...limitsTable, caller: aCallerId };
+const optionTable = {
+  ...limitsTable,
+  caller: { ...aCallerId, accepts: (id: unknown) => id === '' || isCallerId(id) },
+};
 
 interface LiveQueryInput {
   readonly rawInput: unknown;
@@ -167,7 +170,7 @@ async function variantsOf(
     shared: variantOf('all', { ...method, hidesCaller: true }),
     perCaller() {
       access.personalQueries.add(name);
-      return caller === undefined
+      return caller === undefined || caller === ''
         ? variantOf('nobody', method)
         : variantOf(JSON.stringify(caller), { ...method, caller });
     },

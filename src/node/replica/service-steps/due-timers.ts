@@ -19,6 +19,7 @@ import { tickBuilds } from './build-upkeep.ts';
 import { tickHolds } from './held-version-dry-run.ts';
 import { tickRequests } from './migration-requests.ts';
 import { tickMigrations } from './running-migrations.ts';
+import { submitFire } from './statement-limit.ts';
 import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
 
@@ -80,7 +81,7 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (agenda.dueMs === undefined) agendas.delete(partition);
       else agendas.set(partition, agenda);
       if (!isDue(agenda, timeMsOf(replicas))) return;
-      await submitStep(replicas, partition, { kind: 'fire' });
+      await submitFire(replicas, partition);
     }
   } catch (error) {
     changedPartitions.add(partition);

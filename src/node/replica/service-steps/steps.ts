@@ -37,8 +37,8 @@ export function submitStep(
     };
     submitProposal(replicas, partition, new Proposal([payload], handling));
     // The writes in the queue wait for this step.
-    if (step.kind === 'begin' || step.kind === 'journal' || blocksWritesForDryRun(partition))
-      moveLastProposalToFront(partition);
+    const isAwaited = step.kind !== 'fire' && step.kind !== 'switch';
+    if (isAwaited || blocksWritesForDryRun(partition)) moveLastProposalToFront(partition);
   });
 }
 

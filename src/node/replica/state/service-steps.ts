@@ -133,6 +133,11 @@ export interface VersionState {
    * switch, so that the switch migrates the state that was tested. This is the term of that pause.
    */
   heldInTerm?: Term | undefined;
+  /**
+   * The memory limit for SQL statements that this node has last appended as the leader, and in
+   * which term. `bytes` is undefined if the outcome of that step is unknown.
+   */
+  statementLimit?: { readonly term: Term; readonly bytes: number | undefined };
   /** Whether the entry `begin`, which sets the first version, is queued or not applied yet. */
   isBeginning: boolean;
   /** Until this tick, a caller is assumed to wait for a switch. */

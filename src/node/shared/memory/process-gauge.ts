@@ -18,11 +18,16 @@ import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
 import { getHeapSpaceStatistics } from 'node:v8';
 import { memoryShares } from '../../../base/thresholds.ts';
+import { collectNow, collectSoon, tolerateFullHeap } from '../../../ports/collections.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
+import {
+  fileBackedBytes,
+  heapUse,
+  ownHeapLimit,
+  residentLimit,
+} from '../../../ports/process-limits.ts';
 import { systemClock } from '../../../time/system-clock.ts';
-import { collectNow, collectSoon, tolerateFullHeap } from './collections.ts';
 import { exhaustedLimit, fullnessOf } from './limits.ts';
-import { fileBackedBytes, heapUse, ownHeapLimit, residentLimit } from './process-limits.ts';
 
 /** Up to this size a heap is collected at once, which takes a few ticks at most. */
 const smallHeapBytes = 134_217_728;

@@ -93,6 +93,7 @@ export function fileBackedBytes(): number {
   }
 }
 
-function containerBytes(): number {
+/** The memory of the container, or else of the machine. */
+export function containerBytes(): number {
   return Math.min(process.constrainedMemory() || Infinity, totalmem());
 }
