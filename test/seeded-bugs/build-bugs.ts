@@ -38,14 +38,14 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'build-lacks-its-index',
     says: 'A build takes over although an index that it needs is gone.',
     ...onBranches,
-    seed: 9,
+    seed: 10,
     places: [{ function: 'lackOf', change: { returns: 'undefined' } }],
   },
   {
     id: 'backport-runs-again',
     says: 'A file runs again under the name that another branch has given it.',
     ...onBranches,
-    seed: 1,
+    seed: 3,
     places: [
       {
         function: 'dueOf',
