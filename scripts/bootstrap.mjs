@@ -2,17 +2,8 @@
 // a build. Plain JavaScript for Node 20, because on a fresh clone there is nothing else. All of its
 // talk goes to stderr: stdout belongs to the command.
 
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { spawn, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -100,91 +91,15 @@ export function build() {
 }
 
 /** The projects of the compiler that lead to all of the package. */
-export const packageProjects = ['src/cli', 'src/dashboard', 'src/sqlite', 'src/testing'];
+const packageProjects = ['src/cli', 'src/dashboard', 'src/sqlite', 'src/testing'];
 
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {
-  removeOrphans();
-  const args = [tool('typescript', 'tsc'), '-b', ...packageProjects];
-  if (!quietly(process.execPath, args, { cwd: root })) process.exit(1);
-  const assets = 'dashboard/assets';
-  cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
-  removeHeaderComments();
-  includeDevalue();
-  includeDashboard();
-}
-
-/**
- * V8 keeps the text of every loaded module in the heap, so users would pay for these comments. The
- * compiler's `removeComments` would also remove the hints for bundlers, and the types'
- * documentation.
- */
-function removeHeaderComments() {
-  const dist = path.join(root, 'dist');
-  for (const name of readdirSync(dist, { recursive: true, encoding: 'utf8' })) {
-    // The headers of copied and generated code may name its source.
-    if (!name.endsWith('.js') || name.startsWith(devalueFolder) || name.includes('generated'))
-      continue;
-    const file = path.join(dist, name);
-    const text = readFileSync(file, 'utf8');
-    if (text.startsWith('//')) writeFileSync(file, text.replace(/^(?:\/\/.*\n)+/, ''));
-  }
-}
-
-/** Puts the texts of the dashboard's files into a module, which any bundler takes along. */
-function includeDashboard() {
-  const cwd = path.join(root, 'dist/http/operators');
-  const program = `import(process.argv[1])
-    .then((sources) => sources.dashboardSources())
-    .then((files) => console.log(JSON.stringify([...files], null, 1)))`;
-  const options = { cwd, maxBuffer: 64 * 1024 * 1024 };
-  const args = ['--eval', program, './dashboard-sources.js'];
-  const list = execFileSync(process.execPath, args, options).toString().trim();
-  const text = `export const dashboardFiles = async () => new Map(${list});\n`;
-  writeIfChanged(path.join(cwd, 'dashboard-files.js'), text);
-}
-
-const devalueFolder = path.join('client', 'protocol', 'devalue');
-
-/**
- * Gives the client a copy of devalue. Pages without a bundler name the client's packages in an
- * import map, and would stop loading if it needed one more.
- */
-function includeDevalue() {
-  const from = path.join(root, 'node_modules/devalue');
-  const to = path.join(root, 'dist', devalueFolder);
-  mkdirSync(to, { recursive: true });
-  const sources = readdirSync(path.join(from, 'src')).filter((name) => /^[\w-]+\.js$/.test(name));
-  for (const file of ['LICENSE', ...sources.map((name) => `src/${name}`)])
-    writeIfChanged(path.join(to, path.basename(file)), readFileSync(path.join(from, file), 'utf8'));
-  const user = path.join(to, '../values.js');
-  writeIfChanged(user, readFileSync(user, 'utf8').replace("'devalue'", "'./devalue/index.js'"));
-}
-
-/**
- * Another process may be loading the file.
- *
- * @param {string} file
- * @param {string} text
- */
-function writeIfChanged(file, text) {
-  if (!existsSync(file) || readFileSync(file, 'utf8') !== text) writeFileSync(file, text);
-}
-
-/**
- * Removes what no source stands behind any more: the compiler leaves it, and it would be published.
- */
-function removeOrphans() {
-  const dist = path.join(root, 'dist');
-  if (!existsSync(dist)) return;
-  for (const file of readdirSync(dist, { recursive: true, encoding: 'utf8' })) {
-    const [, name] = /^(.*?)(?:\.d\.ts|\.js)$/.exec(file) ?? [];
-    const isOrphan =
-      name === undefined
-        ? /\.(?:map|html|css|svg)$/.test(file) && !existsSync(path.join(root, 'src', file))
-        : !existsSync(path.join(root, 'src', `${name}.ts`));
-    if (isOrphan && !file.startsWith(devalueFolder)) rmSync(path.join(dist, file));
-  }
+  const steps = [
+    [tool('typescript', 'tsc'), '-b', ...packageProjects],
+    ['scripts/make-package.mjs'],
+  ];
+  for (const args of steps) if (!quietly(process.execPath, args, { cwd: root })) process.exit(1);
 }
 
 /** @type {string | undefined} */

@@ -2,13 +2,13 @@
 // file's gaps.
 
 import process from 'node:process';
-import { install, packageProjects, succeeds, tool } from './bootstrap.mjs';
+import { install, succeeds, tool } from './bootstrap.mjs';
 
 install();
 
 const steps = [
   // Without the package's declarations, the linter takes casts in the examples for needless.
-  [tool('typescript', 'tsc'), '-b', ...packageProjects],
+  ['scripts/build.mjs'],
   ['scripts/complete-lock.mjs'],
   ['scripts/generated-files.ts'],
   [tool('oxlint', 'oxlint'), '--type-aware', '--fix', '--format=unix'],

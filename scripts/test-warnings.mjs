@@ -14,7 +14,11 @@ const file = process.env.TEST_WARNINGS_FILE;
 
 /** Every logger passes through one of these functions, as the argument `at`. */
 const entrances = [
-  { path: /\/(?:src|dist)\/ports\/observer\.[jt]s$/, name: 'guardedObserver', at: 0 },
+  {
+    path: /\/(?:src|dist)\/ports\/(?:observer|joined[-\d]*)\.[jt]s$/,
+    name: 'guardedObserver',
+    at: 0,
+  },
   { path: /\/src\/server\/serve\/serve\.ts$/, name: 'openServer', at: 1 },
 ];
 
@@ -28,7 +32,9 @@ module.registerHooks?.({
     const entrance = entrances.find(({ path }) => path.test(url));
     if (entrance === undefined) return loaded;
     const { name, at } = entrance;
-    const source = `${Buffer.from(/** @type {string} */ (loaded.source)).toString()}
+    const text = Buffer.from(/** @type {string} */ (loaded.source)).toString();
+    if (!text.includes(`function ${name}(`)) return loaded;
+    const source = `${text}
       import { recording } from ${JSON.stringify(import.meta.url)};
       ${name} = recording(${name}, ${at});`;
     return { ...loaded, source };

@@ -2,7 +2,7 @@
 // run, so that one look shows everything.
 
 import process from 'node:process';
-import { install, note, packageProjects, succeeds, tool } from './bootstrap.mjs';
+import { install, note, succeeds, tool } from './bootstrap.mjs';
 
 install();
 
@@ -11,7 +11,7 @@ const blog = ['examples/blog/blog.ts', '--migrations', 'examples/blog/drizzle'];
 /** @type {[string, readonly string[]][]} */
 const steps = [
   // The examples import the built package, so it must be there before they are checked.
-  ['types and borders', [tool('typescript', 'tsc'), '-b', ...packageProjects]],
+  ['types and borders', ['scripts/build.mjs']],
   // The blog imports its folder of builds, which has the code of its packages and is not committed.
   ['build of the blog', ['dist/server/main.js', 'freeze', ...blog]],
   ['types of tests and scripts', [tool('typescript', 'tsc'), '-b']],

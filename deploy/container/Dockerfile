@@ -14,7 +14,8 @@ COPY proto proto/
 COPY dist dist/
 WORKDIR /image
 # The call of node fails on a base older than 24.6, whose image would not start.
-RUN find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \) -delete \
+RUN rm -rf usr/local/lib/kommander/dist/.modules \
+ && find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \) -delete \
  && node --max-old-space-size-percentage=75 --eval 0 \
  && ldd /usr/local/bin/node > /tmp/libraries \
  && cp --parents --dereference /usr/local/bin/node /usr/bin/env $(grep -o '/[^ ]*' /tmp/libraries) . \

@@ -1,6 +1,9 @@
 // Runs a command line of `kommander`. The commands are listed in `program.ts`.
 
-import { buildProgram } from './program.ts';
+import type { Command } from 'commander';
+import { importOwn } from '../server/own-modules.ts';
+import { configureHelp } from './help.ts';
+import { rootCommand } from './root-command.ts';
 import { reportFailure } from './terminal/failure.ts';
 import { guardOutput } from './terminal/output.ts';
 
@@ -11,13 +14,25 @@ import { guardOutput } from './terminal/output.ts';
  * @param entryFile the script that was started, for commands that start themselves again
  */
 export async function runCommandLine(argv: readonly string[], entryFile: string): Promise<void> {
-  const program = buildProgram(entryFile);
+  const words = commandFirst(argv.slice(2));
+  const program = await importOwn(() => programFor(words[0], entryFile));
   guardOutput(program);
   try {
-    await program.parseAsync(commandFirst(argv.slice(2)), { from: 'user' });
+    await program.parseAsync(words, { from: 'user' });
   } catch (error) {
     process.exitCode = reportFailure(program, error);
   }
+}
+
+/** Platforms and their probes run `serve` and `status` often, so these load no other command. */
+async function programFor(name: string | undefined, entryFile: string): Promise<Command> {
+  if (name !== 'serve' && name !== 'status')
+    return (await import('./program.ts')).buildProgram(entryFile);
+  const program = rootCommand();
+  if (name === 'serve') (await import('./commands/serve.ts')).addServeCommand(program, entryFile);
+  else (await import('./commands/node.ts')).addStatusCommand(program);
+  configureHelp(program);
+  return program;
 }
 
 /**

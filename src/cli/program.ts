@@ -2,9 +2,7 @@
 // and list it here. What it needs for its work it imports in its action, so that the other commands
 // start quickly.
 
-import { Command, Option } from 'commander';
-import { releaseVersion } from '../base/release.ts';
-import { examplesText, withChoices } from './command.ts';
+import type { Command } from 'commander';
 import { addBackupCommands } from './commands/backup.ts';
 import { addBalanceCommands } from './commands/balance.ts';
 import { addCallCommands } from './commands/call.ts';
@@ -35,12 +33,11 @@ import { addWalCommands } from './commands/wal.ts';
 import { addWatchCommand } from './commands/watch.ts';
 import { addCompletionCommand } from './completion/command.ts';
 import { configureHelp } from './help.ts';
-import { withQuotingHint } from './terminal/failure.ts';
-import { isAllJson, printError } from './terminal/output.ts';
+import { rootCommand } from './root-command.ts';
 
 /** @param entryFile the script that was started, for commands that start it again */
 export function buildProgram(entryFile: string): Command {
-  const program = newProgram();
+  const program = rootCommand();
 
   program.commandsGroup('Run:');
   addServeCommand(program, entryFile);
@@ -95,33 +92,4 @@ export function buildProgram(entryFile: string): Command {
 
   configureHelp(program);
   return program;
-}
-
-function newProgram(): Command {
-  const program = new Command('kommander');
-  const examples = examplesText({
-    'Try a cluster on this host': 'kommander demo',
-    'Ask the first of these nodes that answers': 'kommander status --url a:7101,b:7101,c:7101',
-    'See the options and examples of a command': 'kommander members replace --help',
-  });
-  return program
-    .description(
-      'Distributed consensus for Node.js: runs and looks after replicated services and a key-value store.',
-    )
-    .version(releaseVersion, '-V, --version', 'print the version')
-    .addOption(
-      withChoices(new Option('--output <FORMAT>', 'format of results and errors'), [
-        'text',
-        'json',
-      ]),
-    )
-    .helpOption('-h, --help', 'show this help')
-    .helpCommand(false)
-    .addHelpText('after', examples)
-    .configureOutput({
-      writeErr: (text) => {
-        if (!isAllJson(program)) printError(withQuotingHint(text));
-      },
-    })
-    .exitOverride();
 }

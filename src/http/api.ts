@@ -8,7 +8,7 @@
 // `attach` then gives it the node. When it closes, requests that are being worked on are answered,
 // and new ones refused. The contract is docs/reference/http-api.md.
 
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../base/endpoint.ts';
 import type { SocketMode } from '../client/protocol/socket.ts';
@@ -38,6 +38,9 @@ import { Sockets } from './sockets/sockets.ts';
 import { asksForSocket, claimUpgrades } from './sockets/upgrades.ts';
 import { certificateCheck, createTlsServer, type HttpTlsOptions } from './tls.ts';
 import type { TokenSource } from './tokens.ts';
+
+// An import of this module would also load all of `fetch`, which takes a tenth of a start.
+const { createServer } = process.getBuiltinModule('node:http');
 
 export interface HttpApiOptions<Given = unknown> {
   /**

@@ -8,6 +8,8 @@ import { releaseVersion } from '../base/release.ts';
 import { takeSignals, yieldSignals } from './serve/signals.ts';
 
 const nodeVersionMin = [22, 18] as const;
+/** The commands that load modules of the application. */
+const withModules = ['freeze', 'serve'];
 
 function isSupported(version: string): boolean {
   const [major = 0, minor = 0] = version.split('.').map(Number);
@@ -20,6 +22,7 @@ function isSupported(version: string): boolean {
  * supervisor keeps the same process id, signals and limits.
  */
 async function tryHandOver(): Promise<boolean> {
+  if (!process.argv.some((word) => withModules.includes(word))) return false;
   const { copyToRun } = await import('./project-copy.ts');
   const copy = copyToRun(process.argv.slice(2), process.env);
   if (copy === undefined) return false;
@@ -45,8 +48,6 @@ if (!isSupported(process.versions.node)) {
   const { importOwn } = await import('./own-modules.ts');
   const { runCommandLine } = await importOwn(() => import('../cli/command-line.ts'));
   await runCommandLine(process.argv, import.meta.filename);
-  // `freeze` and `serve --check` have loaded modules of the application, whose timers would keep
-  // the process alive.
-  if (['freeze', 'serve'].includes(process.argv[2] ?? ''))
-    process.stdout.write('', () => process.exit());
+  // After `freeze` or `serve --check`, timers of the application would keep the process alive.
+  if (withModules.includes(process.argv[2] ?? '')) process.stdout.write('', () => process.exit());
 }

@@ -58,11 +58,12 @@ test('pages and messages name the versions of Node.js that the package admits', 
   assert.ok(read('src/server/main.ts').includes(`nodeVersionMin = [${major}, ${minor}]`));
 });
 
-test('an installation from Git fetches no development package that the compiler does not need', () => {
+test('an installation from Git fetches no development package that the build does not need', () => {
   assert.deepEqual(Object.keys(devDependencies), [
     '@opentelemetry/api',
     '@types/node',
     '@types/ws',
+    'rollup',
     'typescript',
   ]);
   assert.match(read('.npmrc'), /^workspaces=false$/m);

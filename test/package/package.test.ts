@@ -53,7 +53,11 @@ test('the package has all that its exports and pages lead to, and neither tests 
     [...modules, ...types, ...linked].filter((file) => !isPacked(file)),
     [],
   );
-  const compiled = files.filter((file) => file.startsWith('dist/'));
+  // A joined file stands for its folder.
+  const compiled = files
+    .filter((file) => file.startsWith('dist/') && !file.startsWith('dist/packages/'))
+    .map((file) => file.replace(/\/joined[-\d]*\.js$/, ''));
+  assert.match(read('dist/packages/LICENSE'), /Google.*Buf Technologies.*END OF TERMS/s);
   const sourceOf = (file: string): string =>
     file.includes('/protocol/devalue/')
       ? file
@@ -66,6 +70,32 @@ test('the package has all that its exports and pages lead to, and neither tests 
     ),
     [],
   );
+});
+
+test('no module is in two files, and a function keeps its name in a joined one', () => {
+  const texts = files.filter((file) => /^dist\/.*\.js$/.test(file)).map(read);
+  const sources = texts.flatMap((text) => text.match(/^\/\/ src\/\S+$/gm) ?? []);
+  assert.ok(sources.includes('// src/raft/replication.ts'));
+  assert.equal(new Set(sources).size, sources.length);
+  for (const text of texts)
+    for (const [, renamed, name] of text.matchAll(/^(?:async )?function ((\w+)\$\d+)\(/gm))
+      assert.ok(text.includes(`(${renamed}, 'name', { value: '${name}' })`), renamed);
+});
+
+test('a node with a service loads few files, and not all of fetch', async () => {
+  const program = `import { registerHooks } from 'node:module';
+    let count = 0;
+    const load = (url, context, next) => ((count += url.startsWith('file:')), next(url, context));
+    registerHooks({ load });
+    const { defineMachine, openNode } = await import('kommander');
+    const counter = defineMachine({ initial: () => ({}), commands: { add() {} } });
+    const node = await openNode({ data: 'light', machines: { counter } });
+    await node.service(counter).add();
+    await node.close();
+    console.log(count < 200, process.moduleLoadList.some((name) => name.includes('undici')));`;
+  await writeFile(path.join(bare.directory, 'light.mjs'), program);
+  const { stdout } = await execute(process.execPath, ['light.mjs'], { cwd: bare.directory });
+  assert.equal(stdout, 'true false\n');
 });
 
 test(

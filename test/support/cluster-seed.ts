@@ -8,20 +8,19 @@ import { existsSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { testSeed } from './test-size.ts';
 
-const clusterModule = /\/test-cluster\.[jt]s$/;
+const clusterModule = /\/testing\/(?:cluster\/test-cluster\.ts|(?:cluster\/)?joined[-\d]*\.js)$/;
 assert.ok(
   existsSync(new URL('../../src/testing/cluster/test-cluster.ts', import.meta.url)),
   'the module of testCluster still has the name that this hook looks for',
 );
 
 registerHooks({
-  resolve(specifier, context, nextResolve) {
-    const resolved = nextResolve(specifier, context);
-    if (!clusterModule.test(specifier) || context.parentURL?.startsWith('data:')) return resolved;
-    const wrapper = `
-      import * as original from ${JSON.stringify(resolved.url)};
-      export * from ${JSON.stringify(resolved.url)};
-      export const testCluster = (options) => original.testCluster({ seed: ${testSeed}, ...options });`;
-    return { url: `data:text/javascript,${encodeURIComponent(wrapper)}`, format: 'module' };
+  load(url, context, nextLoad) {
+    const loaded = nextLoad(url, context);
+    const text = clusterModule.test(url) ? Buffer.from(loaded.source as string).toString() : '';
+    if (!text.includes('function testCluster(')) return loaded;
+    const source = `${text}
+      testCluster = ((open) => (options) => open({ seed: ${testSeed}, ...options }))(testCluster);`;
+    return { ...loaded, source };
   },
 });

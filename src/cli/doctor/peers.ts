@@ -7,8 +7,8 @@ import { portAdvice } from '../../base/http-errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { durationText } from '../../base/wording.ts';
 import type { Address, Reply } from '../../offline/index.ts';
-import { isIdList } from '../../server/options/discovery.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
+import { isIdList } from '../../server/options/values.ts';
 import { type Check, failed, ok, warning } from './check.ts';
 import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';
 

@@ -3,12 +3,7 @@
 // elsewhere) and never abandons a slow answer.
 
 import { X509Certificate } from 'node:crypto';
-import {
-  type IncomingHttpHeaders,
-  type IncomingMessage,
-  type RequestOptions,
-  request as requestHttp,
-} from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
@@ -20,6 +15,9 @@ import { parseTokens } from '../../http/token-lines.ts';
 import { readTokenFile } from '../../http/tokens.ts';
 import { readWrittenBytes } from '../../net/index.ts';
 import { type Environment, tokenVariable } from '../../server/input/variables.ts';
+
+// An import of this module would also load all of `fetch`, which takes a tenth of a start.
+const { request: requestHttp } = process.getBuiltinModule('node:http');
 
 /** Milliseconds after which TCP probes an idle connection. */
 const keepAliveMs = 30_000;
@@ -68,7 +66,7 @@ export function credentialsOf(
   const [ca, cert] = [certificateOf(flags, 'ca'), certificateOf(flags, 'certificate')];
   const key = fileOf(flags, 'key');
   try {
-    createSecureContext({ cert, key });
+    if (key !== undefined) createSecureContext({ cert, key });
   } catch (cause) {
     throw usageError(
       `--key is not the key of --certificate: ${messageOf(cause)}`,

@@ -1,10 +1,13 @@
 // JSON requests to a registry over HTTP. When one address fails or refuses, the next one is used.
 // The length of answers is limited, and the caller interprets them.
 
-import * as http from 'node:http';
+import type { Agent, IncomingHttpHeaders } from 'node:http';
 import * as https from 'node:https';
 import { passwordsOf } from './options.ts';
 import { type Advice, adviceFor, connectionProblem, shownAnswer, withAdvice } from './refusals.ts';
+
+// An import of this module would also load all of `fetch`, which takes a tenth of a start.
+const http = process.getBuiltinModule('node:http');
 
 /** The highest length of an answer, in characters. */
 const answerLengthMax = 16_777_216;
@@ -33,7 +36,7 @@ export interface HttpCall<Result> {
 
 export interface HttpAnswer {
   readonly status: number;
-  readonly headers: http.IncomingHttpHeaders;
+  readonly headers: IncomingHttpHeaders;
   readonly text: string;
 }
 
@@ -100,7 +103,7 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
   };
 }
 
-function request(url: URL, agent: http.Agent, call: HttpCall<unknown>): Promise<HttpAnswer> {
+function request(url: URL, agent: Agent, call: HttpCall<unknown>): Promise<HttpAnswer> {
   const { method, path, body, headers, signal } = call;
   const bytes = body === undefined ? undefined : Buffer.from(JSON.stringify(body));
   const { promise, resolve, reject } = Promise.withResolvers<HttpAnswer>();

@@ -5,11 +5,14 @@
 // times their size.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { constants, type Http2ServerRequest, type Http2ServerResponse } from 'node:http2';
+import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2';
 import { ByteWriter, MalformedBytesError, utf8Text } from '../../base/bytes.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
+
+/** CANCEL of RFC 9113, section 7. The command line need not load `node:http2` for it. */
+const http2CancelCode = 0x8;
 
 /** A request over HTTP/1.1 or HTTP/2. */
 export type HttpRequest = IncomingMessage | Http2ServerRequest;
@@ -210,7 +213,7 @@ export function hangUpUnless(
 
 /** Ends a request, and over HTTP/1.1 its connection, so that the client notices. */
 export function hangUp(request: HttpRequest): void {
-  if ('stream' in request) request.stream.close(constants.NGHTTP2_CANCEL);
+  if ('stream' in request) request.stream.close(http2CancelCode);
   else request.socket.destroy();
 }
 

@@ -4,8 +4,9 @@
 
 import { isWildcardEndpoint } from '../../base/endpoint.ts';
 import type { Endpoint, MemberRole, NodeId, NodeOptions } from '../../index.ts';
-import { discoveryFor, type MemberList } from './discovery.ts';
+import { discoveryFor } from './discovery.ts';
 import { flagOf, type OptionProblem } from './table.ts';
+import type { MemberList } from './values.ts';
 import { idsOf } from './values.ts';
 
 /** Application partitions of a new cluster, without `--partitions`. */

@@ -1,6 +1,7 @@
 // Parses `--discovery`, which says how nodes find each other: a scheme, and for most schemes a URL.
 // To add a discovery, add a row to the table of schemes.
 
+import * as v from 'valibot';
 import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -8,12 +9,11 @@ import { usageError } from '../../base/usage-error.ts';
 import { decodeAsciiFile } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
-import type { Discovery, Endpoint, NodeId } from '../../index.ts';
+import type { Discovery } from '../../index.ts';
 import { readWrittenBytes } from '../../net/index.ts';
 import { registrySchemes } from './registry.ts';
-
-/** The cluster's initial members as `--members` names them. */
-export type MemberList = Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
+import type { OptionValue } from './table.ts';
+import { isIdList, type MemberList } from './values.ts';
 
 interface DiscoveryScheme {
   /** Its syntax, for help and messages. */
@@ -37,9 +37,22 @@ const discoverySchemes: Readonly<Record<string, DiscoveryScheme>> = {
 };
 
 /** The syntax of every scheme, for help and messages. */
-export const discoveryForms: readonly string[] = Object.values(discoverySchemes).map(
+const discoveryForms: readonly string[] = Object.values(discoverySchemes).map(
   ({ form }) => form,
 );
+
+const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;
+
+export const discovery: OptionValue<string> = {
+  placeholder: 'HOW',
+  choices: discoveryForms,
+  schema: v.pipe(
+    v.string(discoveryExpected),
+    v.transform((text) => text.replace(/^[a-z]+/i, (scheme) => scheme.toLowerCase())),
+    v.check(isDiscoveryOption, discoveryExpected),
+  ),
+  redact: withoutPassword,
+};
 
 /** Whether a string is a scheme of the table, followed by a valid URL. */
 export function isDiscoveryOption(text: string): boolean {
@@ -146,11 +159,6 @@ function linesOf(text: string): readonly string[] {
     .split('\n')
     .map((line) => line.trim())
     .filter((line) => line !== '');
-}
-
-/** Whether the members are named without their endpoints. */
-export function isIdList(members: MemberList): members is readonly NodeId[] {
-  return Array.isArray(members);
 }
 
 function badDiscovery(text: string, problem: string, cause?: unknown): KommanderError {

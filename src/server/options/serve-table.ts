@@ -10,6 +10,7 @@ import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { sessionMsMin } from '../../http/idempotency.ts';
 import { backupAccessTable } from './backup.ts';
 import { defaultPartitionCount } from './cluster.ts';
+import { discovery } from './discovery.ts';
 import type { OptionRow } from './table.ts';
 import {
   booleanFlag,
@@ -17,7 +18,6 @@ import {
   choice,
   connectEndpoint,
   directory,
-  discovery,
   duration,
   file,
   integer,

@@ -22,7 +22,6 @@ import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
 import { backupAccessTable } from './backup.ts';
 import { clusterOptionsOf, clusterProblem } from './cluster.ts';
-import { isIdList } from './discovery.ts';
 import { addDevelopmentDefaults, defaultListen, machinesProblem } from './machines.ts';
 import { serveOptionTable } from './serve-table.ts';
 import {
@@ -34,6 +33,7 @@ import {
   type OptionsOf,
   variableOf,
 } from './table.ts';
+import { isIdList } from './values.ts';
 
 /**
  * What a server needs to know; checked and complete. Combinations of security options are checked

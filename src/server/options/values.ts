@@ -15,13 +15,6 @@ import {
   itemsIn,
   nameAmong,
 } from '../input/spellings.ts';
-import {
-  discoveryForms,
-  isDiscoveryOption,
-  isIdList,
-  type MemberList,
-  withoutPassword,
-} from './discovery.ts';
 import type { OptionValue } from './table.ts';
 
 export function integer(placeholder: string, min: number, max: number): OptionValue<number> {
@@ -240,19 +233,6 @@ function listOf(
   return { placeholder: 'LIST', schema };
 }
 
-const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;
-
-export const discovery: OptionValue<string> = {
-  placeholder: 'HOW',
-  choices: discoveryForms,
-  schema: v.pipe(
-    v.string(discoveryExpected),
-    v.transform((text) => text.replace(/^[a-z]+/i, (scheme) => scheme.toLowerCase())),
-    v.check(isDiscoveryOption, discoveryExpected),
-  ),
-  redact: withoutPassword,
-};
-
 const joinExpected =
   'expected host:port,host:port,… (in the file also: ["host:port", …]), or true to use only --discovery';
 
@@ -288,6 +268,14 @@ function joinProblem(list: readonly string[] | true | undefined): string | undef
 
 const membersExpected =
   'expected id=host:port,id=host:port,… with different ids and endpoints (in the file: {"id": "host:port", …}), or id,id,… (in the file: ["id", …])';
+
+/** The cluster's initial members as `--members` names them. */
+export type MemberList = Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
+
+/** Whether the members are named without their endpoints. */
+export function isIdList(members: MemberList): members is readonly NodeId[] {
+  return Array.isArray(members);
+}
 
 export const members: OptionValue<MemberList> = {
   placeholder: 'LIST',

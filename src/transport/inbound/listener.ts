@@ -3,7 +3,7 @@
 // accepted per second (accept-limiter.ts), short timeouts, and the oldest are closed first when the
 // limit is reached. network-server.ts handles the requests.
 
-import { createServer as createHttpServer, type Server as HttpServer } from 'node:http';
+import type { Server as HttpServer } from 'node:http';
 import { createServer as createHttp2Server, type Http2Server, type Http2Session } from 'node:http2';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import {
@@ -20,6 +20,9 @@ import type { Link } from '../shared/link.ts';
 import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../shared/network-node.ts';
 import { idleTurnsMax, outstandingPingsMax } from '../shared/session-monitor.ts';
 import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
+
+// An import of this module would also load all of `fetch`, which takes a tenth of a start.
+const { createServer: createHttpServer } = process.getBuiltinModule('node:http');
 
 /** HTTP/2 connections begin with these bytes, HTTP/1.1 requests never do. */
 const http2Beginning = Buffer.from('PRI');

@@ -2,7 +2,6 @@
 // socket, and then carries a stream of frames, which are batches of messages
 // (stream/stream-sender.ts).
 
-import { request as requestHttp } from 'node:http';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { connectionReasonOf } from '../../base/thrown.ts';
@@ -19,6 +18,9 @@ import { handshakeHeaders } from '../stream/grpc-framing.ts';
 import { StreamSender } from '../stream/stream-sender.ts';
 import { SocketLink } from './socket-link.ts';
 import { isForSocket, socketHeaders } from './socket-wire.ts';
+
+// An import of this module would also load all of `fetch`, which takes a tenth of a start.
+const { request: requestHttp } = process.getBuiltinModule('node:http');
 
 /**
  * The part of `connectTimeoutMs` within which the request must be answered. The rest is for gRPC,
