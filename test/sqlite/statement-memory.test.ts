@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { defineMachine } from '../../src/index.ts';
+import { defineMachine, openNode } from '../../src/index.ts';
 import {
   serviceStepCodec,
   serviceStepOf,
@@ -23,6 +23,7 @@ import { heapBytesMax, heapLimits } from '../../src/sqlite/statement-memory.ts';
 import { lowerLimits } from '../support/lower-limits.ts';
 import { portCluster } from '../support/port-cluster.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const schema = `CREATE TABLE plain (value);
@@ -151,6 +152,19 @@ test('a leader sets the limit before its first write, unless a member is held to
   await cluster.node(leader).transferLeadership(partitionId, must(other, 'there are two'));
   await assert.rejects(node.service(tables).run(dates(500)), tooLarge);
   assert.equal(await node.service(tables).run(dates(50)), 50);
+});
+
+test('a partition that 0.3.0 can still open gets no entry with a limit (slow)', async (t) => {
+  lowerLimits(t, heapLimits, { statementShare: 0, statementBytesMin: 10_000 });
+  const tables = defineMachine({
+    initial: sqlite({ schema }),
+    commands: { run: (db, sql: string) => db.run(sql).changes },
+  });
+  const options = { data: temporaryDirectory(t), machines: { tables } };
+  for (const hold of [{ holdGeneration: 6 }, {}]) {
+    await using node = await openNode({ ...options, ...hold });
+    assert.equal(await node.service(tables).run(dates(500)), 500);
+  }
 });
 
 test('a function of each row does not end a process with a small heap (slow)', async (t) => {

@@ -45,6 +45,8 @@ function dueLimitOf(replicas: Replicas, partition: Partition): number | undefine
   const { versionState, raft } = partition;
   const ownBytes = versionState?.facts._statementBytesMax;
   if (versionState === undefined || ownBytes === undefined) return undefined;
+  // Release 0.3.0 cannot read the step. It can still open a partition with the earlier journal.
+  if (versionState.facts.journal !== 'upgraded') return undefined;
   const { statementLimit } = versionState;
   const loggedBytes = statementLimit?.term === raft.currentTerm ? statementLimit.bytes : 0;
   const wantedBytes = isFeatureAvailable(replicas.peers, 'statementLimits') ? ownBytes : 0;
