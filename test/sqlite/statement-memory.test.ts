@@ -24,7 +24,6 @@ import { lowerLimits } from '../support/lower-limits.ts';
 import { portCluster } from '../support/port-cluster.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const schema = `CREATE TABLE plain (value);
   CREATE TABLE filled (value, token DEFAULT (random()));
