@@ -15,9 +15,10 @@ export const watchdogOption = '--test-global-setup=./scripts/test-watchdog.mjs';
  * Sets the variables that the runner and its tests inherit.
  *
  * @param {number} timeoutMs for one test
+ * @param {string} reporter
  * @returns {readonly string[]} the options of Node.js
  */
-export function prepareRunner(timeoutMs = 120_000) {
+export function prepareRunner(timeoutMs = 120_000, reporter = 'spec') {
   // Every test file and every node of a test is a process that loads the same sources: compiled
   // once, each starts in half the time.
   process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');
@@ -31,7 +32,7 @@ export function prepareRunner(timeoutMs = 120_000) {
     '--import=./test/support/cluster-seed.ts',
     '--import=./test/support/untracked-promises.ts',
     '--import=./test/support/warning-check.ts',
-    '--test-reporter=spec',
+    `--test-reporter=${reporter}`,
     `--test-timeout=${timeoutMs}`,
     `--test-concurrency=${processesAtOnce}`,
   ];

@@ -1,7 +1,7 @@
 // `npm test [-- file or pattern …] [-- --test-option …]`: installs and builds if needed, then runs
-// Node's test runner, whose own closing lines are the last ones. It leaves out the slow tests,
-// unless files or names are asked for. `npm run soak` runs all tests at full size
-// (`test/support/test-size.ts`), from a new seed each time.
+// Node's test runner. It leaves out the slow tests, and prints only a line for each folder
+// (`test-reporter.mjs`), unless files or names are asked for. `npm run soak` runs all tests at full
+// size (`test/support/test-size.ts`), from a new seed each time.
 
 import process from 'node:process';
 import { become, build, note } from './bootstrap.mjs';
@@ -18,6 +18,10 @@ const isSoak = process.argv[2] === 'soak';
 const args = process.argv.slice(isSoak ? 3 : 2);
 const options = args.filter((arg) => arg.startsWith('--'));
 const patterns = args.filter((arg) => !arg.startsWith('--'));
+const isQuick =
+  !isSoak &&
+  patterns.length === 0 &&
+  !options.some((option) => option.startsWith('--test-name-pattern'));
 
 if (isSoak) {
   process.env.KOMMANDER_TEST_SIZE = 'full';
@@ -30,7 +34,10 @@ if (isSoak) {
 
 build();
 become([
-  ...prepareRunner(isSoak ? 7_200_000 : undefined),
+  ...prepareRunner(
+    isSoak ? 7_200_000 : undefined,
+    isQuick ? './scripts/test-reporter.mjs' : 'spec',
+  ),
   watchdogOption,
   ...options,
   ...selection(),
@@ -38,8 +45,7 @@ become([
 
 function selection() {
   if (patterns.length > 0) return patterns;
-  if (isSoak || options.some((option) => option.startsWith('--test-name-pattern')))
-    return testProcesses(testFiles(), 'all');
+  if (!isQuick) return testProcesses(testFiles(), 'all');
   const files = testFiles().filter((file) => !isSlowFile(file));
   const testCount = files.reduce((sum, file) => sum + slowTestCount(file), 0);
   const fileCount = testFiles().length - files.length;

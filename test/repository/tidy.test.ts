@@ -406,8 +406,8 @@ test('a relative import names a file that exists, with its ending', () => {
 });
 
 test('nothing is exported by default', () => {
-  // Next.js takes its settings only as a default export.
-  const own = files.filter((file) => !file.path.endsWith('/next.config.ts'));
+  // Next.js takes its settings only as a default export, and so does Node.js a reporter.
+  const own = files.filter((file) => !/\/(?:next\.config\.ts|test-reporter\.mjs)$/.test(file.path));
   expectNone(own.flatMap((file) => matches(file, /^export default\b|\bas default\b/)));
 });
 
