@@ -20,6 +20,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Raft } from '../../raft/input-recorder.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
+import type { StoreHome } from '../../services/instance.ts';
 import type { VirtualClock } from '../virtual-clock.ts';
 import type { Coverage } from './plan/coverage.ts';
 import type { SimulationSettings } from './plan/options.ts';
@@ -249,6 +250,10 @@ export interface World {
   readonly faultPointListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
   readonly activeProcesses: Set<NodeProcess>;
+  /**
+   * The databases of all processes. A killed one cannot close its files, so the end of a run does.
+   */
+  readonly storeHomes: StoreHome[];
   /** The logical time of the history: each call, answer and applied entry takes a number. */
   nextLogicalTime: number;
   /** The end of a lull: clients begin no operation before this time. */

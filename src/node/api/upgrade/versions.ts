@@ -8,6 +8,7 @@ import { invalidArgument } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import { listed } from '../../../base/wording.ts';
 import { historyOf } from '../../../cluster/builds.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
 import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
@@ -26,7 +27,7 @@ import type {
   VersionObstacle,
   WaitLimits,
 } from '../../shared/index.ts';
-import { nowMs } from '../../shared/index.ts';
+import { nowMs, spaceOfName } from '../../shared/index.ts';
 import { withBackupNeeds } from '../backup/versions.ts';
 import type { Api } from '../state/context.ts';
 
@@ -85,7 +86,10 @@ export async function machineVersions(
   });
 }
 
-/** As `machineVersions`, for one service of the application. @throws INVALID_ARGUMENT */
+/**
+ * As `machineVersions`, for one service of the application. @throws INVALID_ARGUMENT,
+ * PARTITION_BUSY
+ */
 export async function serviceVersions(
   api: Api,
   machine: string,
@@ -95,6 +99,10 @@ export async function serviceVersions(
   const services = all.filter(({ isBuiltIn }) => !isBuiltIn);
   const service = services.find((each) => each.machine === machine);
   if (service !== undefined) return service;
+  const { settings, cluster, node } = api;
+  const isPlaced = spaceOfName(settings, cluster.map, machine) !== undefined;
+  if (settings.machines.has(machine) && (node.state !== 'running' || !isPlaced))
+    throw partitionBusy(0, `this node does not serve "${machine}" yet`);
   const names = listed(services.map((each) => each.machine)) || 'none';
   const reason = `this node has no service ${shownJson(machine, 64)}; it has ${names}`;
   throw invalidArgument('service', reason);

@@ -125,6 +125,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
     nodeOf,
     (partitionId, event) => onTraceEvent(world, nodeProcess, partitionId, event),
   );
+  world.storeHomes.push(layers.settings.storeHome);
   if (clock.isDead) return;
   if (disk.takeTornFound()) world.coverage.tornTail += 1;
   nodeProcess.layers = layers;

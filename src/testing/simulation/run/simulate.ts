@@ -11,6 +11,7 @@ import { must } from '../../../base/assert.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
+import { closeStores } from '../../../node/own-stores.ts';
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import type { CrashReport } from '../../../node/replica/crash-reports/crash-report-file.ts';
 import { missingMethods } from '../../../node/replica/snapshots/range-machine.ts';
@@ -154,6 +155,7 @@ async function simulateAny(
     : await explainViolation(world, clients.reads);
   const evidence = violation === undefined ? [] : evidenceFor(world, violation);
   for (const { nodeProcess } of world.hosts.values()) nodeProcess?.clock.kill();
+  for (const home of world.storeHomes) void closeStores(home);
   return {
     seed: settings.seed,
     stepCount: world.stepCount,
@@ -362,6 +364,7 @@ function newWorld(
     },
     faultPointListeners: new Set(),
     activeProcesses: new Set(),
+    storeHomes: [],
     nextLogicalTime: 1,
     idleUntilMs: 0,
     trial: undefined,
