@@ -53,7 +53,7 @@ export function sqlite(options: SqliteOptions): () => Database {
     canSplit,
     schema,
     tables: schema.tables.map(({ name }) => name),
-    misfitWith: (other, code) => incompatibilityOf(schema, (other as SqliteStorage).schema, code),
+    misfitWith: (other, user) => incompatibilityOf(schema, (other as SqliteStorage).schema, user),
     lossIn,
     check(versions) {
       checkSqlCalls(versions.newest);

@@ -3,6 +3,7 @@
 // new required column, or an INSERT without column names into a changed table. It cannot know what
 // the data means.
 
+import type { SchemaUser } from '../services/service/store.ts';
 import { misplacementBy, type ScratchSchema, withTwoSchemas } from './migrations/scratch-schema.ts';
 import type { Schema } from './schema.ts';
 import { libraryPrefix, statementsOf } from './sql.ts';
@@ -22,24 +23,23 @@ const columnsSql = `SELECT list.name AS "table", part.name,
   WHERE list.schema = 'main' AND list.type <> 'shadow'
     AND list.name NOT GLOB 'sqlite_*' AND list.name NOT GLOB '${libraryPrefix}*'`;
 
-const advice =
-  'Put the earlier source back beside the later migrations, add one that restores what it needs, and freeze that';
-
 /** An insert that names no columns, as it stands in JavaScript, where quotes may be escaped. */
 const positionalInsert =
   /\b(?:insert(?:\s+or\s+\w+)?|replace)\s+into\s+[\\"`[]*(\w+)[\\"`\]]*(?:\s|\\n)+(?:values|select)\b/gi;
 
-/** Why this code, which was written for `codeSchema`, cannot work on `presentSchema`. */
+/** Why code that was written for `codeSchema` cannot work on `presentSchema`. */
 export function incompatibilityOf(
   codeSchema: Schema,
   presentSchema: Schema,
-  code: string,
+  user: SchemaUser,
 ): string | undefined {
   return withTwoSchemas((expected, present) => {
     expected.run(codeSchema.sql);
     present.run(presentSchema.sql);
     const columnsOf = (schema: ScratchSchema): Column[] => schema.all<Column>(columnsSql);
-    return misfitOf(columnsOf(expected), columnsOf(present), code) ?? lackOf(expected, present);
+    return (
+      misfitOf(columnsOf(expected), columnsOf(present), user) ?? lackOf(expected, present, user)
+    );
   });
 }
 
@@ -47,7 +47,7 @@ export function incompatibilityOf(
 function misfitOf(
   expectedColumns: readonly Column[],
   presentColumns: readonly Column[],
-  code: string,
+  { code, advice }: SchemaUser,
 ): string | undefined {
   const qualifiedNameOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
   const [expectedNames, presentNames] = [expectedColumns, presentColumns].map(
@@ -55,7 +55,7 @@ function misfitOf(
   );
   const removedColumn = expectedColumns.find((each) => !presentNames?.has(qualifiedNameOf(each)));
   if (removedColumn !== undefined)
-    return `it needs the column ${removedColumn.table}.${removedColumn.name}, which a later migration has removed. ${advice}`;
+    return `it needs the column ${removedColumn.table}.${removedColumn.name}, which the cluster's tables would lack. ${advice}`;
   const namesIn = (all: readonly Column[], table: string): string =>
     all
       .flatMap((each) => (each.table.toLowerCase() === table.toLowerCase() ? each.name : []))
@@ -82,13 +82,17 @@ function misfitOf(
  * view that a later migration has revised counts as present, and other constraints may have
  * changed.
  */
-function lackOf(expected: ScratchSchema, present: ScratchSchema): string | undefined {
+function lackOf(
+  expected: ScratchSchema,
+  present: ScratchSchema,
+  { advice }: SchemaUser,
+): string | undefined {
   const has = present.objects();
   const titles = new Set(Array.from(has.values(), ({ title }) => title));
   for (const [key, { kind, title, sql }] of expected.objects()) {
     const mayBeRevised = kind === 'trigger' || kind === 'view';
     if (kind !== 'constraint' && !(mayBeRevised ? titles.has(title) : has.has(key)))
-      return `it needs ${title}, which a later migration has removed or changed. ${advice}`;
+      return `it needs ${title}, which the cluster's tables would lack, or have in another form. ${advice}`;
     const [trigger] = kind === 'trigger' && has.has(key) ? statementsOf(sql ?? '') : [];
     const misplacement = trigger && misplacementBy(trigger.tokens, { expected, present });
     if (misplacement !== undefined)

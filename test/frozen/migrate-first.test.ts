@@ -3,6 +3,7 @@
 // Slow: its nodes have directories and ports, and restart in real time.
 
 import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { migrationsBytesMax } from '../../src/http/limits.ts';
 import { sqlDriver } from '../../src/sqlite/index.ts';
@@ -91,7 +92,11 @@ test(
     inCode.edit('shop.ts', '...versions,', '...versions, migrate() {},');
     await inCode.freeze();
     for (const [from, sql, reason] of [
-      [old, 'ALTER TABLE users DROP email', /needs the column users\.email/],
+      [
+        old,
+        'ALTER TABLE users DROP email',
+        /running build could not go on: .* users\.email.* Leave that/,
+      ],
       [old, '-- kommander: irreversible\nSELECT 1', /2\.sql is irreversible/],
       [inCode, 'SELECT 1', /2\.sql must run after migrate-\w+, which is code/],
     ] as const)
@@ -104,7 +109,13 @@ test(
     );
 
     const unique = await withFile(old, '2.sql', 'CREATE UNIQUE INDEX by_email ON users (email)');
-    refused(await migrate(a, unique), /2\.sql: UNIQUE constraint failed/);
+    const both = [old, unique].map((each) => each.path('shop.versions'));
+    old.write('sql/9.sql', 'SELECT 9');
+    refused(
+      await a.kommander('migrate', ...both),
+      /not frozen, in \S*9\.sql.*shop has the tables.*2\.sql: UNIQUE constraint failed/s,
+    );
+    rmSync(old.path('sql/9.sql'));
     assert.deepEqual((await a.node.explain()).findings, []);
     await a.reached(1);
     await rows(a, "DELETE FROM users WHERE id = 'bob'");

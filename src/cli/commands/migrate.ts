@@ -9,7 +9,7 @@ import { addClusterCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { waitUntil } from '../remote/waiting.ts';
-import { show } from '../terminal/output.ts';
+import { note, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
 
@@ -53,8 +53,17 @@ async function migrate(folders: readonly string[], _: object, command: Command):
     return { service: name ?? basename(folder, '.versions'), ...migrationRequestIn(folder) };
   });
   const services: ServiceJson[] = [];
-  for (const { build, ...body } of orders)
-    services.push({ service: body.service, build, migrations: await run(command, body) });
+  try {
+    for (const { build, edits, ...body } of orders) {
+      const { service } = body;
+      if (edits.length > 0)
+        note(command, `${service} has changes that are not frozen, in ${edits.join(', ')}`);
+      services.push({ service, build, migrations: await run(command, body) });
+    }
+  } catch (error) {
+    if (services.length > 0) note(command, ...services.flatMap(resultLines));
+    throw error;
+  }
   show(command, { services }, () => linesText(services.flatMap(resultLines)));
 }
 

@@ -43,6 +43,11 @@ export interface VersionHistory {
   readonly migrations: readonly KnownMigration[];
 }
 
+const restoringAdvice =
+  'Put its source beside the migrations that the cluster has run, add one that restores what it needs, and freeze that';
+const waitingAdvice =
+  'Leave that migration to a deployment, or to a release after one that does not need this';
+
 type Keys = Readonly<Record<string, string>>;
 type Initial = AnyDefinition['initial'];
 
@@ -157,7 +162,10 @@ export function checkLaterBuild(
 ): void {
   const [own, files] = [filesOf(migrations), appliedFilesOf(running, applied)];
   if (sqlOfFiles(own) === sqlOfFiles(files)) return;
-  const misfit = storageFor(linker, own).misfitWith?.(storageFor(linker, files), '');
+  const misfit = storageFor(linker, own).misfitWith?.(storageFor(linker, files), {
+    code: '',
+    advice: restoringAdvice,
+  });
   if (misfit !== undefined) throw new Error(`the new build could not be deployed: ${misfit}`);
 }
 
@@ -165,14 +173,19 @@ export function checkLaterBuild(
  * Checks that a build can work on tables that other builds' migrations have changed, as after a
  * rollback. ("Foreign" means "of other builds" here, not SQL foreign keys.)
  *
- * @param given `otherKeys` gives the key columns that other builds name
+ * @param given `otherKeys` gives the key columns that other builds name, and `isEarly` says
+ * that the build is running, and the last migrations are those of `kommander migrate`
  * @returns the routing key column of each table that the build does not know
  * @throws why the build cannot work on those tables
  */
 export function foreignKeysOf(
   linker: Linker,
   { build, sourceDefinition }: LoadedBuild,
-  given: { readonly migrations: VersionHistory['migrations']; otherKeys(): Keys },
+  given: {
+    readonly migrations: VersionHistory['migrations'];
+    readonly isEarly: boolean;
+    otherKeys(): Keys;
+  },
 ): NumberedBuild['keys'] {
   const files = appliedFilesOf(build.migrations, given.migrations);
   const ownFiles = filesOf(build.migrations);
@@ -180,8 +193,12 @@ export function foreignKeysOf(
   const presentStorage = storageFor(linker, files);
   // The bundle may embed the SQL files as its `schema`. Those lines are not code, so skip them.
   const code = build.text.split('\n').filter((line) => !hasFiles(line));
-  const misfit = storageFor(linker, ownFiles).misfitWith?.(presentStorage, code.join('\n'));
-  if (misfit !== undefined) throw new Error(misfit);
+  const misfit = storageFor(linker, ownFiles).misfitWith?.(presentStorage, {
+    code: code.join('\n'),
+    advice: given.isEarly ? waitingAdvice : restoringAdvice,
+  });
+  if (misfit !== undefined)
+    throw new Error(given.isEarly ? `the running build could not go on: ${misfit}` : misfit);
   const ownKeys = keysOf(sourceDefinition.initial);
   if (ownKeys === undefined) return [];
   return Object.entries(given.otherKeys()).flatMap(([table, column]) =>

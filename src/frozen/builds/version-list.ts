@@ -333,7 +333,11 @@ export class Numbering {
       ...keysOf(this.at(lastNumber)?.definition.initial),
       ...Object.fromEntries(target.keys.map(({ table, column }) => [table, column])),
     });
-    const keys = foreignKeysOf(linker, image.deployedBuild, { migrations, otherKeys });
+    const keys = foreignKeysOf(linker, image.deployedBuild, {
+      migrations,
+      isEarly: earlyFiles.length > 0,
+      otherKeys,
+    });
     const proposal = { ...draft, version: { ...draft.version, keys } };
     const meaning = { version: proposal.version, migrations };
     // Throws if the definition is invalid with these tables.

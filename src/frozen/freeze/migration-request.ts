@@ -2,16 +2,24 @@
 
 import { statSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import type { MigrationRequest } from '../../ports/builds.ts';
 import { keysOf } from '../builds/definitions.ts';
+import { filesOf } from '../builds/format.ts';
 import { imageOf } from '../builds/open-versions.ts';
+import { editedFiles } from '../edits.ts';
 import { storedIn } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
 
 /** @throws INVALID_ARGUMENT, INVALID_OPTION */
-export function migrationRequestIn(folder: string): MigrationRequest & { readonly build: string } {
+export function migrationRequestIn(folder: string): MigrationRequest & {
+  readonly build: string;
+  /** The files that have changed since the build was frozen, as far as they are there. */
+  readonly edits: readonly string[];
+} {
   const isFolder = statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
-  const { heads = [], builds = [] } = isFolder ? storedIn(folder) : {};
+  const { heads = [], builds = [], record } = isFolder ? storedIn(folder) : {};
   const [head, otherHead] = heads;
   if (head === undefined)
     throw refusal(
@@ -22,8 +30,14 @@ export function migrationRequestIn(folder: string): MigrationRequest & { readonl
   const image = imageOf({ builds: [...builds.values()] }, head, createRequire(import.meta.url));
   const { build, sourceDefinition } = image.deployedBuild;
   const keys = Object.entries(keysOf(sourceDefinition.initial) ?? {});
+  const origin = {
+    ...head,
+    migrations: filesOf(build.migrations),
+    versions: record?.versions ?? [],
+  };
   return {
     build: build.id,
+    edits: editedFiles(pathToFileURL(join(folder, 'index.js')).href, origin),
     migrations: build.migrations,
     keys: keys.map(([table, column]) => ({ table, column })),
   };

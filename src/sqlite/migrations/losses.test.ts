@@ -56,8 +56,53 @@ const losses: Readonly<Record<string, Case>> = {
   'a UNIQUE constraint': [[rebuild('a TEXT, b TEXT, UNIQUE (a, b)')], [rebuild()], /UNIQUE \(a, b/],
   'a NOT NULL': [[rebuild('a TEXT NOT NULL, b TEXT')], [rebuild()], /NOT NULL of t\.a/],
   'a default': [[rebuild("a TEXT DEFAULT 'x', b TEXT")], [rebuild()], /DEFAULT 'x' of t\.a/],
-  'a foreign key': [[rebuild('a REFERENCES p (id), b')], [rebuild()], /foreign key from t\.a to p/],
+  'a foreign key': [
+    [rebuild('a TEXT REFERENCES p (id), b TEXT')],
+    [rebuild()],
+    /foreign key from t\.a to p/,
+  ],
   'a CHECK': [[rebuild('a, b CHECK (b > 1.5)')], [rebuild()], /CHECK \( b > 1 \. 5 \) of t/],
+  'a collation': [
+    [rebuild('a TEXT, b TEXT COLLATE NOCASE')],
+    [rebuild()],
+    /COLLATE nocase of t\.b/,
+  ],
+  'a type': [[rebuild('a TEXT, b REAL')], [rebuild()], /the type REAL of t\.b/],
+  'an action of a foreign key': [
+    [rebuild('a TEXT REFERENCES p (id) ON DELETE CASCADE, b TEXT')],
+    [rebuild('a TEXT REFERENCES p (id), b TEXT')],
+    /ON DELETE CASCADE of t\.a/,
+  ],
+  'the values of rows that it replaces': [
+    [addC],
+    ['INSERT OR REPLACE INTO t (id, a) SELECT id, trim(a) FROM t'],
+    /write rows anew without the column t\.c/,
+  ],
+  'the values of rows that it deletes and inserts': [
+    [addC],
+    ['CREATE TABLE u AS SELECT id FROM t; DELETE FROM main.t; INSERT INTO t (id) SELECT id FROM u'],
+    /write rows anew without the column t\.c/,
+  ],
+  'rows of a backport': [
+    ['INSERT INTO p VALUES (1)'],
+    ['DELETE FROM p', 'INSERT INTO p VALUES (1)'],
+    /delete rows of p/,
+  ],
+  'the parent of a foreign key': [
+    ['CREATE TABLE u (x REFERENCES p (id))'],
+    ['ALTER TABLE p RENAME TO old; CREATE TABLE p (id UNIQUE); DROP TABLE old'],
+    /drop the table old, and so break the foreign key from u\.x/,
+  ],
+  'the table that a trigger writes': [
+    ['CREATE TRIGGER g AFTER DELETE ON t BEGIN INSERT INTO p (id) VALUES (old.id); END'],
+    ['DROP TABLE p'],
+    /drop the table p, and so break the trigger g/,
+  ],
+  'its way where a backport has other words': [
+    [addC],
+    [`${addC} TEXT`],
+    /duplicate column.* backport/,
+  ],
   'the removal of an index': [
     [index, 'DROP INDEX i'],
     [index, `${rebuild()}; ${index}`, 'DROP INDEX i'],
@@ -89,6 +134,11 @@ const harmless: Readonly<Record<string, readonly [readonly string[], readonly st
     [addC, index],
     [addC, 'ALTER TABLE t DROP c'],
   ],
+  'replaces an index by its name': [[index], ['DROP INDEX IF EXISTS i; CREATE INDEX i ON t (b)']],
+  'deletes some rows, or inserts others': [
+    [addC],
+    ["INSERT INTO t (a) VALUES ('x'); DELETE FROM t WHERE a = ''; REPLACE INTO p VALUES (1)"],
+  ],
   'gives up a table with an unknown index': [[index], ['DROP TABLE t']],
   'creates the lost index again': [[index], [rebuild(), index.replace('X', 'X IF NOT EXISTS')]],
   'drops the lost index by its name': [[index], [rebuild(), 'DROP INDEX IF EXISTS "I"']],
@@ -114,7 +164,7 @@ for (const [what, [applied, own]] of Object.entries(harmless))
 function lackOf(own: readonly string[], present: readonly string[]): string {
   const schemaOf = (all: readonly string[]) =>
     checkedSchema({ schema: [first, ...all].join(';') }, true);
-  return incompatibilityOf(schemaOf(own), schemaOf(present), '') ?? '';
+  return incompatibilityOf(schemaOf(own), schemaOf(present), { code: '', advice: '' }) ?? '';
 }
 
 test('a build needs its indexes as they are, and its triggers and views in any revision', () => {

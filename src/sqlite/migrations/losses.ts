@@ -7,8 +7,9 @@
 // that file.
 
 import { sqlOfFiles } from '../../base/migration-files.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { MigrationCourse } from '../../services/service/store.ts';
-import { type SqlStatement, statementsOf, wordOf } from '../sql.ts';
+import { isSign, type SqlStatement, statementsOf, wordOf } from '../sql.ts';
 import {
   misplacementBy,
   type SchemaObject,
@@ -36,17 +37,14 @@ interface Rehearsal {
   readonly named: Set<string>;
 }
 
-/**
- * What the due files would lose or misplace, and what to do about it.
- *
- * @throws the error of a statement that fails on the cluster's tables
- */
+/** What the due files would lose or misplace, or why they would fail, and what to do about it. */
 export function lossIn({ applied, own, later = [] }: MigrationCourse): string | undefined {
   if (!own.some(({ isDue }) => isDue)) return undefined;
   return withTwoSchemas((present, expected) => {
     const rehearsal: Rehearsal = { present, expected, losses: new Map(), named: new Set() };
     present.run(sqlOfFiles(applied));
     const before = titlesOf(present.objects());
+    const rowCounts = present.rowCounts();
     for (const file of own) {
       const problem = file.isDue ? problemOfRun(rehearsal, file) : expected.run(file.sql);
       if (problem !== undefined) return problem;
@@ -63,7 +61,8 @@ export function lossIn({ applied, own, later = [] }: MigrationCourse): string | 
     }
     const after = titlesOf(present.objects());
     const surplus = revived.find(({ title }) => after.has(title));
-    if (surplus === undefined) return remainingLoss(rehearsal);
+    if (surplus === undefined)
+      return remainingLoss(rehearsal) ?? brokenUser(rehearsal) ?? lostRows(rehearsal, rowCounts);
     return `its migrations would bring back ${surplus.title}, which one that has run already removes. Add a migration with \`${dropOf(surplus)}\`, and freeze that`;
   });
 }
@@ -75,13 +74,22 @@ function problemOfRun(rehearsal: Rehearsal, { name, sql }: File): string | undef
   const unknown = new Map(statements.some(isDrop) ? present.objects() : []);
   if (unknown.size > 0) for (const key of expected.objects().keys()) unknown.delete(key);
   const dropped = new Map<string, SchemaObject>();
+  const emptied = new Set<string>();
   for (const statement of statements) {
     const misplacement =
       statement.effect === 'write' ? misplacementBy(statement.tokens, rehearsal) : undefined;
     if (misplacement !== undefined)
       return `${name} ${misplacement}. Name the columns there, and freeze with --replace ${name}`;
-    for (const schema of [present, expected])
-      schema.run(sqlOfFiles([{ name, sql: statement.sql }]));
+    const rewritten = rewrittenColumn(rehearsal, statement, emptied);
+    if (rewritten !== undefined)
+      return `${name} would write rows anew without the column ${rewritten}, which it does not know. ${adviceToRewrite(name)}`;
+    const step = sqlOfFiles([{ name, sql: statement.sql }]);
+    expected.run(step);
+    try {
+      present.run(step);
+    } catch (error) {
+      return `${messageOf(error)}. The cluster has run other migrations than that file expects. If it is a backport, give it exactly the text of the original, and freeze with --replace ${name}. Otherwise: ${adviceToRewrite(name)}`;
+    }
     const rows = isDrop(statement) ? present.rows() : undefined;
     for (const [key, object] of unknown)
       if (rows?.has(object.row) === false) dropped.set(key, object);
@@ -94,6 +102,32 @@ function problemOfRun(rehearsal: Rehearsal, { name, sql }: File): string | undef
       losses.set(key, { object, file: name, isKnown: false });
   }
   return undefined;
+}
+
+/**
+ * An unknown column whose values an insert resets, because it replaces rows or follows a `DELETE`.
+ *
+ * @param emptied the tables from which the file has deleted so far; it gets this statement's
+ */
+function rewrittenColumn(
+  { present, expected }: Rehearsal,
+  { tokens, effect }: SqlStatement,
+  emptied: Set<string>,
+): string | undefined {
+  if (effect !== 'write') return undefined;
+  const words = tokens.map(wordOf);
+  const nameAfter = (at: number): string =>
+    tokens[isSign(tokens[at + 2], '.') ? at + 3 : at + 1]?.value ?? '';
+  if (words.includes('delete')) emptied.add(nameAfter(words.indexOf('delete') + 1));
+  const at = words.indexOf('into');
+  const table = nameAfter(at);
+  if (at === -1 || (words[at - 1] !== 'replace' && !emptied.has(table))) return undefined;
+  const known = expected.columnsOf(table).split(', ');
+  const column = present
+    .columnsOf(table)
+    .split(', ')
+    .find((each) => !known.includes(each));
+  return column && `${table}.${column}`;
 }
 
 /** Whether a table is gone, and not copied into another. Its indexes then have no purpose left. */
@@ -128,13 +162,47 @@ function remainingLoss({ expected, losses, named }: Rehearsal): string | undefin
   const wantedTitles = titlesOf(wants);
   for (const [key, { object, file, isKnown }] of losses) {
     const { title, sql } = object;
-    if (isKnown ? !wants.has(key) : named.has(title) && !wantedTitles.has(title)) continue;
+    // A build that needs an index refuses another of its name, but would take another trigger.
+    const isReplaceable = object.kind === 'index' || !wantedTitles.has(title);
+    if (!wants.has(key) && (isKnown || (named.has(title) && isReplaceable))) continue;
     const advice =
       sql === null || (wantedTitles.has(title) && !wants.has(key))
         ? adviceToRewrite(file)
         : `Add a migration that creates it again with IF NOT EXISTS, or that has \`${dropOf(object)}\`, and freeze that`;
     return `${file} would remove ${title}, which it does not know. ${advice}`;
   }
+  return undefined;
+}
+
+/**
+ * An unknown foreign key, trigger or view whose table is gone. They follow a table that is renamed,
+ * so a rebuild that begins with that breaks them too.
+ */
+function brokenUser({ present, expected, named }: Rehearsal): string | undefined {
+  const wants = expected.objects();
+  for (const [key, { title, sql }] of present.objects()) {
+    const tokens = statementsOf(sql ?? title)[0]?.tokens ?? [];
+    const gone = tokens.find(
+      ({ value }, at) =>
+        ['from', 'join', 'into', 'update', 'to'].includes(wordOf(tokens[at - 1])) &&
+        named.has(`the table ${value}`) &&
+        present.columnsOf(value) === '',
+    );
+    if (gone !== undefined && !wants.has(key))
+      return `its migrations would drop the table ${gone.value}, and so break ${title}, which they do not know. ${adviceToRewrite('FILE')}`;
+  }
+  return undefined;
+}
+
+/** Rows that a backported file has inserted, and that a file before it in the build deletes. */
+function lostRows(
+  { present, expected }: Rehearsal,
+  before: ReadonlyMap<string, number>,
+): string | undefined {
+  const wanted = expected.rowCounts();
+  for (const [table, count] of present.rowCounts())
+    if (count < Math.min(before.get(table) ?? 0, wanted.get(table) ?? 0))
+      return `its migrations would delete rows of ${table} that one which has run already inserts. Add a migration that inserts them where they are missing, and freeze that`;
   return undefined;
 }
 

@@ -5,7 +5,15 @@ import { Connection } from '../connection.ts';
 import { Changes } from '../migration-changes.ts';
 import { runStages } from '../migration-stages.ts';
 import { dryRunSources } from '../schema.ts';
-import { isSign, libraryPrefix, normalized, statementsOf, type Token, wordOf } from '../sql.ts';
+import {
+  isSign,
+  libraryPrefix,
+  normalized,
+  quoted,
+  statementsOf,
+  type Token,
+  wordOf,
+} from '../sql.ts';
 
 /** One thing that a schema has. */
 export interface SchemaObject {
@@ -30,10 +38,13 @@ const objectsSql = `WITH
     FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '${libraryPrefix}*'
       AND name NOT IN (SELECT name FROM pragma_table_list WHERE type = 'shadow')),
   tables AS (SELECT * FROM own WHERE type = 'table'),
-  columns AS (SELECT row, "table", "table" || '.' || lower(part.name) AS name, "notnull", dflt_value
+  columns AS (SELECT row, "table", "table" || '.' || lower(part.name) AS name, "notnull", dflt_value,
+      upper(part.type) AS type
     FROM tables, pragma_table_xinfo("table") part)
   SELECT type AS kind, 'the ' || type || ' ' || name AS title, "table", row, sql FROM own
   UNION ALL SELECT 'column', 'the column ' || name, "table", row, NULL FROM columns
+  UNION ALL SELECT 'constraint', 'the type ' || type || ' of ' || name, "table", row, NULL
+    FROM columns WHERE type <> ''
   UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, "table", row, NULL
     FROM columns WHERE "notnull"
   UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, "table", row, NULL
@@ -45,7 +56,10 @@ const objectsSql = `WITH
   UNION ALL SELECT 'constraint',
       'the foreign key from ' || tables.name || '.' || lower("from") || ' to ' || lower(pair."table"),
       tables.name, row, NULL
-    FROM tables, pragma_foreign_key_list(tables.name) pair`;
+    FROM tables, pragma_foreign_key_list(tables.name) pair
+  UNION ALL SELECT 'constraint', 'ON DELETE ' || on_delete || ' of ' || tables.name || '.' || lower("from"),
+      tables.name, row, NULL
+    FROM tables, pragma_foreign_key_list(tables.name) WHERE on_delete <> 'NO ACTION'`;
 
 export class ScratchSchema {
   readonly #connection = new Connection(':memory:');
@@ -67,7 +81,7 @@ export class ScratchSchema {
 
   objects(): SchemaObjects {
     const all = this.all<SchemaObject>(objectsSql).flatMap((each) =>
-      each.kind === 'table' ? [{ ...each, sql: null }, ...checksOf(each)] : each,
+      each.kind === 'table' ? [{ ...each, sql: null }, ...clausesOf(each)] : each,
     );
     return new Map(all.map((each) => [normalized(each.sql ?? each.title), each]));
   }
@@ -83,6 +97,18 @@ export class ScratchSchema {
     const sql = 'SELECT lower(name) AS name FROM pragma_table_xinfo(?)';
     const found = this.all<{ readonly name: string }>(sql, table);
     return found.map(({ name }) => name).join(', ');
+  }
+
+  /** How many rows the migrations have put into each table. */
+  rowCounts(): Map<string, number> {
+    const tables = this.all<{ readonly table: string }>(
+      `SELECT lower(name) AS "table" FROM pragma_table_list
+        WHERE type = 'table' AND name NOT GLOB 'sqlite_*'`,
+    );
+    const countOf = (table: string): number =>
+      this.all<{ readonly count: number }>(`SELECT count(*) AS count FROM ${quoted(table)}`)[0]
+        ?.count ?? 0;
+    return new Map(tables.map(({ table }) => [table, countOf(table)]));
   }
 
   close(): void {
@@ -144,14 +170,22 @@ function isStar(tokens: readonly Token[], at: number): boolean {
   );
 }
 
-/** No pragma lists the CHECK constraints of a table. */
-function checksOf(table: SchemaObject): SchemaObject[] {
+/** The clauses of a table that no pragma lists. */
+function clausesOf(table: SchemaObject): SchemaObject[] {
   const tokens = statementsOf(table.sql ?? '')[0]?.tokens ?? [];
-  return tokens.flatMap((token, at) => {
-    if (wordOf(token) !== 'check') return [];
-    const title = `CHECK ${parenthesisAt(tokens, at + 1)} of ${table.table}`;
-    return { ...table, kind: 'constraint', title, sql: null };
-  });
+  const titles: string[] = [];
+  let [depth, column] = [0, ''];
+  for (const [at, token] of tokens.entries()) {
+    const [word, next] = [wordOf(token), tokens[at + 1]?.value];
+    depth += Number(isSign(token, '(')) - Number(isSign(token, ')'));
+    if (depth === 1 && (isSign(token, ',') || isSign(token, '('))) column = next ?? '';
+    if (word === 'check') titles.push(`CHECK ${parenthesisAt(tokens, at + 1)} of ${table.table}`);
+    if (word === 'collate' && depth === 1)
+      titles.push(`COLLATE ${next} of ${table.table}.${column}`);
+    if (word === 'autoincrement' || (word === 'strict' && depth === 0 && at > 2))
+      titles.push(`${word.toUpperCase()} of ${table.table}`);
+  }
+  return titles.map((title) => ({ ...table, kind: 'constraint', title, sql: null }));
 }
 
 /** The text from a parenthesis to its match. drizzle-kit may put a table before each column. */

@@ -155,6 +155,7 @@ function changeOf(random: Random, number: number, table: Table): string[] {
   const withDefault = columns.map((each) =>
     each.name === column && column !== 'id' ? { ...each, byDefault: `'v${number}'` } : each,
   );
+  const names = columns.map((each) => each.name).join();
   const unique = random.below(2) === 0 ? 'UNIQUE ' : '';
   const removal = old === undefined ? [] : [`DROP ${type} ${old}`];
   return oneOf(random, [
@@ -170,7 +171,7 @@ function changeOf(random: Random, number: number, table: Table): string[] {
     oneOf(random, [
       [`ALTER TABLE \`${name}\` DROP COLUMN \`${column}\``],
       name === 't0' ? [] : [`DROP TABLE \`${name}\``],
-      [],
+      [`REPLACE INTO ${name} (${names}) SELECT ${names} FROM ${name}`],
     ]),
   ]);
 }
