@@ -37,9 +37,7 @@ const discoverySchemes: Readonly<Record<string, DiscoveryScheme>> = {
 };
 
 /** The syntax of every scheme, for help and messages. */
-const discoveryForms: readonly string[] = Object.values(discoverySchemes).map(
-  ({ form }) => form,
-);
+const discoveryForms: readonly string[] = Object.values(discoverySchemes).map(({ form }) => form);
 
 const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;
 
