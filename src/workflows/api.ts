@@ -126,8 +126,8 @@ export interface Workflows extends AsyncDisposable {
   /**
    * Lets a failed or stuck run continue. The step that failed and those that were undone run again.
    * If an undo has failed, only that undo runs again. For a run that waits for something that a
-   * recovery may have lost, it only clears `isUnsettled`. Resolves with true in these cases, and
-   * with false for any other run.
+   * recovery may have lost, it only clears `isUnsettled`; with `force`, it does so for any run that
+   * is under way. Resolves with true in these cases, and with false for any other run.
    *
    * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect, or would
    * keep something that came after an undone step. `force` retries all the same

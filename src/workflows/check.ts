@@ -1,13 +1,12 @@
 // `workflows.check`: tests before a deployment whether new workflow code can continue the stored
-// runs (executions of workflows). It replays each run's history, the stored outcomes of its steps
-// and waits, through the new function, and runs none of the steps. A child is a run that another
-// run has started, and an undo is the compensation of a step or child. `link` makes the calls to
-// the service that stores the runs.
+// runs. It replays each run's history through the new function, and runs none of the steps.
 
 import { byName, type Workflow } from './definition.ts';
 import type { Link } from './link.ts';
-import { isUndo, type RunName } from './service/state.ts';
+import { isUndo, noteOf } from './service/entries.ts';
+import type { RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
+import { checkHeldSignals } from './worker/held-signals.ts';
 import { changedInputOf } from './worker/history-check.ts';
 import type { Records } from './worker/records.ts';
 import { Replay } from './worker/replay.ts';
@@ -23,23 +22,15 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
     const workflow = workflows.get(run.workflow);
     const replay = workflow && (await replayOf(link, workflow, run));
     const error = workflow
-      ? replay && problemIn(replay)
+      ? replay && (await problemIn(link, replay, run))
       : `the code has no workflow ${run.workflow}`;
     const incompatible: RunSummary[] = error === undefined ? [] : [{ ...run, error }];
     for (const name of replay === undefined ? [] : undoableChildrenIn(replay.records)) {
       const child = await link.service.inspect(name);
       if (child?.status !== 'completed') continue;
-      const { workflow: childWorkflow, id, status, startedAtMs, sinceMs, cursor } = child;
-      incompatible.push(
-        ...(await incompatibleRunsOf({
-          workflow: childWorkflow,
-          id,
-          status,
-          startedAtMs,
-          sinceMs,
-          cursor,
-        })),
-      );
+      const { id, status, startedAtMs, sinceMs, cursor } = child;
+      const summary = { workflow: child.workflow, id, status, startedAtMs, sinceMs, cursor };
+      incompatible.push(...(await incompatibleRunsOf(summary)));
     }
     return incompatible;
   };
@@ -55,9 +46,11 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
 }
 
 /** Undefined if the run was removed or retried meanwhile. */
-async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<Replay | undefined> {
-  // The script is what a replay needs: the run's input, and a part of its history. `entriesOf` gets
-  // the whole history.
+export async function replayOf(
+  link: Link,
+  workflow: Workflow,
+  run: RunName,
+): Promise<Replay | undefined> {
   const script = await link.service.script({ workflow: run.workflow, id: run.id });
   const entries = script && (await link.entriesOf(script, 0, script));
   if (script === undefined || entries === undefined) return undefined;
@@ -67,17 +60,15 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
   return replay;
 }
 
-function problemIn(replay: Replay): string | undefined {
-  // `historyMismatch()` says why the code cannot continue with the history, and `stuckReason()`
-  // names a signal whose receiver is ambiguous. `usageError` is a misuse of `flow`, which counts
-  // only if the run has not already failed or been cancelled (`stop`).
-  const mistake = replay.records.stop === undefined ? replay.usageError : undefined;
-  return (
-    replay.historyMismatch() ??
-    replay.signalWaits.stuckReason() ??
-    mistake?.error.message ??
-    changedInputOf(replay)
-  );
+async function problemIn(link: Link, replay: Replay, run: RunSummary): Promise<string | undefined> {
+  const { workflow, records, usageError, invocation } = replay;
+  // A removed step that is running now will be in the history when the new code takes the run.
+  if (run.status === 'running' && workflow.removed?.includes(run.waitsFor ?? ''))
+    replay.addEntry(noteOf('lost', run.waitsFor));
+  await checkHeldSignals(link, replay);
+  // A misuse of `flow` counts only if the run has not already failed or been cancelled.
+  const mistake = records.stop === undefined ? usageError : undefined;
+  return invocation.stuckReason() ?? mistake?.error.message ?? changedInputOf(invocation);
 }
 
 /**

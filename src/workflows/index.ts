@@ -12,6 +12,7 @@ export {
   type WorkflowOptions,
 } from './definition.ts';
 export { openWorkflows } from './open.ts';
+export type { RemainingEffect } from './service/entries.ts';
 export { type WorkflowMachine, workflowMachine } from './service/machine.ts';
-export type { RemainingEffect, RunStatus } from './service/state.ts';
+export type { RunStatus } from './service/state.ts';
 export type { RunCounts, RunDetails, RunSummary, StepSummary } from './service/views.ts';

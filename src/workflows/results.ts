@@ -1,9 +1,9 @@
 // The callers that wait for the end of a run. Most learn of it from an event, or from a worker in
 // the same process, and need no query.
 
-import { isKommanderError, KommanderError } from '../index.ts';
+import { KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
-import { type Link, type LinkEvent, pauseMs } from './link.ts';
+import { isTemporary, type Link, type LinkEvent, pauseMs } from './link.ts';
 import { errorOf } from './problems.ts';
 import type { Started } from './service/run-commands.ts';
 import { nameOf, type RunOutcome } from './service/state.ts';
@@ -112,11 +112,6 @@ export class Results {
       },
     );
   }
-}
-
-/** Whether waiting may cure an error. */
-function isTemporary(error: unknown): boolean {
-  return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
 }
 
 function failureOf({ run, status, error, problem }: RunOutcome): KommanderError {

@@ -3,7 +3,7 @@
 
 import { defineMachine } from '../../src/services/machine.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
-import { defineWorkflow, type Flow, type Workflow } from '../../src/workflows/definition.ts';
+import { defineWorkflow, type Flow } from '../../src/workflows/definition.ts';
 import type { Late } from '../../src/workflows/service/inputs.ts';
 import { serviceVersion } from '../../src/workflows/service/state.ts';
 import { type ClaimedRun, versionsOf } from '../../src/workflows/service/views.ts';
@@ -21,7 +21,6 @@ export class PlannedRun {
   readonly claim = { run: 'w/1', uid: 'uid', ...versionsOf(serviceVersion) } as ClaimedRun;
   /** The results that it has handed in late. */
   readonly handedIn: Late[] = [];
-  readonly workflow: Workflow;
   readonly replay: Replay;
   readonly unsaved: Unsaved;
   readonly steps: Steps;
@@ -36,8 +35,7 @@ export class PlannedRun {
     const hold = { host, claim: this.claim, version, wake() {} } as unknown as Hold;
     const replay = new Replay(workflow, this.claim);
     const [unsaved, steps] = [new Unsaved(hold, replay), new Steps(hold, replay)];
-    this.planner = new Planner({ hold, workflow, replay, unsaved, steps });
-    this.workflow = workflow;
+    this.planner = new Planner({ hold, replay, unsaved, steps });
     this.hold = hold;
     this.replay = replay;
     this.unsaved = unsaved;

@@ -4,20 +4,20 @@
 
 import assert from 'node:assert/strict';
 import { kommanderProblem } from '../../src/workflows/problems.ts';
+import { type Change, sizeOf } from '../../src/workflows/service/entries.ts';
 import type { Save } from '../../src/workflows/service/inputs.ts';
 import { checkShard } from '../../src/workflows/service/invariants.ts';
 import { workflowMachine } from '../../src/workflows/service/machine.ts';
 import { runAt } from '../../src/workflows/service/shard-runs.ts';
 import {
-  type Change,
   type Run,
   type RunStatus,
   type Shard,
   type State,
   serviceName,
+  serviceVersion,
   shardIn,
   shardOf,
-  sizeOf,
 } from '../../src/workflows/service/state.ts';
 import { detailsOf, type RunDetails } from '../../src/workflows/service/views.ts';
 import type { Saved, Taken } from '../../src/workflows/service/worker-commands.ts';
@@ -40,6 +40,11 @@ type Handler = ((state: State, input: unknown, context: object) => unknown) & {
   readonly options: { key(input: unknown): string };
 };
 
+interface Versioned {
+  readonly commands: Record<string, Handler>;
+  readonly definition: { readonly version: number; readonly previous: Versioned };
+}
+
 const messageLengthMax = 65_536;
 export const leaseMs = 2_000;
 
@@ -58,9 +63,10 @@ export class WorkflowService {
   readonly #handlers: Record<string, Handler>;
   #idCount = 0;
 
-  constructor({ isSecondVersion = false } = {}) {
-    const { previous } = workflowMachine.definition as { previous?: { commands: object } };
-    this.#handlers = (isSecondVersion ? previous : workflowMachine)?.commands as never;
+  constructor({ version = serviceVersion } = {}) {
+    let machine = workflowMachine as unknown as Versioned;
+    while (machine.definition.version > version) machine = machine.definition.previous;
+    this.#handlers = machine.commands;
   }
 
   /** Runs a command about a run. @returns its result, or the code and the details of its refusal */

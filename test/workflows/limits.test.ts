@@ -5,7 +5,9 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { KommanderError } from '../../src/index.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { defineWorkflow } from '../../src/workflows/index.ts';
+import type { LinkEvent } from '../../src/workflows/link.ts';
 import { release, startChild } from '../../src/workflows/service/children.ts';
 import type { Save } from '../../src/workflows/service/inputs.ts';
 import { checkShard } from '../../src/workflows/service/invariants.ts';
@@ -15,8 +17,10 @@ import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
 import { onTimerDue } from '../../src/workflows/service/waits.ts';
 import { check, renew, review, save, take } from '../../src/workflows/service/worker-commands.ts';
+import { taskLimits } from '../../src/workflows/worker/invocation.ts';
 import { submitAttemptsMax, submitLateResult } from '../../src/workflows/worker/late-results.ts';
-import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
+import { RunWorker, relistingCountMax } from '../../src/workflows/worker/worker.ts';
 import { quickStart } from '../support/quick-start.ts';
 
 function newTurn(): Turn {
@@ -246,4 +250,28 @@ test('a late result is handed in a bounded number of times', async () => {
     code: 'STATE_FULL',
   });
   assert.equal(count, submitAttemptsMax);
+});
+
+test('a worker replays a bounded number of runs at once for their unlisted signals', async () => {
+  const answer = Promise.withResolvers<undefined>();
+  let [hear, askedCount] = [(_event: LinkEvent): void => {}, 0];
+  const link = {
+    clock: virtualClock(),
+    listen: (listener: typeof hear) => {
+      hear = listener;
+      return () => {};
+    },
+    resubscribe() {},
+    service: { script: () => ++askedCount && answer.promise },
+  };
+  const workflows = new Map([['w', defineWorkflow('w', async () => {})]]);
+  const worker = new RunWorker(link as never, workflows, {}, () => {});
+  const tell = (): void => hear({ name: 'unlisted', key: '', data: 'w/1' });
+  for (let count = 0; count <= relistingCountMax; count++) tell();
+  assert.equal(askedCount, relistingCountMax);
+  answer.resolve(undefined);
+  await link.clock.settle();
+  tell();
+  assert.equal(askedCount, relistingCountMax + 1);
+  await worker.stop({ timeoutMs: 0 });
 });

@@ -9,7 +9,7 @@ import {
   type Workflow,
   workflowMachine,
 } from '../../src/workflows/index.ts';
-import { triedGuardsMax } from '../../src/workflows/worker/replay.ts';
+import { triedGuardsMax } from '../../src/workflows/worker/guards.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
 /** @returns what remains of the run, which is cancelled unless it `goesOn` */

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { holdBackLimits } from '../../src/workflows/worker/listeners.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { pathLengthMax } from '../../src/workflows/worker/traces.ts';
 import { reached, sharedStage, withoutHooks } from './support.ts';
@@ -30,13 +29,8 @@ async function listeningAfter(
     replay.addEntry({ name, kind, state: 'done', size: 1 });
     await replay.advance();
   }
-  const problems = [
-    replay.usageError,
-    replay.thrown,
-    replay.historyMismatch(),
-    replay.signalWaits.stuckReason(),
-  ];
-  assert.deepEqual(problems, Array(4).fill(undefined));
+  const problems = [replay.invocation.failure, replay.invocation.stuckReason()];
+  assert.deepEqual(problems, Array(2).fill(undefined));
   return replay.receivingWaits();
 }
 
@@ -149,7 +143,7 @@ test('a wait yields to older signals while another contestant works on one', asy
   };
   const busy = { waits: ['close'], yielding: ['close'] };
   assert.deepEqual(await listeningAfter(body, ['payment 0']), busy);
-  const atRest = { waits: ['payment 1', 'close'] };
+  const atRest = { waits: ['close', 'payment 1'] };
   assert.deepEqual(await listeningAfter(body, ['payment 0', 'step 0']), atRest);
 });
 
@@ -176,18 +170,13 @@ test('a wait that has lost still sets its flag between two steps', async () => {
   assert.deepEqual(await listeningAfter(body, ['sleep first']), listening);
 });
 
-test('a function that has lost listens again if the run polls what it sets, or has nothing else', async () => {
-  const body = (polls: boolean) => async (flow: Flow) => {
+test('a function that has lost listens again if the run has nothing else', async () => {
+  const body = async (flow: Flow): Promise<void> => {
     const paid = Promise.withResolvers<unknown>();
     await Promise.race([payment(flow, 0).then(paid.resolve), flow.sleep('sleep first', '1h')]);
-    for (let at = 0; polls; at++) await flow.sleep(`sleep ${at}`, '1s');
     await paid.promise;
   };
-  const polls = Array.from({ length: holdBackLimits.sleepsMax - 1 }, (_, at) => `sleep ${at}`);
-  const sleeps = ['sleep first', ...polls];
-  assert.deepEqual(await listeningAfter(body(true), sleeps.slice(0, -1)), { waits: [] });
-  assert.deepEqual(await listeningAfter(body(true), sleeps), { waits: ['payment 0'] });
-  assert.deepEqual(await listeningAfter(body(false), ['sleep first']), { waits: ['payment 0'] });
+  assert.deepEqual(await listeningAfter(body, ['sleep first']), { waits: ['payment 0'] });
 });
 
 test('a wait listens at the end of a path that is too long to follow', async () => {

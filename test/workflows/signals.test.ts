@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { holdBackLimits } from '../../src/workflows/worker/listeners.ts';
-import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
+import { taskLimits } from '../../src/workflows/worker/invocation.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
 import { reached, sharedStage, until } from './support.ts';
 
 const stage = sharedStage();
@@ -253,21 +253,6 @@ test('an unread signal holds back neither a parallel branch nor a race against a
   await until(stage.cluster, () => log.length > 0);
   await stage.flows.signal(branches, id, 'stop');
   await reached(stage, [branches, id], 'completed');
-});
-
-test('an unread signal holds back the flag of a busy loop only for a while', async () => {
-  const busy = defineWorkflow('busy', async (flow) => {
-    const state = { isStopped: false, turns: 0 };
-    void flow.waitFor('stop').then(() => {
-      state.isStopped = true;
-    });
-    while (!state.isStopped) await flow.step(`turn ${++state.turns}`, () => {});
-    return state.turns;
-  });
-  const id = await stage.flows.start(busy);
-  for (const name of ['misspelt', 'stop']) await stage.flows.signal(busy, id, name);
-  stage.work(busy);
-  assert.equal(await stage.flows.result(busy, id), holdBackLimits.roundsMax + 1);
 });
 
 test('a signal with the same name and idempotency key counts once, even after the end', async () => {

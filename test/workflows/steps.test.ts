@@ -240,14 +240,6 @@ const mistakes: Record<string, readonly [RegExp, (flow: Flow) => Promise<unknown
       for (const _ of [1, 2]) await flow.step('a', () => 1).catch(() => {});
     },
   ],
-  'a second wait for a signal that the first still wants': [
-    /"b" waits for the signal "go", which the earlier wait "a" could still take/,
-    (flow) =>
-      Promise.all([
-        flow.waitFor('a', { signal: 'go' }),
-        flow.step('think', () => 1).then(() => flow.waitFor('b', { signal: 'go' })),
-      ]),
-  ],
   'a result that is not data': [
     /result of the step "a" is not data: it has an instance of URL at to/,
     (flow) => flow.step('a', () => ({ to: new URL('x:') })),

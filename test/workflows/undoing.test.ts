@@ -203,7 +203,9 @@ test('a step that succeeds after its timeout is in doubt until then, and is then
   ]);
   await stage.cluster.advance(20_000);
   assert.ok(
-    (await findingsOf('slow')).includes('that have ended without undoing all that they did'),
+    (await findingsOf('slow')).includes(
+      'that have continued as new or have ended without undoing all that they did',
+    ),
   );
 
   answer.resolve('charge 7');

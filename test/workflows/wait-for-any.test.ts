@@ -155,20 +155,6 @@ test('a deployment may add a signal to an open wait, but not drop one that has c
     ]);
 });
 
-test('a run that has thrown at a timeout waits again when it is retried', async () => {
-  const patient = defineWorkflow('patient', async (flow) => {
-    const got = await flow.waitForAny('answer', ['yes'], { timeout: '1h' });
-    return got?.signal ?? assert.fail('no answer');
-  });
-  stage.work(patient);
-  const id = await stage.flows.start(patient);
-  await stage.cluster.advance(hourMs + 1_000);
-  assert.equal(await stage.flows.retry(patient, id), true);
-  await stage.cluster.advance(1_000);
-  await stage.flows.signal(patient, id, 'yes');
-  assert.equal(await stage.flows.result(patient, id), 'yes');
-});
-
 test('it waits for version 3 of the service, which ends the downgrade to 0.5.0 (slow)', async () => {
   const machines = { workflows: workflowMachine };
   await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 8 });

@@ -14,7 +14,8 @@ import {
   WorkflowService,
   waitFor,
 } from '../../../test/support/workflow-service.ts';
-import { type Change, type Entry, shardOf } from './state.ts';
+import type { Change, Entry } from './entries.ts';
+import { shardOf } from './state.ts';
 
 /** The parent "p" waits for its child "c". */
 function family(more: Partial<Change> = {}): WorkflowService {
@@ -453,7 +454,7 @@ test('a child that has left nothing begins again, whatever else its parent has l
 
 test('a child whose parent has completed is retried alone, but not by version 2', () => {
   for (const isSecondVersion of [false, true]) {
-    const flows = new WorkflowService({ isSecondVersion });
+    const flows = new WorkflowService({ version: isSecondVersion ? 2 : 4 });
     flows.save('p', 'waiting', [child('c')]);
     flows.save('c', 'failed', [failed('t'), failure('t', [])]);
     const answer = flows.command('retry', 'c', { hasParentCompleted: true });

@@ -6,8 +6,7 @@
 // stands for the same run of the child, so that run is resumed, and repeats nothing. If that would
 // be unsafe, the parent gets a failure, whose reason is called an obstacle.
 //
-// A pinned child is exempt from retention limits, because its parent may still undo it. `turn` is
-// the scope of the running command: its shard (a hash bucket of runs), context and service version.
+// A pinned child is exempt from retention limits, because its parent may still undo it.
 
 import { kommanderProblem } from '../problems.ts';
 import { isSameValue } from '../values.ts';
@@ -141,9 +140,7 @@ export function release(turn: Turn, { workflow, ids }: Release): void {
   }
 }
 
-/**
- * An ended run is taken out of the retention lists, and `keep` puts it back unless it is pinned.
- */
+/** An ended run leaves the retention lists, and `keep` puts it back unless it is pinned. */
 function setPinned(turn: Turn, run: Run, isPinned: boolean): void {
   if (isEnd(run.status)) unretainRun(turn.shard, run);
   run.isPinned = isPinned;

@@ -3,13 +3,18 @@
 // retry runs the undone step again, but would keep the signal, which is no longer true. So this
 // file finds the followers: whatever came after an undone step in the run's history. Nothing here
 // guesses whether a follower really relies on that step: only the order counts.
-//
-// - A step, call or child has followed if the function asked for it after it had got the result.
-// - A wait has followed if it ended after the undone step had begun, because a signal can overtake
-//   the result of the step that caused it. So has every signal that is still unread.
 
+import {
+  type Entry,
+  isEffectNote,
+  isOutcome,
+  isStop,
+  isUndo,
+  listedSignalsOf,
+  stepOf,
+} from './entries.ts';
 import { accountsOf, type EffectAccount } from './remaining-effects.ts';
-import { type Entry, isEffectNote, isOutcome, isStop, isUndo, type Run, stepOf } from './state.ts';
+import type { Run, UnreadSignal } from './state.ts';
 
 /** Something that has followed an undone step. */
 export interface Follower {
@@ -18,6 +23,8 @@ export interface Follower {
   readonly undoneStep: string | undefined;
   /** In words, what a retry would have to keep of it; undefined if it can simply run again. */
   readonly keptEffect: string | undefined;
+  /** An unread signal that does no harm unless a wait takes it. */
+  readonly unread?: UnreadSignal;
 }
 
 /**
@@ -54,9 +61,11 @@ interface Threshold {
 export function followersIn(
   run: Run,
   dropped: ReadonlySet<string>,
-  { followsUndone }: { readonly followsUndone?: boolean | undefined },
+  {
+    version,
+    followsUndone,
+  }: { readonly version: number; readonly followsUndone?: boolean | undefined },
 ): Follower[] {
-  // An account says whether the side effect of a step, call or child took place, and was undone.
   const accounts = accountsOf(run.history);
   const spans = spansIn(run.history);
   const repeatedSpans = spans.filter(({ name }) => dropped.has(name));
@@ -67,8 +76,8 @@ export function followersIn(
     entries.some(({ hasUndone }) => hasUndone),
   );
   const wholeRun = followsUndone ? { round: 0, after: undefined } : undefined;
-  // The header's two rules: effects follow the first undone result, and waits follow the beginning
-  // of the first undone step.
+  // An effect has followed if it was asked for after an undone result. A wait has followed if it
+  // ended after an undone step began, because a signal can overtake the result of its cause.
   const effectThreshold = wholeRun ?? earliest(undoneResults, ({ endRound }) => endRound + 1);
   const waitThreshold = wholeRun ?? firstBegun([...undoneSpans, ...stoppedChildren]);
   // A stop (the entry of a failure or cancellation) without `version` was written before version 3
@@ -86,13 +95,18 @@ export function followersIn(
       ? []
       : [{ name, undoneStep: after, keptEffect }];
   });
-  const [unread] = run.signals ?? [];
-  if (unread !== undefined && waitThreshold.round < Infinity)
-    followers.push({
-      name: '',
-      undoneStep: waitThreshold.after,
-      keptEffect: `the unread signal "${unread.name}"`,
-    });
+  // Version 3 counts every unread signal, whenever it came and whether or not a wait lists it.
+  const repeated = new Set([...dropped, ...followers.map(({ name }) => name)]);
+  const awaited = new Set(
+    run.history.filter(({ name }) => repeated.has(name)).flatMap(listedSignalsOf),
+  );
+  const beginMs = run.history.filter(isOutcome)[waitThreshold.round - 1]?.atMs ?? 0;
+  for (const unread of waitThreshold.round < Infinity ? (run.signals ?? []) : []) {
+    if (version > 3 && (unread.atMs || Infinity) < beginMs) continue;
+    const isKept = version <= 3 || awaited.has(unread.name);
+    const keptEffect = isKept ? `the unread signal "${unread.name}"` : undefined;
+    followers.push({ name: '', undoneStep: waitThreshold.after, keptEffect, unread });
+  }
   if (hasLostUnnamed(run.history) && effectThreshold.round < Infinity && !mayKeepResults)
     followers.push({
       name: '',

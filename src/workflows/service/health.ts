@@ -1,7 +1,5 @@
-// The health findings and gauges of the workflow service. Its state is divided into shards (hash
-// buckets of runs), each with one `Line` of counts and indexes per workflow. The time to compute
-// them grows with the number of workflows and of the runs that workers hold, not with the runs that
-// wait.
+// The health findings and gauges of the workflow service. The time to compute them grows with the
+// number of workflows and of the runs that workers hold, not with the runs that wait.
 
 import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';
@@ -89,10 +87,10 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
     },
     {
       cause: 'runs-failed',
-      problem: 'that have ended without undoing all that they did',
+      problem: 'that have continued as new or have ended without undoing all that they did',
       flags: '--unsettled',
       advice:
-        '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run.',
+        '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run; if it has not ended, `kommander runs retry --force` only takes it off this list.',
       appliesTo: ({ workflow }) => has(workflow, ({ unsettled }) => unsettled),
     },
     {

@@ -1,10 +1,10 @@
-// The rules that hold between the workflow runs of a shard (a hash bucket of runs) and its indexes
-// after every command. A line has the counts and indexes of one workflow in the shard. Checking
-// them reads the whole shard, so only tests and the simulator do.
+// The rules that hold between the workflow runs of a shard and its indexes after every command.
+// Checking them reads the whole shard, so only tests and the simulator do.
 
 import { assert } from '../../base/assert.ts';
+import { isFinal, isStop } from './entries.ts';
 import { indexedRun } from './shard-runs.ts';
-import { isEnd, isFinal, isStop, nameOf, type Run, runStatuses, type Shard } from './state.ts';
+import { isEnd, nameOf, type Run, runStatuses, type Shard } from './state.ts';
 
 /** @throws AssertionError */
 export function checkShard(shard: Shard): void {

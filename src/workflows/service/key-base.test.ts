@@ -34,6 +34,6 @@ test('a history that is repeated after a restore has the same keys, and no two s
 });
 
 test('version 2 still draws them, as release 0.5.0 does', () => {
-  const bases = basesAfter(0, { isSecondVersion: true });
+  const bases = basesAfter(0, { version: 2 });
   assert.deepEqual(bases, ['id-0001', 'id-0002', 'id-0003', 'id-0005']);
 });

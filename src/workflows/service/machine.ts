@@ -1,7 +1,5 @@
-// Defines the replicated service that stores workflow runs. Its keys are shards (hash buckets of
-// runs), and each command gets a `Turn`: its shard, its context and the service's version. The
-// service knows nothing of the workflows' code, so that deployments of workflows need no version of
-// it.
+// Defines the replicated service that stores workflow runs. Its keys are shards of runs. It knows
+// nothing of the workflows' code, so that deployments of workflows need no version of it.
 
 import { command, defineMachine, query, type Refusal } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
@@ -14,7 +12,7 @@ import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
 import { cancel, freeRunId, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
-import { signal, signalOnce } from './signals.ts';
+import { relist, signal, signalOnce } from './signals.ts';
 import {
   type Context,
   events,
@@ -47,7 +45,9 @@ const releaseTag: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryTag: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
 
-function commandsOf(version: number, versionInputs: typeof inputs) {
+function commandsOf(version: number) {
+  const versionInputs = version === 2 ? inputs : version3Inputs;
+
   function inShard<Input, Result>(
     work: (turn: Turn, input: Input) => Result,
   ): Handler<Input, Result> {
@@ -73,7 +73,9 @@ function commandsOf(version: number, versionInputs: typeof inputs) {
     });
   }
 
+  const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
   return {
+    ...((version > 3 ? ofVersion4 : {}) as typeof ofVersion4),
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
@@ -104,8 +106,8 @@ function commandsOf(version: number, versionInputs: typeof inputs) {
   };
 }
 
-/** Versions 2 and 3 have the same state, and differ only in their commands. */
-function definitionOf(version: number, versionInputs: typeof inputs) {
+/** The versions from 2 on have the same state, and differ only in their commands. */
+function definitionOf(version: number) {
   return {
     ...releaseTag,
     ...recoveryTag,
@@ -114,12 +116,12 @@ function definitionOf(version: number, versionInputs: typeof inputs) {
     initial: (): State => new Map(),
     keyed: true,
     events,
-    publicEvents: ['ready', 'arrived', 'ended'],
+    publicEvents: ['ready', 'arrived', 'unlisted', 'ended'],
     // Events need not be kept for long: a listener that falls behind begins again with the query
     // `backlogs`.
     journal: { keptMs: 5_000 },
     health: healthOf,
-    commands: commandsOf(version, versionInputs),
+    commands: commandsOf(version),
     queries: {
       ...queries,
       timeline: timelineQuery(version),
@@ -129,11 +131,9 @@ function definitionOf(version: number, versionInputs: typeof inputs) {
 }
 
 const firstVersion = defineMachine({ ...firstDefinition, health: healthOf, queries });
-const secondVersion = defineMachine({ ...definitionOf(2, inputs), previous: firstVersion });
-const machine = defineMachine({
-  ...definitionOf(serviceVersion, version3Inputs),
-  previous: secondVersion,
-});
+const secondVersion = defineMachine({ ...definitionOf(2), previous: firstVersion });
+const thirdVersion = defineMachine({ ...definitionOf(3), previous: secondVersion });
+const machine = defineMachine({ ...definitionOf(serviceVersion), previous: thirdVersion });
 
 /** @internal */
 type Inferred = typeof machine;

@@ -1,23 +1,15 @@
-// A command of the workflow service changes only one shard, so a run (one execution of a workflow)
-// reaches everything else by messages, each of which runs a command exactly once. This file sends
-// them: calls of other services' commands, requests to child runs, answers to the parent run, and
-// requests under a limit of concurrency. A request carries the `Address` of the wait that is to get
-// the answer.
-//
-// A place is a slot under a limit of concurrency. An undo is a compensation. A completed child is
-// pinned (kept from eviction) while its parent may still undo it. `turn` is the scope of the
-// running command: its shard (a hash bucket of runs), context and service version.
+// A command of the workflow service changes only one shard, so a run reaches everything else by
+// messages, each of which runs a command exactly once. This file sends them: calls of other
+// services' commands, requests to child runs, answers to the parent run, and requests under a limit
+// of concurrency. A request carries the `Address` of the wait that is to get the answer.
 
 import { kommanderProblem, type Problem, problemOf } from '../problems.ts';
+import { type Change, type Entry, isStop, isUndo } from './entries.ts';
 import { remainingEffectsOf, worstReasonOf } from './remaining-effects.ts';
 import { firstKeptOf, obstacleToRetry } from './retry-history.ts';
 import {
   type Address,
-  type Change,
-  type Entry,
   isEnd,
-  isStop,
-  isUndo,
   keyOf,
   nameOf,
   type Run,
@@ -227,7 +219,7 @@ function outcomeOfStopped({ version }: Turn, run: Run, isAnswerToUndo: boolean):
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
   // From version 3 of the service on, the parent also gets what it needs to judge its own retry.
-  const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run), hasUndone };
+  const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run, version), hasUndone };
   // A child is undone by cancelling it, so for an undo this status means success.
   if (isAnswerToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
   const { workflow, id } = nameOf(run.key);
@@ -257,10 +249,11 @@ interface InternalInputs {
   answer: AddressedOutcome;
   enter: Entering;
   leave: Leaving;
+  confirmPlace: Leaving;
 }
 
-/** @param subject the key of a run, or the name of a place */
-function sendToWorkflowService<Name extends keyof InternalInputs>(
+/** Sends a command to the shard of `subject`: the key of a run, or the name of a place. */
+export function sendToWorkflowService<Name extends keyof InternalInputs>(
   { context }: Turn,
   command: Name,
   subject: string,

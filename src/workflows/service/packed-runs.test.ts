@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Entry } from './entries.ts';
 import { packLimits, packRun, unpackRun } from './packed-runs.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
-import { type Entry, type Run, type Shard, shardIn, type Turn } from './state.ts';
+import { type Run, type Shard, shardIn, type Turn } from './state.ts';
 
 function sleeping(key = 'w/a', more: Partial<Run> = {}): Run {
   const step: Entry = { name: 'a', kind: 'step', state: 'done', value: null, size: 150, atMs: 11 };

@@ -3,12 +3,11 @@
 // of the state, so its form changes only with a new version of the service.
 
 import { must } from '../../base/assert.ts';
-import type { Entry, PackedRun, Run } from './state.ts';
+import type { Entry } from './entries.ts';
+import type { PackedRun, Run } from './state.ts';
 import { valueIn, valueText } from './value-text.ts';
 
-/**
- * A larger run stays as it is, because packing it again at each of its waits would take too long.
- */
+/** A larger run stays as it is: packing it again at each of its waits would take too long. */
 export const packLimits = { sizeMax: 16_384, valueCountMax: 4_096 } as const;
 
 type Rest = Record<string, unknown>;
@@ -120,6 +119,12 @@ export function firstWaitOf(run: Run | PackedRun): string {
   if (typeof run !== 'string') return JSON.stringify(run.waits?.[0]?.name ?? '');
   const from = run.indexOf('\n') + 1;
   return run.slice(from, run.indexOf('\n', from));
+}
+
+/** Whether a run may have both an unread signal and a `waitForAny`, without unpacking it. */
+export function mayHaveUnlisted(run: Run | PackedRun): boolean {
+  if (typeof run === 'string') return run.includes('"signals":[{') && run.includes('"signals":["');
+  return !!run.signals?.length && run.waits?.some(({ signals }) => signals) === true;
 }
 
 function packedEntry(

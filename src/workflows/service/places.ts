@@ -1,7 +1,5 @@
-// The concurrency limits of workflows, as FIFO semaphores. A place is one permit: the right of one
-// run to proceed under a limit. Each limit has a name, which the code also calls `place`, and is
-// kept in the shard (hash bucket) of that name. `turn` has the shard of the running command. A
-// limit gives its places to runs in the order in which they have asked.
+// The concurrency limits of workflows, as FIFO semaphores. A place is one permit. Each limit has a
+// name, which the code also calls `place`, and is kept in the shard of that name.
 
 import { type Entering, type Leaving, sendAnswer } from './messages.ts';
 import { type Address, limits, type Turn } from './state.ts';

@@ -1,16 +1,12 @@
-// The queries of the built-in service that stores workflow runs (executions of workflows). Its
-// state is a Map of shards (hash buckets of runs). Most queries find one run by its key, and return
-// a view of it. All versions of the service have these queries, so they read the state of version 1
-// too.
-//
-// A run's `stamp` tells it from other runs with the same id, and its `script` is what a worker
-// needs to replay it.
+// The queries of the workflow service. Most find one run by its key, and return a view of it. All
+// versions of the service have these queries, so they read the state of version 1 too.
 
 import { query, unchecked } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
 import { recalledId } from './ids.ts';
 import { inputs, listing } from './inputs.ts';
 import { runAt } from './shard-runs.ts';
+import { queueOf } from './signals.ts';
 import { type AnyShard, keyOf, type Run, type RunName, type Shards, shardOf } from './state.ts';
 import { type TimelineRequest, timelineOf } from './timeline.ts';
 import {
@@ -73,7 +69,7 @@ export const queries = {
   timeline: timelineQuery(1),
   script: query(
     inputs.named,
-    ofRun((run) => markBuffers(scriptOf(run))),
+    ofRun((run) => markBuffers({ ...scriptOf(run), queue: queueOf(run) })),
   ),
   progress: query(inputs.named, (state: Shards, name, { timeMs }) =>
     markBuffers(progressOf(state, keyOf(name), timeMs)),

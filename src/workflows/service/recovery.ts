@@ -9,18 +9,11 @@
 // or until an administrator retries the run. The command also frees the concurrency slots of lost
 // runs.
 
+import type { Entry } from './entries.ts';
+import { type Leaving, sendToWorkflowService } from './messages.ts';
 import { unpackRun } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
-import { type Entry, isEnd, limits, lineOf, serviceName, shardOf, type Turn } from './state.ts';
-
-/**
- * A run that has a slot under a limit of concurrency, or awaits one. The code calls such slots
- * places, and `place` is the key of that limit.
- */
-export interface Holder {
-  readonly place: string;
-  readonly run: string;
-}
+import { isEnd, limits, lineOf, type Turn } from './state.ts';
 
 /** What a recovery tells a shard. */
 export interface Recovered {
@@ -41,19 +34,13 @@ export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
   for (const [key, storedRun] of shard.runs) {
     // There may be millions, so the runs stay packed in the shard, and only a copy is unpacked.
     const run = typeof storedRun === 'string' ? unpackRun(key, storedRun) : storedRun;
-    const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
-    if (names.length === 0) continue;
-    // The shard's counts and indexes for the run's workflow (a `Line`). `doubted` is the index of
-    // the flagged waits.
-    const workflowIndexes = lineOf(shard, run);
-    workflowIndexes.doubted ??= new Map();
-    workflowIndexes.doubted.set(key, new Set(names));
+    const waits = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt);
+    if (waits.length === 0) continue;
+    const line = lineOf(shard, run);
+    line.doubted ??= new Map();
+    line.doubted.set(key, new Set(waits.map(({ name }) => name)));
   }
   if (hasLostWrites) askHolders(turn);
-}
-
-function nameIn({ name }: Entry): string {
-  return name;
 }
 
 /**
@@ -68,22 +55,14 @@ function askHolders(turn: Turn): void {
     ...places.flatMap(([place, { queue }]) => Array.from(queue.keys(), (run) => ({ place, run }))),
   ];
   for (const holder of all.slice(0, limits.batchCountMax / 2))
-    send(turn, { command: 'confirmPlace', subject: holder.run }, holder);
+    sendToWorkflowService(turn, 'confirmPlace', holder.run, holder);
 }
 
 /**
  * Runs in the run's shard. If the run is gone or knows nothing of the slot, has the slot's shard
  * free it.
  */
-export function confirmPlace(turn: Turn, holder: Holder): void {
+export function confirmPlace(turn: Turn, holder: Leaving): void {
   if (runAt(turn.shard, holder.run)?.place !== holder.place)
-    send(turn, { command: 'leave', subject: holder.place }, holder);
-}
-
-function send(
-  { context }: Turn,
-  { command, subject }: { readonly command: string; readonly subject: string },
-  holder: Holder,
-): void {
-  context.send({ service: serviceName, command, key: shardOf(subject) }, holder);
+    sendToWorkflowService(turn, 'leave', holder.place, holder);
 }

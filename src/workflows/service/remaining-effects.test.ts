@@ -13,8 +13,8 @@ import {
   undoable,
 } from '../../../test/support/workflow-service.ts';
 import { kommanderProblem } from '../problems.ts';
+import { type Change, noteOf } from './entries.ts';
 import { effectsIn, usedEffectsIn } from './remaining-effects.ts';
-import { type Change, noteOf } from './state.ts';
 
 function reasonsOf(...history: Change[]): string {
   return effectsIn(history, false)

@@ -1,13 +1,7 @@
-// Tells which side effects a workflow run has left behind: those that took place, or may have, and
-// that no undo (compensation) has reverted. Steps, calls of commands and child runs have side
-// effects. For each, `accountsOf` folds its history entries into an account, and `reasonOf` judges
-// that account. It needs no code of the workflow, so it also serves runs that were cancelled with
-// force.
-//
-// Besides outcomes, the history has notes about an effect: `lost` (an attempt's outcome is
-// unknown), `late` (an attempt succeeded after it was given up) and `unused` (the function ended
-// without the outcome). A run that has called `continueAsNew` has dropped its earlier history, and
-// keeps that history's effects in `continuation`.
+// Tells which effects of steps, calls and children a workflow run has left behind: those that took
+// place, or may have, and that no undo has reverted. For each, `accountsOf` folds its entries and
+// notes into an account, and `reasonOf` judges that account. It needs no code of the workflow, so
+// it also serves runs that were cancelled with force.
 
 import { isInDoubt } from '../problems.ts';
 import {
@@ -17,9 +11,9 @@ import {
   isFinal,
   isUndo,
   type RemainingEffect,
-  type Run,
   stepOf,
-} from './state.ts';
+} from './entries.ts';
+import { isEnd, type Run } from './state.ts';
 
 /** What is known of the effect of one step, call or child. */
 export interface EffectAccount {
@@ -95,20 +89,29 @@ export function worstReasonOf(remaining: readonly RemainingEffect[]): NonNullabl
 }
 
 /**
- * Whether a run that has ended needs an administrator. Only effects with an undo count, because an
- * undo is how the code says that an effect matters. What a child has left is reported by the child
- * itself.
+ * Whether a run needs an administrator. Only effects with an undo count, because an undo is how the
+ * code says that an effect matters. What a child has left is reported by the child itself.
  */
 export function isUnsettled(run: Run): boolean {
-  const { history, status } = run;
-  if (beyondUndoIn(run).length > 0) return true;
-  if (!history.some(({ hasUndo }) => hasUndo)) return false;
-  return [...accountsOf(history).values()].some(
-    (account) =>
-      account.hasUndo &&
-      account.childRemainder === undefined &&
-      reasonOf(account, status === 'completed') !== undefined,
-  );
+  const { history, status, continuation } = run;
+  if (continuation?.unsettled?.length) return true;
+  if (!isEnd(status)) return false;
+  return beyondUndoIn(run).length > 0 || unsettledIn(history, status === 'completed').length > 0;
+}
+
+/** `Continuation.unsettled` of a run that continues as new. Version 3 has not stored it. */
+export function carriedUnsettledOf({ history, continuation }: Run): string[] {
+  const known = continuation?.remaining.filter(({ reason }) => reason === 'not-undone') ?? [];
+  const earlier = continuation?.unsettled ?? known.map(({ name = '', target = name }) => target);
+  return [...earlier, ...unsettledIn(history, true)];
+}
+
+function unsettledIn(history: readonly Change[], hasReturned: boolean): string[] {
+  if (!history.some(({ hasUndo }) => hasUndo)) return [];
+  return [...accountsOf(history)].flatMap(([name = '', account]) => {
+    const isOwn = account.hasUndo && account.childRemainder === undefined;
+    return isOwn && reasonOf(account, hasReturned) !== undefined ? (account.target ?? name) : [];
+  });
 }
 
 /** Why an effect remains; undefined if it does not. */

@@ -14,7 +14,7 @@ import {
   undoable,
   WorkflowService,
 } from '../../../test/support/workflow-service.ts';
-import { type Change, noteOf, sizeOf } from './state.ts';
+import { type Change, noteOf, sizeOf } from './entries.ts';
 
 function failedWith(...history: Change[]): WorkflowService {
   const flows = new WorkflowService();
@@ -150,7 +150,7 @@ test('an older note does not hide that a step has followed an undone one', () =>
 
 test('a run that has failed under version 2 keeps its later results, but not its signals', () => {
   const retriedLater = (...later: Change[]): string => {
-    const earlier = new WorkflowService({ isSecondVersion: true });
+    const earlier = new WorkflowService({ version: 2 });
     earlier.save('a', 'running', afterUndone(...later));
     earlier.save('a', 'failed');
     const flows = new WorkflowService();

@@ -1,18 +1,9 @@
-// Prepares a failed workflow run for a retry. A worker replays a run from its history, and executes
-// whatever has no outcome there. So a retry works by removing (dropping) entries: `rewind` does
-// that, and `obstacleToRetry` says when it would be unsafe.
-//
-// A run that fails undoes (compensates) its steps. If an undo has failed, the retry only repeats
-// that undo. Otherwise the run goes forward again, and the steps that failed or were undone are
-// dropped. What came after an undone step (its followers, see `followers.ts`) may rely on that
-// step. Sleeps and caught errors can simply happen again, so they are dropped too. Any other
-// follower makes the retry unsafe. All other outcomes stay.
-//
-// A note is a nameless history entry about a step, which the workflow's function never sees.
+// Prepares a failed workflow run for a retry, by rules 10 to 12 of
+// docs/internals/workflow-rules.md. A worker executes whatever has no outcome in the history, so a
+// retry works by dropping entries: `rewind` does that, and `obstacleToRetry` says when it would be
+// unsafe. If an undo has failed, the retry only repeats that undo.
 
 import { assert } from '../../base/assert.ts';
-import { type Follower, followersIn } from './followers.ts';
-import { accountsOf, reasonOf } from './remaining-effects.ts';
 import {
   type Change,
   type Entry,
@@ -23,10 +14,12 @@ import {
   isUndo,
   lacksResult,
   noteOf,
-  type Run,
   stepOf,
   undoPrefix,
-} from './state.ts';
+} from './entries.ts';
+import { type Follower, followersIn } from './followers.ts';
+import { accountsOf, reasonOf } from './remaining-effects.ts';
+import type { Run } from './state.ts';
 
 /** How many names a refusal lists. */
 const listedNamesMax = 3;
@@ -63,21 +56,28 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
     return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
   // Only from version 3 on does the service check what has followed an undone step.
   if (circumstances.version <= 2) return undefined;
-  // A follower has `keptEffect` if it cannot run again, so that the retry would keep its outcome.
   const kept = followersIn(run, dropped, circumstances).find(
     ({ keptEffect }) => keptEffect !== undefined,
   );
   return kept && refusalFor(kept);
 }
 
-function refusalFor({ keptEffect, undoneStep }: Follower): string {
-  const undone = undoneStep === undefined ? 'something of its parent' : `"${undoneStep}"`;
-  return `it would keep ${keptEffect}, which came after ${undone} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
+function undoneBefore({ undoneStep }: Follower): string {
+  return undoneStep === undefined ? 'something of its parent' : `"${undoneStep}"`;
+}
+
+/** An administrator says that the unread signals are valid, whatever was undone since. */
+export function acceptOutdatedSignals({ signals = [] }: Run): void {
+  for (const signal of signals) if (signal.outdatedBy !== undefined) signal.outdatedBy = undefined;
+}
+
+function refusalFor(follower: Follower): string {
+  return `it would keep ${follower.keptEffect}, which came after ${undoneBefore(follower)} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
 }
 
 /** Names the first thing that a retry of a run would keep; undefined if it would keep nothing. */
-export function firstKeptOf(run: Run): string | undefined {
-  const all = followersIn(run, droppedIn(run.history), { followsUndone: true });
+export function firstKeptOf(run: Run, version: number): string | undefined {
+  const all = followersIn(run, droppedIn(run.history), { version, followsUndone: true });
   return all.find(({ keptEffect }) => keptEffect !== undefined)?.keptEffect;
 }
 
@@ -91,11 +91,13 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     circumstances.version > 2 && !circumstances.isForced
       ? followersIn(run, dropped, circumstances)
       : [];
-  for (const { name, keptEffect } of followers) {
+  if (circumstances.isForced) acceptOutdatedSignals(run);
+  for (const follower of followers) {
+    const { name, keptEffect, unread } = follower;
     assert(keptEffect === undefined, 'a retry keeps nothing that has followed an undone step');
-    dropped.add(name).add(undoPrefix + name);
+    if (unread === undefined) dropped.add(name).add(undoPrefix + name);
+    else unread.outdatedBy = undoneBefore(follower);
   }
-  // For each step, call or child: whether its side effect took place, and whether it was undone.
   const accounts = accountsOf(run.history);
   const children = new Set(
     run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
@@ -174,7 +176,6 @@ function failedUndosIn(history: readonly Entry[]): Set<string> {
  * The names of the steps and waits that a retry removes from the history, so that they run again.
  */
 function droppedIn(history: readonly Entry[]): Set<string> {
-  // The stop is the entry of the failure or cancellation. Its `target` is the step that failed.
   const stopAt = history.findIndex(isStop);
   const dropped = new Set<string>();
   const { target } = history[stopAt] ?? {};

@@ -15,9 +15,10 @@ import {
   undoable,
   WorkflowService,
 } from '../../../test/support/workflow-service.ts';
+import type { Change } from './entries.ts';
 import { idLimits } from './ids.ts';
 import type { Started } from './run-commands.ts';
-import { type Change, limits, shardOf } from './state.ts';
+import { limits, shardOf } from './state.ts';
 
 const [first = '', second = '', third = '', fourth = ''] = neighbours(4);
 

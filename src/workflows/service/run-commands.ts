@@ -1,13 +1,14 @@
 // The commands of applications and administrators: they start, cancel, retry and remove workflow
-// runs. `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
-// service version. An undo is the compensation of a step.
+// runs.
 
 import type { Refusal } from '../../index.ts';
 import { isSameValue, storableCopy } from '../values.ts';
+import { noteOf, sizeOf } from './entries.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
 import {
+  acceptOutdatedSignals,
   hasFailedUndos,
   obstacleToRetry,
   type RetryCircumstances,
@@ -17,6 +18,7 @@ import {
   addRun,
   endRun,
   entryOf,
+  indexUnsettled,
   leaseRun,
   recordArrival,
   removeRun,
@@ -28,11 +30,9 @@ import {
   isEnd,
   keyOf,
   lineOf,
-  noteOf,
   type Run,
   type RunName,
   type RunOutcome,
-  sizeOf,
   type Turn,
 } from './state.ts';
 import { endingOf, progressOfId, type Versions, versionsOf } from './views.ts';
@@ -126,8 +126,8 @@ function noteForced(turn: Turn, run: Run): void {
 }
 
 /**
- * Lets a failed or stuck run continue. @returns whether it was one, or was flagged after a recovery
- * as waiting for an answer that may be lost
+ * Lets a failed or stuck run continue. Any other that has not ended is only taken off the list of
+ * unsettled runs. @returns whether it was one of these
  */
 export function retry(
   turn: Turn,
@@ -135,8 +135,15 @@ export function retry(
   { force = false, hasParentCompleted }: Omit<Retry, keyof RunName> = {},
 ): boolean | Refusal<'RETRY_UNSAFE', string> {
   if (run.status === 'stuck') {
+    if (force) acceptOutdatedSignals(run);
     resetFailureCounts(run);
     setStatus(turn, run, 'ready');
+    return true;
+  }
+  // A run that continues as new for ever cannot be removed once its effects are settled by hand.
+  if (force && !isEnd(run.status) && run.continuation?.unsettled?.length) {
+    run.continuation = { ...run.continuation, unsettled: [] };
+    indexUnsettled(turn.shard, run);
     return true;
   }
   // After a recovery, waiting runs are flagged (`doubted`), because their answers may be lost. By a

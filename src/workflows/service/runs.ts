@@ -1,17 +1,13 @@
-// The life cycle of a run (one execution of a workflow) in the replicated workflow service. A run
-// is `ready` until a worker leases it, and then `running`. It is `waiting` while it needs no
-// worker, until one of its waits (a sleep, a signal, a call of a command, or a child run) has an
-// outcome. After its end, it is retained for a while, and then evicted.
-//
-// Runs are spread over shards (hash buckets), and a shard has one `Line` of indexes for each
-// workflow (`state.ts`). Every command changes runs through these functions, which keep those
-// indexes up to date. `turn` is the scope of the running command: its shard, context and service
-// version.
+// The life cycle of a run. It is `ready` until a worker leases it, and then `running`. It is
+// `waiting` while it needs no worker, until one of its waits has an outcome. After its end, it is
+// retained for a while, and then evicted. Every command changes runs through these functions, which
+// keep the indexes of their shard up to date.
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
 import { kommanderProblem } from '../problems.ts';
 import { storableCopy } from '../values.ts';
+import { type Change, type Entry, hasEffect, isNote, isStop, noteOf, sizeOf } from './entries.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
 import {
   answerParent,
@@ -23,24 +19,17 @@ import {
 import { isUnsettled } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
-  type Change,
   type EndStatus,
-  type Entry,
-  hasEffect,
   isEnd,
-  isNote,
-  isStop,
   type Line,
   limits,
   lineOf,
   nameOf,
-  noteOf,
   type RetainedRuns,
   type Run,
   type RunStatus,
   runStatuses,
   type Shard,
-  sizeOf,
   type Turn,
 } from './state.ts';
 import { endingOf } from './views.ts';
@@ -300,6 +289,15 @@ export function reopen(turn: Turn, run: Run): void {
   run.result = undefined;
   run.error = undefined;
   setStatus(turn, run, 'ready');
+  indexUnsettled(turn.shard, run);
+}
+
+/** Lists a run as unsettled, or takes it off that list. */
+export function indexUnsettled(shard: Shard, run: Run): void {
+  const line = lineOf(shard, run);
+  if (!isUnsettled(run)) return void line.unsettled?.delete(run.key);
+  line.unsettled ??= new Set();
+  line.unsettled.add(run.key);
 }
 
 /**
@@ -308,12 +306,7 @@ export function reopen(turn: Turn, run: Run): void {
  */
 export function keep(turn: Turn, run: Run): void {
   const { shard } = turn;
-  // Unsettled: a side effect that should have been undone remains, or may remain.
-  if (isUnsettled(run)) {
-    const line = lineOf(shard, run);
-    line.unsettled ??= new Set();
-    line.unsettled.add(run.key);
-  }
+  indexUnsettled(shard, run);
   if (run.isPinned) return;
   const retained = retainedRunsOf(shard, run);
   // An oversized run (one that alone exceeds the size limit) evicts no others. It stays until the

@@ -1,8 +1,7 @@
-// How commands and queries reach the workflow runs of a shard (a hash bucket of runs). A snapshot
-// holds up commands for a time that grows with the number of objects in the state. So a waiting run
-// is packed (serialized) into one string. A command unpacks the runs that it asks for, notes them
-// in `shard.opened`, and packs them again when it ends. A query gets a copy. A `Turn` is the scope
-// of one running command.
+// How commands and queries reach the workflow runs of a shard. A snapshot holds up commands for a
+// time that grows with the number of objects in the state. So a waiting run is packed into one
+// string. A command unpacks the runs that it asks for, notes them in `shard.opened`, and packs them
+// again when it ends. A query gets a copy.
 
 import { must } from '../../base/assert.ts';
 import { packRun, unpackRun } from './packed-runs.ts';

@@ -12,7 +12,8 @@ import {
   WorkflowService,
   waitFor,
 } from '../../../test/support/workflow-service.ts';
-import { type Change, limits, shardOf } from './state.ts';
+import type { Change } from './entries.ts';
+import { limits, shardOf } from './state.ts';
 import type { Saved } from './worker-commands.ts';
 
 function started(): WorkflowService {

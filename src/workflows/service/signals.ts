@@ -7,25 +7,15 @@
 // queue only then: at once if the run is idle, or else at the worker's next write. What has to wait
 // for that write, signals as well as timers that are due after them, is the run's backlog. So no
 // signal overtakes another, and none goes to a wait that has lost a race.
-//
-// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
-// service version.
 
 import type { Refusal } from '../../index.ts';
 import { kommanderProblem } from '../problems.ts';
 import { storableCopy } from '../values.ts';
-import type { KeyedSignal, Signal } from './inputs.ts';
+import { type Entry, listedSignalsOf, sizeOf } from './entries.ts';
+import type { KeyedSignal, Relist, Signal } from './inputs.ts';
 import { endWait, setStatus, setTimer } from './runs.ts';
-import {
-  type Entry,
-  isEnd,
-  limits,
-  type Run,
-  signalsOf,
-  sizeOf,
-  type Turn,
-  type UnreadSignal,
-} from './state.ts';
+import { runAt } from './shard-runs.ts';
+import { isEnd, type Listening, limits, type Run, type Turn, type UnreadSignal } from './state.ts';
 
 type Refused = Refusal<'RUN_ENDED' | 'TOO_MANY_SIGNALS', undefined>;
 
@@ -54,10 +44,12 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   run.signals ??= [];
   run.signals.push(accepted);
   run.size += accepted.size;
-  if (!run.waits?.some((each) => isFor(each, name))) {
+  if (!run.waits?.some((each) => isFor(each, accepted))) {
     // No open wait is for this signal. But a deployment may have added it to an open `waitForAny`,
-    // which only a worker can tell, so wake the run.
-    if (isAtRest(run) && run.waits?.some(({ signals }) => signals)) setStatus(turn, run, 'ready');
+    // which only the workers can tell.
+    if (!run.waits?.some(({ signals }) => signals)) return undefined;
+    if (isAtRest(run)) setStatus(turn, run, 'ready');
+    if (turn.version > 3) context.emit('unlisted', run.key);
     return undefined;
   }
   // A worker of release 0.4.0 has written last, so only a worker can tell whether that wait is
@@ -119,18 +111,35 @@ export function reopenSignalWait(turn: Turn, run: Run, note: Entry): void {
   if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
 }
 
-/** Updates the signal names of each open `waitForAny` to those in the worker's present code. */
-export function updateAwaitedSignals({ waits, listening }: Run): void {
-  for (const [name, signals] of listening?.changed ?? []) {
-    const wait = waits?.find((each) => each.name === name && each.signals !== undefined);
-    if (wait !== undefined) Object.assign(wait, { signals: [...signals] });
+/** Gives each open `waitForAny` the signals that the code of the worker which writes lists. */
+export function updateAwaitedSignals({ version }: Turn, run: Run, listening: Listening): void {
+  const changed = new Map(listening.changed);
+  for (const wait of run.waits ?? []) {
+    const signals = wait.signals && changed.get(wait.name)?.slice();
+    // Version 3 overwrites the list, so a worker that remembers the first one misses the change.
+    if (version > 3 && (signals ?? wait.presentSignals))
+      Object.assign(wait, { presentSignals: signals });
+    else if (signals !== undefined) Object.assign(wait, { signals });
+  }
+}
+
+/** A worker says that its code lists further signals, although it does not hold the run. */
+export function relist(turn: Turn, { run: key, stamp, changed }: Relist): void {
+  const run = runAt(turn.shard, key);
+  if (run?.stamp !== stamp) return;
+  for (const signal of run.signals ?? []) {
+    const [name] = changed.find(([, signals]) => signals.includes(signal.name)) ?? [];
+    if (name === undefined) continue;
+    signal.listedBy = name;
+    if (isAtRest(run)) setStatus(turn, run, 'ready');
+    else notifyWorker(turn, run);
   }
 }
 
 /** The wait that takes a new signal at once. */
 function takerOf(run: Run, signal: UnreadSignal): Entry | undefined {
   if (!isAtRest(run)) return undefined;
-  return listeningWaitFor(run, signal, { isOldest: !run.signals?.length });
+  return listeningWaitFor(run, signal, { mayGoFirst: !run.signals?.length });
 }
 
 /**
@@ -143,19 +152,20 @@ function isAtRest({ status, lossCount }: Run): boolean {
 
 function listeningWaitFor(
   { waits, listening }: Run,
-  { name, atMs = 0 }: UnreadSignal,
-  { isOldest }: { readonly isOldest: boolean },
+  signal: UnreadSignal,
+  { mayGoFirst }: { readonly mayGoFirst: boolean },
 ): Entry | undefined {
-  const wait = waits?.find((each) => isFor(each, name) && listening?.waits.includes(each.name));
+  const wait = waits?.find((each) => isFor(each, signal) && listening?.waits.includes(each.name));
   // A `waitForAny` takes no signal that came after its deadline. That can happen even to a new
   // wait, whose deadline may be in the past.
-  if (wait?.signals !== undefined && atMs > (wait.dueMs ?? Infinity)) return undefined;
-  // The worker marks a wait as `yielding` if it may take only the oldest signal in the queue.
-  return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
+  if (wait?.signals !== undefined && (signal.atMs ?? 0) > (wait.dueMs ?? Infinity))
+    return undefined;
+  // The worker marks a wait as `yielding` if it is to let older signals go first.
+  return mayGoFirst || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
-function isFor({ kind, target, signals }: Entry, name: string): boolean {
-  return kind === 'signal' && (target === name || signals?.includes(name) === true);
+function isFor(wait: Entry, { name, listedBy }: UnreadSignal): boolean {
+  return listedSignalsOf(wait).includes(name) || (wait.kind === 'signal' && wait.name === listedBy);
 }
 
 /** Asks the worker that holds a run to write soon. The write says which waits are listening. */
@@ -172,8 +182,11 @@ export function notifyWorker({ shard, context }: Turn, run: Run): void {
  * (`hasOverdue`), and `serveBacklog` ends it after the worker's next write.
  */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
-  const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
   const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
+  // From version 4 on, a worker is asked even at rest: its code may list one of those signals.
+  if (turn.version > 3 && hasEarlier && wait.kind === 'signal' && isAtRest(run))
+    setStatus(turn, run, 'ready');
+  const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
   if (!mayWait || !hasEarlier) return endWaitByTimer(turn, run, wait);
   run.hasOverdue = true;
   notifyWorker(turn, run);
@@ -184,7 +197,10 @@ export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
   if (hasOverdue) return true;
   if (!signals?.length) return false;
   const names = new Set(signals.map(({ name }) => name));
-  return waits?.some((wait) => signalsOf(wait).some((name) => names.has(name))) === true;
+  const listing = new Set(signals.map(({ listedBy }) => listedBy));
+  const isServed = (wait: Entry): boolean =>
+    listing.has(wait.name) || listedSignalsOf(wait).some((name) => names.has(name));
+  return waits?.some(isServed) === true;
 }
 
 /**
@@ -195,10 +211,42 @@ export function serveBacklog(turn: Turn, run: Run): void {
   if (run.listening === undefined) return serveNewWaits(turn, run);
   // The function has yet to see these entries, so `listening` may be outdated.
   if (run.arrived !== undefined) return;
-  const match = nextMatch(run);
+  const match = nextMatch(turn, run);
   const signalMs = match === undefined ? Infinity : (match.signal.atMs ?? 0);
   const hasEndedTimers = endOverdue(turn, run, signalMs);
-  if (match !== undefined && !hasEndedTimers) deliverSignal(turn, run, match);
+  if (match === undefined || hasEndedTimers || match.signal.outdatedBy !== undefined) return;
+  deliverSignal(turn, run, match);
+}
+
+/** Why a run that is to wait must be stuck instead: its next signal may no longer be true. */
+export function outdatedSignalProblem(turn: Turn, run: Run): string | undefined {
+  const { signal, wait } = nextMatch(turn, run) ?? {};
+  if (signal?.outdatedBy === undefined) return undefined;
+  return `the wait "${wait?.name}" would take the signal "${signal.name}", which came after ${signal.outdatedBy} and may rely on it, although that was undone before a retry. If the signal is still valid, retry the run with force; otherwise cancel it`;
+}
+
+/** The oldest unread signal of one name. */
+export interface QueuedSignal extends Pick<UnreadSignal, 'name' | 'atMs' | 'number'> {
+  /** An open wait lists it, but was not to take it by the last write. Only then has it a value. */
+  readonly isHeld: boolean;
+  readonly value?: unknown;
+}
+
+/** For `held-signals.ts`: the queue, as far as it fits into one answer. */
+export function queueOf(run: Run): QueuedSignal[] {
+  const queue = new Map<string, QueuedSignal>();
+  let size = 0;
+  for (const signal of run.signals ?? []) {
+    const { name, atMs = 0, number, value } = signal;
+    if (queue.has(name) || size >= limits.batchSize) continue;
+    const isHeld =
+      run.listening !== undefined &&
+      run.waits?.some((wait) => isFor(wait, signal)) === true &&
+      listeningWaitFor(run, signal, { mayGoFirst: queue.size === 0 }) === undefined;
+    if (isHeld) size += signal.size;
+    queue.set(name, { name, atMs, number, isHeld, ...(isHeld && { value }) });
+  }
+  return [...queue.values()];
 }
 
 /**
@@ -210,7 +258,7 @@ export function serveOpenWaits(turn: Turn, run: Run): void {
   for (const signal of run.signals?.slice() ?? []) {
     endOverdue(turn, run, signal.atMs ?? 0);
     // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
-    const wait = run.waits?.findLast((each) => isFor(each, signal.name));
+    const wait = run.waits?.findLast((each) => isFor(each, signal));
     if (wait !== undefined) deliverSignal(turn, run, { signal, wait });
   }
   endOverdue(turn, run, Infinity);
@@ -223,16 +271,20 @@ export function serveOpenWaits(turn: Turn, run: Run): void {
 function serveNewWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;
   for (const wait of run.waits?.slice() ?? []) {
-    const signal = run.signals?.find(({ name }) => isFor(wait, name));
+    const signal = run.signals?.find((each) => isFor(wait, each));
     if (signal !== undefined) deliverSignal(turn, run, { signal, wait });
   }
 }
 
-function nextMatch(run: Run): Match | undefined {
+function nextMatch({ version, context }: Turn, run: Run): Match | undefined {
+  // From version 4 on, a wait does not time out for the sake of an older signal.
+  const isDue = ({ dueMs = Infinity }: Entry): boolean => dueMs <= context.timeMs;
+  const due = (version > 3 && run.hasOverdue && run.waits?.filter(isDue)) || [];
   const tried = new Set<string>();
   for (const signal of run.signals ?? []) {
     if (tried.has(signal.name)) continue;
-    const wait = listeningWaitFor(run, signal, { isOldest: tried.size === 0 });
+    const mayGoFirst = tried.size === 0 || due.some((each) => isFor(each, signal));
+    const wait = listeningWaitFor(run, signal, { mayGoFirst });
     if (wait !== undefined) return { signal, wait };
     tried.add(signal.name);
   }

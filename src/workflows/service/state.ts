@@ -2,17 +2,13 @@
 // is the compensation of one of its steps. Runs are spread by hash over a fixed number of shards,
 // which are the service's keys. A shard has the indexes of its own runs, so that one command takes
 // or renews many of them.
-//
-// The service runs no workflow code. It stores each run's history: a list of entries, mostly the
-// outcomes of steps and waits. A worker leases a run, replays the workflow's function against that
-// history, and appends what happens next. A wait is whatever the service itself ends, such as a
-// sleep, a signal, a call of a command or a child run.
 
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
-import { type Problem, problemSizeOf } from '../problems.ts';
+import type { Problem } from '../problems.ts';
+import type { Entry, RemainingEffect } from './entries.ts';
 import type { Ids } from './ids.ts';
-import { keyOf, nameOf, type RunName, serviceName, undoPrefix } from './v1/keys.ts';
+import { keyOf, nameOf, type RunName, serviceName } from './v1/keys.ts';
 
 export {
   keyOf,
@@ -21,22 +17,19 @@ export {
   serviceName,
   shardKeys,
   shardOf,
-  undoPrefix,
 } from './v1/keys.ts';
 
 /**
- * The present version of the service. It shares its code with version 2, which must keep computing
- * what release 0.5.0 does. So whatever is new depends on `Turn.version`, or on a field that the
- * inputs of version 2 drop.
+ * The present version of the service. It shares its code with versions 2 and 3, which must keep
+ * computing what releases 0.5.0 and 0.6.0 do. So whatever is new depends on `Turn.version`, or on a
+ * field that the earlier versions never store.
  */
-export const serviceVersion = 3;
+export const serviceVersion = 4;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
   /** Bytes of one run's history and unread signals. Undos may go beyond it. */
   runSizeMax: 16 * 1_048_576,
-  /** The bytes that are counted for an entry besides its name and value. */
-  entrySize: 128,
   /** The unread signals of one run. */
   signalsMax: 1_000,
   /** The signals that one wait can be for. */
@@ -89,118 +82,6 @@ export type RunStatus = (typeof runStatuses)[number];
 /** The statuses of a run that has ended. */
 export type EndStatus = 'completed' | 'failed' | 'cancelled';
 
-/** What a function can ask for. A `place` is the wait for a permit under a concurrency limit. */
-export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as const;
-/** One of `kinds`. */
-export type Kind = (typeof kinds)[number];
-/** An entry of these kinds is called a stop. After it, a run only undoes its steps. */
-export const stopKinds = ['failure', 'cancel'] as const;
-/**
- * Notes are entries that the function never gets. Each tells something about the name in its
- * `target`:
- *
- * - `lost`: an attempt may have taken effect, and its outcome is not in the history.
- * - `late`: an attempt has succeeded after it was given up. The note has its result.
- * - `unused`: the function has ended without its outcome.
- * - `reached`: the function has come to this name, even if the history has no entry of it.
- * - `unread`: the signal that this wait had taken is back in the queue, and the wait is open again.
- */
-export const noteKinds = ['lost', 'late', 'unused', 'reached', 'unread'] as const;
-/** One of `noteKinds`. */
-export type NoteKind = (typeof noteKinds)[number];
-
-/**
- * What has happened to one step or wait, which `name` identifies. A wait has one entry as it
- * begins, and one as it ends.
- */
-export interface Change {
-  /** Empty for a stop or a note. */
-  readonly name: string;
-  readonly kind: Kind | (typeof stopKinds)[number] | NoteKind;
-  /** A step is `waiting` after a failed attempt, and `due` for the next. */
-  readonly state: 'waiting' | 'due' | 'done' | 'failed';
-  /**
-   * Depends on the entry: a result, the input of a call or child, the details of a refusal, the
-   * limit of a place, or the problem with which a child has failed. In a `failure`, it lists the
-   * effects that a retry might forget.
-   */
-  readonly value?: unknown;
-  readonly error?: Problem | undefined;
-  /**
-   * The signal, service, workflow or place that is waited for, or the step that failed the run. In
-   * the outcome of a wait with `signals`, it is the one that has come, and absent after a timeout.
-   */
-  readonly target?: string | undefined;
-  /** In place of `target`: the wait is for the first of these signals. */
-  readonly signals?: readonly string[] | undefined;
-  /**
-   * In the outcome of a wait: the `number` of its signal, which keeps the order if the signal is
-   * requeued.
-   */
-  readonly signalNumber?: number | undefined;
-  /**
-   * The length of the history that the function had seen when it asked for this step. Absent if no
-   * outcome lies between there and this entry.
-   */
-  readonly since?: number | undefined;
-  readonly command?: string | undefined;
-  /**
-   * The version of the service from which the code has taken the command. Default: 1. In a stop,
-   * the version of this service, from 3 on.
-   */
-  readonly version?: number | undefined;
-  /** The key of a call, or the id of a child. */
-  readonly key?: string | undefined;
-  /** When a wait ends. A worker may give `afterMs` instead. */
-  readonly dueMs?: number | undefined;
-  readonly afterMs?: number | undefined;
-  readonly hasUndo?: boolean | undefined;
-  /**
-   * The most serious kind of effect that remains of a child that has failed, was cancelled or was
-   * undone.
-   */
-  readonly left?: RemainingEffect['reason'] | 'nothing' | undefined;
-  /** Why a child that has failed cannot be retried. */
-  readonly obstacle?: string | undefined;
-  /** Names the first thing that a retry of the failed child would keep. */
-  readonly kept?: string | undefined;
-  /** The failed child, or a run below it, has undone something. */
-  readonly hasUndone?: boolean | undefined;
-  /** In the note `reached` of a child: it had begun after something that was then undone. */
-  readonly followsUndone?: boolean | undefined;
-  readonly size: number;
-}
-
-/** A change as the history has it. */
-export interface Entry extends Change {
-  readonly atMs: number;
-  /**
-   * The function need not ask for this entry. It comes after something that a retry has removed, so
-   * the function may take another way now. Notes have this flag too, so that workers of release
-   * 0.4.0 skip them.
-   */
-  readonly isOptional?: boolean;
-}
-
-/** Something that a run has done, or may have done, and that an administrator should know of. */
-export interface RemainingEffect {
-  /**
-   * The name of the step, call or child. Absent if a worker may have begun a step without recording
-   * which.
-   */
-  readonly name?: string | undefined;
-  /**
-   * - `no-undo`: it has taken effect, and has no undo.
-   * - `not-undone`: it has taken effect, and its undo has failed or has not run.
-   * - `unknown`: it may have taken effect. It timed out, was aborted, or was lost with its worker.
-   *
-   * A child that has not completed, or was undone, has the worst reason of what it has left.
-   */
-  readonly reason: 'no-undo' | 'not-undone' | 'unknown';
-  /** The run of a child, as `WORKFLOW/ID`; the command of a call, as `SERVICE.NAME`. */
-  readonly target?: string | undefined;
-}
-
 /** Where the answer to a wait goes. */
 export interface Address {
   readonly run: string;
@@ -216,11 +97,14 @@ export interface UnreadSignal {
   readonly atMs?: number;
   /** Counts the signals of the run, from version 3 on. */
   readonly number?: number | undefined;
+  /** The wait that lists it in the code of some worker, whatever the history says. */
+  listedBy?: string;
+  /** It came after this was begun, which a retry has since undone and repeated. */
+  outdatedBy?: string | undefined;
 }
 
 /** The waits that may take a signal, as the run's worker has last reported them. */
 export interface Listening {
-  /** At most one for each signal. */
   readonly waits: readonly string[];
   /** Those of them that must not overtake an unread signal of another name. */
   readonly yielding?: readonly string[] | undefined;
@@ -322,9 +206,7 @@ export interface Run {
   error?: string | undefined;
 }
 
-/**
- * A run that waits, in three lines of JSON: its `uid`, the name of its first wait, and the rest.
- */
+/** A run that waits, as text. See `packed-runs.ts`. */
 export type PackedRun = string;
 
 /** What takes the place of the start in a run that has continued as new. */
@@ -340,6 +222,8 @@ export interface Continuation {
    * undone, and so remain if the run does not complete.
    */
   readonly beyondUndo?: readonly RemainingEffect[];
+  /** From version 4 on: the targets or names of those of `remaining` that have an undo. */
+  readonly unsettled?: readonly string[];
 }
 
 /** A step that a worker has begun. */
@@ -382,14 +266,12 @@ export interface Lease {
   hasBacklog?: boolean;
 }
 
-/**
- * The counts and indexes of one workflow in one shard. They have the keys of runs, oldest first.
- */
+/** The counts and indexes of one workflow in one shard, with the keys of runs, oldest first. */
 export interface Line {
   readonly counts: Record<RunStatus, number>;
   readonly ready: Set<string>;
   readonly stuck: Set<string>;
-  /** The ended runs with an effect that has an undo, and that remains or may remain. */
+  /** The runs with an effect that has an undo, and that remains or may remain. */
   unsettled?: Set<string>;
   /** The runs whose `earlyCalls` have waited long enough to cause a finding. */
   early?: Set<string>;
@@ -399,9 +281,7 @@ export interface Line {
   doubted?: Map<string, Set<string>>;
 }
 
-/**
- * The keys of the ended runs that a shard still keeps, oldest first, and the bytes of those runs.
- */
+/** The keys of the ended runs that a shard still keeps, oldest first, and their bytes. */
 export interface RetainedRuns {
   readonly keys: Set<string>;
   size: number;
@@ -465,8 +345,10 @@ export const events: {
   readonly ready: Schema<string>;
   /** Something has arrived for this run, which a worker holds. */
   readonly arrived: Schema<string>;
+  /** This run has an unread signal, which other code may list in its open `waitForAny`. */
+  readonly unlisted: Schema<string>;
   readonly ended: Schema<RunOutcome>;
-} = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
+} = { ready: unchecked(), arrived: unchecked(), unlisted: unchecked(), ended: unchecked() };
 
 /** The context of the service's commands. */
 export type Context = CommandContext<typeof events>;
@@ -475,7 +357,7 @@ export type Context = CommandContext<typeof events>;
 export interface Turn {
   readonly shard: Shard;
   readonly context: Context;
-  /** The version of the service that runs the command: 2 or 3. */
+  /** The version of the service that runs the command, from 2 on. */
   readonly version: number;
 }
 
@@ -507,73 +389,7 @@ export function tokenKeyOf(name: RunName): string {
   return `${serviceName}:${keyOf(name)}`;
 }
 
-/** Whether a name is that of an undo. */
-export function isUndo(name: string): boolean {
-  return name.startsWith(undoPrefix);
-}
-
-/** The name of the step that an undo belongs to. Any other name stays as it is. */
-export function stepOf(name: string): string {
-  return isUndo(name) ? name.slice(undoPrefix.length) : name;
-}
-
 /** Whether a run with this status has ended. */
 export function isEnd(status: string): status is EndStatus {
   return status === 'completed' || status === 'failed' || status === 'cancelled';
-}
-
-/** See `stopKinds`. */
-export function isStop({ kind }: Change): boolean {
-  return kind === 'failure' || kind === 'cancel';
-}
-
-/** See `noteKinds`. */
-export function isNote(change: Change): boolean {
-  return isEffectNote(change) || change.kind === 'reached' || change.kind === 'unread';
-}
-
-/** Whether an entry is a note that tells what a step, call or child has done. */
-export function isEffectNote({ kind }: Change): boolean {
-  return kind === 'lost' || kind === 'late' || kind === 'unused';
-}
-
-/** Whether an entry is the outcome of a step or wait. */
-export function isOutcome(change: Change): boolean {
-  return change.name !== '' && isFinal(change);
-}
-
-/** The signals that a wait is for; none for an entry of another kind. */
-export function signalsOf({ kind, target, signals }: Change): readonly string[] {
-  if (kind !== 'signal') return [];
-  return signals ?? (target === undefined ? [] : [target]);
-}
-
-/** Whether something of this kind can change the world outside of its run. */
-export function hasEffect({ kind }: Pick<Change, 'kind'>): boolean {
-  return kind === 'step' || kind === 'call' || kind === 'child';
-}
-
-/** Whether an entry is the outcome that the function gets. */
-export function isFinal({ state }: Change): boolean {
-  return state === 'done' || state === 'failed';
-}
-
-/**
- * Whether a step has succeeded with a result that could not be stored. The size shows this in the
- * histories of all releases, because every stored value counts some bytes, even `undefined`.
- */
-export function lacksResult({ name, kind, state, size }: Change): boolean {
-  return kind === 'step' && state === 'done' && size === sizeOf(name);
-}
-
-/** A note without a value. */
-export function noteOf(kind: NoteKind, target: string | undefined, hasUndo?: boolean): Change {
-  const size = sizeOf(target ?? '');
-  return { name: '', kind, state: 'done', target, ...(hasUndo && { hasUndo }), size };
-}
-
-/** The bytes that an entry counts. */
-export function sizeOf(name: string, valueSize = 0, error?: Problem): number {
-  const errorSize = error === undefined ? 0 : problemSizeOf(error);
-  return limits.entrySize + name.length + valueSize + errorSize;
 }

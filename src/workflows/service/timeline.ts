@@ -2,17 +2,9 @@
 // attempts. It is not public, and unlike `inspect` its answer does not grow with the history.
 
 import type { Problem } from '../problems.ts';
+import { type Entry, isEffectNote, isStop, isUndo } from './entries.ts';
 import { refusalOfRetry } from './run-commands.ts';
-import {
-  type AnyShard,
-  type Entry,
-  isEffectNote,
-  isStop,
-  isUndo,
-  nameOf,
-  type Run,
-  type RunName,
-} from './state.ts';
+import { type AnyShard, nameOf, type Run, type RunName } from './state.ts';
 import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
 
 /** The limits of one answer. Of the phases of a step, the last ones are kept. */

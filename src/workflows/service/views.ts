@@ -1,8 +1,15 @@
-// Builds the read-only views of workflow runs that queries and workers get. Runs are stored in
-// shards (hash buckets), each with one `Line` of indexes per workflow. An undo is the compensation
-// of a step, and a `stamp` identifies one history of a run.
+// Builds the read-only views of workflow runs that queries and workers get.
 
 import { must } from '../../base/assert.ts';
+import {
+  type Entry,
+  isEffectNote,
+  isFinal,
+  isNote,
+  isStop,
+  type Kind,
+  type RemainingEffect,
+} from './entries.ts';
 import type { RememberedOutcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
 import { keyBaseOf } from './key-base.ts';
@@ -11,19 +18,12 @@ import { remainingEffectsOf, targetOf } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
   type AnyShard,
-  type Entry,
-  isEffectNote,
   isEnd,
-  isFinal,
-  isNote,
-  isStop,
-  type Kind,
   type Line,
   type Losses,
   limits,
   lineOf,
   nameOf,
-  type RemainingEffect,
   type Run,
   type RunningStep,
   type RunOutcome,
@@ -47,8 +47,8 @@ export interface RunSummary {
   /** It has failed or was cancelled, and has yet to finish its undos. */
   readonly isStopping?: true;
   /**
-   * It has ended, and something that has an undo remains or may remain, which `inspect` names. Or
-   * it waits for something that a recovery may have lost.
+   * It has ended or continued as new, and something that has an undo remains or may remain, which
+   * `inspect` names. Or it waits for something that a recovery may have lost.
    */
   readonly isUnsettled?: true;
   /** Pass it as the option `before` to get the runs that follow in the list. */

@@ -2,13 +2,10 @@
 // sleep, the pause before a step's next attempt, a call of another service's command, or a child
 // run. This file begins a wait by setting a timer or sending a message, and ends it when the timer
 // fires or the answer comes. Waits for signals are served in `signals.ts`.
-//
-// `turn` is the scope of the running command: its shard (a hash bucket of runs), context and
-// service version. An undo is the compensation of a step. A child that has failed reports in `left`
-// which side effects it has left behind.
 
 import { kommanderProblem } from '../problems.ts';
 import { storableCopy } from '../values.ts';
+import { type Entry, isFinal, isUndo, sizeOf } from './entries.ts';
 import {
   type AddressedOutcome,
   keepingParentInformed,
@@ -23,6 +20,7 @@ import {
   dropEarlyCalls,
   endWait,
   forgetEarlyCall,
+  indexUnsettled,
   notBegun,
   recordArrival,
   setStatus,
@@ -30,18 +28,7 @@ import {
 } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { timeOut } from './signals.ts';
-import {
-  type Address,
-  type Context,
-  type Entry,
-  isEnd,
-  isFinal,
-  isUndo,
-  lineOf,
-  type Run,
-  sizeOf,
-  type Turn,
-} from './state.ts';
+import { type Address, type Context, isEnd, lineOf, type Run, type Turn } from './state.ts';
 
 /**
  * During a deployment, a run may call a command that its service does not have yet. Such an early
@@ -158,7 +145,7 @@ function correctChildEffects(turn: Turn, given: AddressedOutcome): void {
   if (run === undefined || given.child === undefined) return;
   const isPresent = run.history.some((entry) => targetOf(entry) === given.child);
   keepingParentInformed(turn, run, () =>
-    isPresent ? correctEntry(run, given) : correctCarriedOverEffects(run, given),
+    isPresent ? correctEntry(run, given) : correctCarriedOverEffects(turn, run, given),
   );
 }
 
@@ -178,14 +165,18 @@ function correctEntry({ history, arrived = [] }: Run, { name, left }: AddressedO
  * Corrects what a child has left after the run has continued as new, which it may have done even
  * before the child's first answer.
  */
-function correctCarriedOverEffects(run: Run, { child, left, pinned }: AddressedOutcome): void {
+function correctCarriedOverEffects({ shard }: Turn, run: Run, given: AddressedOutcome): void {
+  const { child, left, pinned } = given;
   if (run.continuation === undefined) return;
   const reason = left ?? (pinned === undefined ? 'no-undo' : 'not-undone');
   const remaining = run.continuation.remaining.flatMap((effect) => {
     if (effect.target !== child) return effect;
     return reason === 'nothing' ? [] : { ...effect, reason };
   });
-  run.continuation = { ...run.continuation, remaining };
+  // A child that has stopped reports by itself what it has left.
+  const unsettled = left && run.continuation.unsettled?.filter((target) => target !== child);
+  run.continuation = { ...run.continuation, remaining, ...(unsettled && { unsettled }) };
+  if (unsettled) indexUnsettled(shard, run);
 }
 
 /**

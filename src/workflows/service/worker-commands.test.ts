@@ -18,8 +18,9 @@ import {
   WorkflowService,
   waitFor,
 } from '../../../test/support/workflow-service.ts';
+import type { Change } from './entries.ts';
 import type { Running } from './inputs.ts';
-import { type Change, limits, shardOf } from './state.ts';
+import { limits, shardOf } from './state.ts';
 import type { Taken } from './worker-commands.ts';
 
 /** The check after the last one that the lease covers. */

@@ -8,7 +8,7 @@ import { type Clock, KommanderError, type Timer } from '../../index.ts';
 import type { StepContext } from '../definition.ts';
 import { msOf } from '../options.ts';
 import { isInDoubt, problemOf } from '../problems.ts';
-import { type Change, sizeOf } from '../service/state.ts';
+import { type Change, sizeOf } from '../service/entries.ts';
 import type { Script } from '../service/views.ts';
 import { storableCopy } from '../values.ts';
 import { presentStep, type Task, uniqueIdOf } from './tasks.ts';

@@ -10,12 +10,14 @@ import { isKommanderError, KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
 import { pauseMs } from '../link.ts';
 import { problemOf } from '../problems.ts';
+import { noteOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
-import { isEnd, noteOf } from '../service/state.ts';
+import { isEnd } from '../service/state.ts';
 import { type ClaimedRun, type HistoryTail, versionIn } from '../service/views.ts';
 import type { Saved } from '../service/worker-commands.ts';
 import { unreadNotesOf } from './borrowed-signals.ts';
 import { errorAt } from './error-reports.ts';
+import { checkHeldSignals } from './held-signals.ts';
 import type { Hold, Host } from './hold.ts';
 import { lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
 import { type Next, Planner } from './planner.ts';
@@ -49,14 +51,12 @@ export class Execution implements Hold {
    * may then continue until this time, while a renewal finds out (`worker.ts`).
    */
   graceUntilMs = 0;
-  readonly #workflow: Workflow;
-  /** The history entries that the function has seen, and that the next write will store. */
   readonly #unsaved: Unsaved;
-  /** Decides which steps and waits begin, and when the run is released. */
   readonly #planner: Planner;
   /** The service has new input for the run, such as a signal. The next write fetches it. */
   #hasNewInput = false;
-  /** This worker has lost the run's lease. */
+  /** By the service's last answer, a queued signal may be one that an open wait lists. */
+  #hasBacklog = false;
   #isLeaseLost = false;
   /** An event has said that the run was cancelled, which no write has confirmed yet. */
   #mayHaveEnded = false;
@@ -68,10 +68,9 @@ export class Execution implements Hold {
     this.replay = new Replay(workflow, claim);
     this.replay.onUpdate = () => this.wake();
     this.steps = new Steps(this, this.replay);
-    this.#workflow = workflow;
     this.#unsaved = new Unsaved(this, this.replay);
     const { replay, steps } = this;
-    this.#planner = new Planner({ hold: this, workflow, replay, steps, unsaved: this.#unsaved });
+    this.#planner = new Planner({ hold: this, replay, steps, unsaved: this.#unsaved });
   }
 
   /** The version of the workflow service's state machine, which decides what it can store. */
@@ -139,7 +138,6 @@ export class Execution implements Hold {
     this.steps.forgetShown();
     try {
       await this.#catchUp(claim);
-      // `wasLost`: an earlier worker's lease on this run has expired.
       if (claim.wasLost) await this.#recordInterruptedSteps();
       return await this.#work();
     } catch (error) {
@@ -160,7 +158,6 @@ export class Execution implements Hold {
   async #work(): Promise<boolean> {
     while (!this.#isLeaseLost) {
       this.#planner.plan();
-      // "Fresh" steps are those that the function has asked for and that have not started yet.
       if (this.#mayBeginSteps()) {
         this.steps.startPending();
         // If the run has failed or was cancelled, these steps get a time limit.
@@ -171,8 +168,6 @@ export class Execution implements Hold {
       // which notice that step. Without one, the loop might go to sleep instead.
       if (this.steps.hasOutcomes) await this.#deliverOutcomes();
       if (this.#isLeaseLost) break;
-      // Once no step is left to run here, `releaseStatus()` gives the status to save, such as
-      // `waiting` or `completed`.
       const next =
         this.#planner.releaseStatus() ?? (this.#mustWrite() ? { status: 'running' } : undefined);
       if (next === undefined) await this.#untilWoken();
@@ -183,7 +178,11 @@ export class Execution implements Hold {
 
   #mayBeginSteps(): boolean {
     const { link, leaseMs, isStopping } = this.host;
-    if (this.replay.tasksToStart.size === 0 || this.#unsaved.changes.length > 0 || isStopping)
+    if (
+      this.replay.invocation.tasksToStart.size === 0 ||
+      this.#unsaved.changes.length > 0 ||
+      isStopping
+    )
       return false;
     return link.clock.monotonicMs() - this.confirmedMs <= renewalLeaseShare * leaseMs;
   }
@@ -199,14 +198,12 @@ export class Execution implements Hold {
     }
   }
 
-  /**
-   * Whether there is something to save or to fetch, or a step that may start only after a write.
-   */
+  /** Whether there is something to save or to fetch, or a step that must wait for a write. */
   #mustWrite(): boolean {
-    const { tasksToStart, progress } = this.replay;
+    const { invocation, progress } = this.replay;
     // Version 1 of the service cannot store progress (the value of `flow.publish`).
     const hasProgress = progress !== undefined && this.version > 1;
-    const hasFreshSteps = tasksToStart.size > 0 && !this.host.isStopping;
+    const hasFreshSteps = invocation.tasksToStart.size > 0 && !this.host.isStopping;
     return this.#unsaved.changes.length > 0 || this.#hasNewInput || hasProgress || hasFreshSteps;
   }
 
@@ -220,6 +217,7 @@ export class Execution implements Hold {
   async #catchUp(tail: HistoryTail): Promise<void> {
     const { replay } = this;
     const { length } = replay.records.entries;
+    this.#hasBacklog = tail.hasBacklog === true;
     if (tail.length > length) {
       const entries = await this.#withRetries(() =>
         this.host.link.entriesOf(this.claim, length, tail),
@@ -233,25 +231,23 @@ export class Execution implements Hold {
   }
 
   /**
-   * Resumes the function. A signal may have gone to a wait that the function no longer awaits, as
-   * after `Promise.race`; `signalLoans` tracks such signals. For each one that the function has not
-   * used, a history entry `unread` puts it back into the run's queue. That needs version 3 of the
-   * service.
+   * Resumes the function. An entry `unread` requeues each borrowed signal that it has not used,
+   * which needs version 3 of the service.
    */
   async #advance(): Promise<void> {
     const { replay } = this;
+    const { seenLength } = replay.invocation;
     replay.version = this.version;
     await replay.advance();
-    while (
-      replay.version > 2 &&
-      !replay.signalWaits.signalLoans.isEmpty &&
-      this.#unsaved.hasCapacity
-    ) {
+    const hasLoans = (): boolean => !replay.invocation.signalWaits.loans.isEmpty;
+    while (replay.version > 2 && hasLoans() && this.#unsaved.hasCapacity) {
       const notes = await unreadNotesOf(replay);
-      if (notes.length === 0) return;
+      if (notes.length === 0) break;
       for (const note of notes) this.#unsaved.record(note);
       await replay.advance();
     }
+    if (this.#hasBacklog && replay.invocation.seenLength !== seenLength)
+      await this.#withRetries(() => checkHeldSignals(this.host.link, replay));
   }
 
   /**
@@ -261,16 +257,19 @@ export class Execution implements Hold {
    */
   async #recordInterruptedSteps(): Promise<void> {
     const { replay } = this;
-    if (replay.historyMismatch() !== undefined) return;
-    for (const { name, undo } of await lostStepsOf(this.#workflow, this.claim, replay)) {
+    const { losses } = this.claim;
+    if (replay.invocation.stuckReason() !== undefined) return;
+    for (const { name, undo } of await lostStepsOf(replay)) {
+      // Its guard may have no answer, and then nothing may run it, not even for an undo. If it had
+      // begun, it would have a note `reached`, or the lease would list it.
+      const isInQuestion = this.version > 2 && replay.invocation.guards.isInQuestion(name);
+      if (isInQuestion && !losses?.steps.includes(name)) continue;
       if (this.version === 1) replay.records.interruptedSteps.add(name);
       else this.#unsaved.record(noteOf('lost', name, undo !== undefined));
     }
     // `losses` has the steps that the expired leases listed, which this code may not reach.
-    const { losses } = this.claim;
     if (losses === undefined) return;
-    for (const name of otherLostStepsOf(this.#workflow, losses, replay))
-      this.#unsaved.record(noteOf('lost', name));
+    for (const name of otherLostStepsOf(replay, losses)) this.#unsaved.record(noteOf('lost', name));
   }
 
   /** @returns whether the worker still holds the run */
@@ -339,10 +338,9 @@ export class Execution implements Hold {
   #announce({ status, result, error }: Next): void {
     const { link, reporter } = this.host;
     const { run, stamp } = this.claim;
-    // `thrown` is an error that the function has thrown.
-    const { usageError, thrown, records } = this.replay;
+    const { failure, records } = this.replay.invocation;
     if (error !== undefined) {
-      const { cause } = usageError ?? thrown ?? {};
+      const { cause } = failure ?? {};
       const isWarning = status === 'stuck' || cause !== undefined;
       reporter.reportRunError({ error: errorAt(error, cause), run, isWarning });
     }

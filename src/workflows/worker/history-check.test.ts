@@ -15,8 +15,8 @@ import {
 } from '../../../test/support/workflow-service.ts';
 import { defineWorkflow, type Flow } from '../definition.ts';
 import { changedInputOf, sequelsOf, unusedEffectsOf } from './history-check.ts';
+import type { Invocation } from './invocation.ts';
 import type { HistoryEntry } from './records.ts';
-import type { Replay } from './replay.ts';
 
 const other = defineWorkflow('c', async () => {});
 const nothing = (): void => {};
@@ -24,8 +24,8 @@ const nothing = (): void => {};
 async function replayOf(
   body: (flow: Flow) => Promise<unknown>,
   ...history: HistoryEntry[]
-): Promise<Replay> {
-  return (await new PlannedRun(body).hear(...history)).replay;
+): Promise<Invocation> {
+  return (await new PlannedRun(body).hear(...history)).replay.invocation;
 }
 
 /** The function catches the failure of "s", does this, and throws the failure again. */

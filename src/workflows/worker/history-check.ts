@@ -1,19 +1,14 @@
 // The service that stores workflow runs sees only their histories, not their code. This file
-// answers the questions that need both, from a `Replay`: the workflow's function, run against the
-// history. Which effects would make a retry unsafe? Which results were never used? What was not
-// undone? Has an input changed? The answers go into the history, where the service needs them, or
-// into the report of `workflows.check`.
-//
-// An effect is a step, a call of a service or a child run, and an undo is its compensation.
-// `effects` are those that the function has asked for, and `records` is the history. The function
-// gets one outcome at a time, and its reaction to each is a numbered round. A retry resumes a
-// failed run.
+// answers the questions that need both, from an `Invocation` of the workflow's function. Which
+// effects (steps, calls and children) would make a retry unsafe? Which results were never used?
+// What was not undone? Has an input changed? The answers go into the history, where the service
+// needs them, or into the report of `workflows.check`.
 
 import { isBug, isInDoubt } from '../problems.ts';
+import { hasEffect, isUndo, undoPrefix } from '../service/entries.ts';
 import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
-import { hasEffect, isUndo, undoPrefix } from '../service/state.ts';
 import { isSameValue } from '../values.ts';
-import type { Replay } from './replay.ts';
+import type { Invocation } from './invocation.ts';
 import type { Task } from './tasks.ts';
 import { isUnheard } from './traces.ts';
 
@@ -26,10 +21,12 @@ const sequelsMax = 10;
  * effects without an undo that the function has begun since it got an outcome that a retry would
  * replace. Nobody can tell a refund from a harmless notification, so all of them count.
  */
-export function sequelsOf(replay: Replay): string[] {
-  const fromRound = firstReplacedRound(replay);
-  return replay.effects
-    .filter(({ task, round }) => round >= fromRound && !task.undo && mayHaveEffect(replay, task))
+export function sequelsOf(invocation: Invocation): string[] {
+  const fromRound = firstReplacedRound(invocation);
+  return invocation.effects
+    .filter(
+      ({ task, round }) => round >= fromRound && !task.undo && mayHaveEffect(invocation, task),
+    )
     .slice(0, sequelsMax)
     .map(({ task }) => task.name);
 }
@@ -38,17 +35,17 @@ export function sequelsOf(replay: Replay): string[] {
  * The first round whose outcome a retry would replace; Infinity if there is none. `target` is the
  * step or wait that a retry runs again.
  */
-function firstReplacedRound({ usageError, thrown, effects, outcomeRounds }: Replay): number {
-  const { target } = usageError ?? thrown ?? {};
+function firstReplacedRound({ failure, thrown, effects, outcomeRounds }: Invocation): number {
+  const { target } = failure ?? {};
   if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
-  if (usageError !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
+  if (thrown === undefined || failure !== thrown || isBug(thrown.error)) return Infinity;
   // The function has decided to fail, perhaps because of the result of a step with an undo, which a
   // retry will run again. From its version 3 on, the service sees that by itself.
   const undoableEffects = effects.filter(({ task }) => task.undo !== undefined);
   return Math.min(...undoableEffects.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }
 
-function mayHaveEffect({ records, tasksToStart }: Replay, task: Task): boolean {
+function mayHaveEffect({ records, tasksToStart }: Invocation, task: Task): boolean {
   const entry = records.get(task.name)?.entry;
   if (entry === undefined)
     return !tasksToStart.has(task) || records.interruptedSteps.has(task.name);
@@ -62,8 +59,8 @@ function mayHaveEffect({ records, tasksToStart }: Replay, task: Task): boolean {
  *
  * @param removed the names that the code has dropped on purpose
  */
-export function unusedEffectsOf(replay: Replay, removed: readonly string[] = []): string[] {
-  const { records, effects, outcomeRounds } = replay;
+export function unusedEffectsOf(invocation: Invocation, removed: readonly string[] = []): string[] {
+  const { records, effects, outcomeRounds } = invocation;
   // The effects whose promises have led only into races that they lost.
   const losers = new Set<string>();
   for (const { task, pendingResult } of effects)
@@ -78,9 +75,7 @@ export function unusedEffectsOf(replay: Replay, removed: readonly string[] = [])
 }
 
 /** A sentence for each effect that should have been undone, and whose undo has not been tried. */
-export function untriedUndosOf({ records }: Replay): string[] {
-  // An account sums up what the history says of one effect. `childRemainder` is set for a child
-  // that has failed, was cancelled or was undone.
+export function untriedUndosOf({ records }: Invocation): string[] {
   return [...accountsOf(records.entries)].flatMap(([name, account]) => {
     if (!account.hasUndo || account.childRemainder !== undefined || records.has(undoPrefix + name))
       return [];
@@ -93,7 +88,7 @@ export function untriedUndosOf({ records }: Replay): string[] {
 }
 
 /** Names a call or child that the code would now send differently from how it was sent. */
-export function changedInputOf({ records, effects }: Replay): string | undefined {
+export function changedInputOf({ records, effects }: Invocation): string | undefined {
   for (const { task } of effects) {
     const { name, kind, wait } = task;
     const sent = records.get(name)?.first;
@@ -106,4 +101,14 @@ export function changedInputOf({ records, effects }: Replay): string | undefined
     return `the ${kind} "${name}" has run with another ${other} than the code gives it now. It will not run again, and its undo gets what was sent. Make sure that the rest of the function fits that, or compute the input in a step`;
   }
   return undefined;
+}
+
+/** Whether two invocations have ended in the same way. */
+export function endsAlike(one: Invocation, other: Invocation): boolean {
+  const endOf = ({ result, nextInput, failure }: Invocation): unknown[] => [
+    result && [result.value],
+    nextInput && [nextInput.value],
+    failure?.error.message,
+  ];
+  return isSameValue(endOf(one), endOf(other));
 }

@@ -3,9 +3,8 @@
 // could not be undone (compensated).
 
 import { doubled } from '../../base/backoff.ts';
-import { isKommanderError } from '../../index.ts';
-import { type Link, pauseMs } from '../link.ts';
-import { type Change, stepOf } from '../service/state.ts';
+import { isTemporary, type Link, pauseMs } from '../link.ts';
+import { type Change, stepOf } from '../service/entries.ts';
 import { type ClaimedRun, versionIn } from '../service/views.ts';
 
 /**
@@ -31,8 +30,7 @@ export async function submitLateResult(
     try {
       return await link.service.late({ run, uid, repeat, change });
     } catch (error) {
-      const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
-      if (!isTransient || count === submitAttemptsMax) throw error;
+      if (!isTemporary(error) || count === submitAttemptsMax) throw error;
     }
     await link.pause(doubled(pauseMs, count - 1));
   }

@@ -7,21 +7,20 @@
 // A loan ends when the function evidently reacts to the signal. It becomes due when the function
 // waits for the same signal again, or ends. `borrowed-signals.ts` then replays the function without
 // the signal, and returns the signal to the run's queue if that makes no difference.
-//
-// The function gets the outcomes of its steps and waits one at a time, and its reaction to each is
-// a numbered round. A trace records who waits for one promise.
 
-import { isLost } from './listeners.ts';
+import { type Change, sizeOf } from '../service/entries.ts';
+import { storableCopy } from '../values.ts';
 import type { Records } from './records.ts';
-import { type RequestedTask, signalsOf } from './tasks.ts';
+import { type RequestedTask, signalsOf, type Task } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
-import { lastUseOf, standingOf, type Trace } from './traces.ts';
+import { isLost, lastUseOf, standingOf, type Trace } from './traces.ts';
 
 /** A signal that the function may not have seen. */
 export interface Loan {
   /** The name of the wait. */
   readonly name: string;
   readonly signal: string;
+  readonly data: unknown;
   /** The round in which the wait has got it. */
   readonly round: number;
   /** The wait had lost a race. */
@@ -55,14 +54,18 @@ export class Loans {
   }
 
   /** Call it in the round in which a wait gets a signal, before the function does. */
-  noteSignal({ task: { name }, pendingResult }: RequestedTask, signal: string): void {
+  noteSignal(
+    { task: { name }, pendingResult }: RequestedTask,
+    signal: string,
+    data: unknown,
+  ): void {
     if (this.#tracer.isSurelyAwaited(pendingResult.trace)) return;
     // Under version 2 of the service, the worker itself passes a signal on to a later wait. The
     // service has never seen that wait open, and so cannot requeue its signal.
     if (this.#records.get(name)?.first.state !== 'waiting') return;
     const { attention, traces } = standingOf(pendingResult.trace);
     const { round } = this.#tracer;
-    this.#all.push({ name, signal, round, traces, isLost: attention === 'lost' });
+    this.#all.push({ name, signal, data, round, traces, isLost: attention === 'lost' });
   }
 
   /** The function has asked for a step or wait of any kind. */
@@ -113,6 +116,25 @@ export class Loans {
     const due = first === -1 ? [] : this.#all.slice(first);
     this.forget(awaited.filter((loan) => !due.includes(loan)));
     return due;
+  }
+
+  /**
+   * The loans whose signals have only given a value to a race that was over. Version 2 of the
+   * service cannot requeue them, so the worker itself passes them on.
+   */
+  dropped(): Loan[] {
+    const isDropped = ({ isLost, reaction, traces, round }: Loan): boolean =>
+      isLost && !reaction && lastUseOf(traces) < round && traces.some((it) => it.hasValueDropped);
+    return this.#all.filter(isDropped);
+  }
+
+  /** Under version 2: the outcome of a new wait that gets the signal of a dropped loan. */
+  passOn({ name, kind, wait }: Task): Change | undefined {
+    const loan = this.dropped().find(({ signal }) => kind === 'signal' && signal === wait?.target);
+    if (loan === undefined) return undefined;
+    this.forget([loan]);
+    const { value, size } = storableCopy('the data of the signal', loan.data);
+    return { name, kind, state: 'done', value, size: sizeOf(name, size) };
   }
 
   /** The function has seen these signals. */

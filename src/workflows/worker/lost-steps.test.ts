@@ -5,15 +5,15 @@ import { test } from 'node:test';
 import { PlannedRun } from '../../../test/support/planned-run.ts';
 import { done, lost } from '../../../test/support/workflow-service.ts';
 import type { Flow } from '../definition.ts';
-import type { Change } from '../service/state.ts';
+import type { Change } from '../service/entries.ts';
+import { triedGuardsMax } from './guards.ts';
 import { codeMarkOf, lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
-import { triedGuardsMax } from './replay.ts';
 
 const nothing = (): void => {};
 
 async function lostIn(body: (flow: Flow) => Promise<unknown>, ...history: Change[]) {
-  const { workflow, claim, replay } = await new PlannedRun(body).hear(...history);
-  return (await lostStepsOf(workflow, claim, replay)).map(({ name }) => name);
+  const { replay } = await new PlannedRun(body).hear(...history);
+  return (await lostStepsOf(replay)).map(({ name }) => name);
 }
 
 async function guarded(flow: Flow, name: string): Promise<void> {
@@ -47,15 +47,10 @@ test('a guarded step that looks passed may have begun, unless the history rules 
 
 test('a lapsed lease adds its steps without an outcome, and any step if its code was other', async () => {
   const run = new PlannedRun(async () => {}, { removed: ['y', 'x'] });
-  const { workflow, replay } = await run.hear(
-    done('ended'),
-    done('due', { state: 'due' }),
-    lost('noted'),
-  );
-  const markOf = (...removed: string[]): number => codeMarkOf({ ...workflow, removed });
+  const { replay } = await run.hear(done('ended'), done('due', { state: 'due' }), lost('noted'));
+  const markOf = (...removed: string[]): number => codeMarkOf({ ...replay.workflow, removed });
   const steps = ['ended', 'due', 'noted', 'undo:ended', 'unknown'];
-  const lostWith = (...codeMarks: number[]) =>
-    otherLostStepsOf(workflow, { steps, codeMarks }, replay);
+  const lostWith = (...codeMarks: number[]) => otherLostStepsOf(replay, { steps, codeMarks });
   assert.deepEqual(lostWith(markOf('x', 'y')), ['due', 'unknown']);
   assert.deepEqual(lostWith(markOf('x', 'y'), markOf('x')), ['due', 'unknown', undefined]);
   assert.equal(markOf(), 0);

@@ -1,46 +1,35 @@
-// When a worker takes over a workflow run whose lease has expired, it must record which steps the
-// previous worker may have begun, because those "lost" steps may have had an effect. A step begins
-// without a write, so they are derived by replaying the workflow's function against the run's
-// history: they are the steps that are due next.
+// A worker that takes over a run whose lease has expired must record which steps the previous
+// worker may have begun. A step begins without a write, so they are derived by replaying the
+// function: they are the steps that are due next.
 //
-// Guards complicate that. A deployment adds a step under the guard `if (!flow.hasPassed(name))`,
-// which skips the step in runs that are already past it. A guard may have led the previous worker
-// another way, in two cases:
-//
-// - Its code was older and lacked the guarded step, so it may have begun what follows that step.
-// - It may have begun a guarded step that now looks passed, only because a parallel branch has an
-//   entry.
-//
-// So the function is also replayed with other answers of the guards. Steps that this code cannot
-// reach at all are known only from the expired lease, which lists the steps that were running.
+// A guard (`guards.ts`) may have led the previous worker another way, so the function is also
+// replayed with other answers. Steps that this code cannot reach at all are known only from the
+// expired lease, which lists the steps that were running.
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
-import { isUndo, type Losses } from '../service/state.ts';
-import type { Script } from '../service/views.ts';
-import { Replay, triedGuardsMax } from './replay.ts';
+import { isUndo } from '../service/entries.ts';
+import type { Losses } from '../service/state.ts';
+import { triedGuardsMax } from './guards.ts';
+import type { Invocation } from './invocation.ts';
+import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
 /** @param replay has had the whole history */
-export async function lostStepsOf(
-  workflow: Workflow,
-  script: Script,
-  replay: Replay,
-): Promise<Task[]> {
-  const tasks = [...replay.tasksToStart];
-  const replayWithGuards = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
-    const trialReplay = new Replay(workflow, script, assumed);
-    for (const entry of replay.records.entries) trialReplay.addEntry(entry);
-    await trialReplay.advance();
-    if (trialReplay.historyMismatch() === undefined) tasks.push(...trialReplay.tasksToStart);
-    return trialReplay;
+export async function lostStepsOf(replay: Replay): Promise<Task[]> {
+  const { invocation, records } = replay;
+  const tasks = [...invocation.tasksToStart];
+  const replayWithGuards = async (assumed: ReadonlyMap<string, boolean>): Promise<Invocation> => {
+    const trial = await replay.trial(records.entries, assumed);
+    if (trial.historyMismatch() === undefined) tasks.push(...trial.tasksToStart);
+    return trial;
   };
   // The previous worker may have run a step that now looks passed: try each such guard with false.
-  for (const name of guardsThatAnswered(replay, true).slice(-triedGuardsMax))
+  for (const name of guardsThatAnswered(invocation, true).slice(-triedGuardsMax))
     await replayWithGuards(new Map([[name, false]]));
   // Its code may have lacked guarded steps: skip one more of them in each replay.
   const skipped = new Map<string, boolean>();
-  let [next] = guardsThatAnswered(replay, false);
+  let [next] = guardsThatAnswered(invocation, false);
   while (next !== undefined && skipped.size < triedGuardsMax)
     [next] = guardsThatAnswered(await replayWithGuards(skipped.set(next, true)), false);
   const steps = tasks.filter(({ work }) => work !== undefined);
@@ -64,9 +53,8 @@ export function codeMarkOf({ removed = [] }: Workflow): number {
  * @returns names; undefined stands for any step
  */
 export function otherLostStepsOf(
-  workflow: Workflow,
+  { workflow, records }: Replay,
   { steps, codeMarks }: Losses,
-  { records }: Replay,
 ): (string | undefined)[] {
   // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
   // has ended.
@@ -77,6 +65,6 @@ export function otherLostStepsOf(
   return codeMarks.every((mark) => mark === localCodeMark) ? listed : [...listed, undefined];
 }
 
-function guardsThatAnswered({ guards }: Replay, hasPassed: boolean): string[] {
-  return [...guards.keys()].filter((name) => guards.get(name) === hasPassed);
+function guardsThatAnswered({ guards: { answers } }: Invocation, hasPassed: boolean): string[] {
+  return [...answers.keys()].filter((name) => answers.get(name) === hasPassed);
 }

@@ -6,9 +6,6 @@
 // A function enters that stack when its promise is created. It leaves when it awaits, settles, or
 // returns a promise. The hooks report the first two. The third must be inferred: when a function
 // returns a promise, the engine reads that promise's `then`, but does not call it yet.
-//
-// A `Trace` is the node of one promise in the graph of who waits for whom (`traces.ts`). A function
-// is represented by the trace of its own promise.
 
 import { type Caller, isSameFunction } from './promise-hooks.ts';
 import { newTrace, type Trace } from './traces.ts';

@@ -25,7 +25,8 @@ import {
   undoable,
 } from '../../../test/support/workflow-service.ts';
 import { defineWorkflow, type Flow, type StepContext, type StepOptions } from '../definition.ts';
-import { type Change, limits, noteOf, sizeOf } from '../service/state.ts';
+import { type Change, noteOf, sizeOf } from '../service/entries.ts';
+import { limits } from '../service/state.ts';
 import { stopLimits } from './planner.ts';
 
 const cancel: Change = { name: '', kind: 'cancel', state: 'done', size: 0 };
@@ -395,7 +396,7 @@ test('a guarded step that was reached is skipped only if older code has gone pas
   const paid = { name: 'pay b', kind: 'step', state: 'done', size: 1 } as const;
   await run.hear(noteOf('reached', 'screen a'), noteOf('reached', 'screen b'), paid);
   assert.deepEqual(
-    [[...run.replay.open.keys()], run.replay.historyMismatch()],
+    [[...run.replay.invocation.open.keys()], run.replay.invocation.historyMismatch()],
     [['screen a'], undefined],
   );
 });
@@ -408,7 +409,7 @@ test('guarded steps that older code has gone past together are all skipped', asy
   });
   await run.hear(noteOf('reached', 'a'), noteOf('reached', 'b'), done('pay'));
   assert.deepEqual(
-    [[...run.replay.open.keys()], run.replay.historyMismatch()],
+    [[...run.replay.invocation.open.keys()], run.replay.invocation.historyMismatch()],
     [['mail'], undefined],
   );
 });

@@ -4,21 +4,18 @@
 //
 // - It goes forward: new waits are recorded in the history, and new steps may begin.
 // - Its function has returned: the steps that still run are given up, and the run completes.
-// - It has stopped (failed or was cancelled): once nothing is under way, its undos (compensations)
-//   run.
+// - It has stopped (failed or was cancelled): once nothing is under way, its undos run.
 //
 // Nothing here waits or writes: new history entries go into the buffer `unsaved`.
-// `replay.tasksToStart` has the steps and waits that are yet to begin, `hold` is the worker's lease
-// on the run, and a note is a history entry that the function never sees.
 
 import { KommanderError } from '../../index.ts';
-import type { Workflow } from '../definition.ts';
 import { problemLimits } from '../problems.ts';
+import { isUndo, noteOf, sizeOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
-import { isUndo, noteOf, sizeOf } from '../service/state.ts';
 import type { StepAttempt } from './attempt.ts';
 import { sequelsOf, untriedUndosOf, unusedEffectsOf } from './history-check.ts';
 import type { Hold } from './hold.ts';
+import type { Invocation } from './invocation.ts';
 import type { Replay } from './replay.ts';
 import type { Steps } from './steps.ts';
 import type { Task } from './tasks.ts';
@@ -42,7 +39,6 @@ export type Next = Pick<Save, 'status' | 'result' | 'error' | 'next' | 'hasLostW
 /** The other parts of an execution. */
 export interface ExecutionParts {
   readonly hold: Hold;
-  readonly workflow: Workflow;
   readonly replay: Replay;
   readonly unsaved: Unsaved;
   readonly steps: Steps;
@@ -61,81 +57,80 @@ export class Planner {
     this.undos = new Undos(replay, unsaved, steps.unstoredResults);
   }
 
-  /**
-   * Records a failure and new waits, and leaves in `tasksToStart` only the steps that may begin.
-   */
+  get #invocation(): Invocation {
+    return this.#parts.replay.invocation;
+  }
+
+  /** Records a failure and new waits, and leaves only the steps that may begin. */
   plan(): void {
-    const { replay } = this.#parts;
-    if (this.#stuckReason() !== undefined) return replay.tasksToStart.clear();
-    if (replay.unnotedGuards.length > 0) this.#recordGuards();
-    if (replay.records.stop === undefined) this.#recordFailure();
-    if (replay.records.stop !== undefined) this.#planUndo();
-    else if (replay.isFinished) this.#planReturn();
+    if (this.#stuckReason() !== undefined) return this.#invocation.tasksToStart.clear();
+    if (this.#invocation.guards.unnoted.length > 0) this.#recordGuards();
+    if (this.#invocation.records.stop === undefined) this.#recordFailure();
+    if (this.#invocation.records.stop !== undefined) this.#planUndo();
+    else if (this.#invocation.isFinished) this.#planReturn();
     this.#recordWaits();
   }
 
   /** Bounds the time for which a run that has stopped waits for the steps that run. */
   limitSteps(): void {
-    const { replay, steps } = this.#parts;
-    if (replay.records.stop === undefined) return;
-    for (const attempt of steps.running) this.#limitAfterStop(attempt);
+    if (this.#invocation.records.stop === undefined) return;
+    for (const attempt of this.#parts.steps.running) this.#limitAfterStop(attempt);
   }
 
   /** The status with which the worker releases the run; undefined while it has work to do. */
   releaseStatus(): Next | undefined {
-    const { hold, replay, steps } = this.#parts;
+    const { hold, steps } = this.#parts;
     if (!steps.isIdle) return undefined;
     const error = this.#stuckReason();
     if (error !== undefined) return { status: 'stuck', error };
-    if (replay.tasksToStart.size > 0) return hold.host.isStopping ? { status: 'ready' } : undefined;
-    const isStopping = replay.records.stop !== undefined;
+    if (this.#invocation.tasksToStart.size > 0)
+      return hold.host.isStopping ? { status: 'ready' } : undefined;
+    const isStopping = this.#invocation.records.stop !== undefined;
     return (isStopping ? this.#endAfterUndos() : this.#endByReturn()) ?? { status: 'waiting' };
   }
 
   /** Why the run is stuck until other code is deployed, on this worker or on the nodes. */
   #stuckReason(): string | undefined {
-    const { hold, replay } = this.#parts;
-    const { newFeature, records } = replay;
-    const mismatch = replay.historyMismatch() ?? replay.signalWaits.stuckReason();
+    const { version } = this.#parts.hold;
+    const { newFeature, records } = this.#invocation;
+    const mismatch = this.#invocation.stuckReason();
     if (mismatch !== undefined || newFeature === undefined) return mismatch;
-    if (hold.version >= newFeature.version || records.stop !== undefined) return undefined;
+    if (version >= newFeature.version || records.stop !== undefined) return undefined;
     return `${newFeature.title} needs version ${newFeature.version} of the service "workflows", which comes when all nodes run this release, and none has holdGeneration. A new worker or a retry then lets the run go on`;
   }
 
   /**
-   * `flow.hasPassed(name)` guards a newly deployed step. It answers true (skip the step) if the
-   * history has no entry for that name, but has later ones. A step that has begun has no entry yet,
-   * so after a parallel branch has written, a replay would wrongly skip it. So each answer `false`
-   * is recorded as a note `reached` before anything else is written. The note needs version 3 of
-   * the service.
+   * A step that has begun has no entry yet, so after a parallel branch has written, its guard would
+   * answer true in a replay. So each answer false is noted first, from version 3 of the service on.
    */
   #recordGuards(): void {
-    const { hold, replay, unsaved } = this.#parts;
-    if (hold.version <= 2) return;
-    while (replay.unnotedGuards.length > 0 && unsaved.hasCapacity)
-      unsaved.record(noteOf('reached', replay.unnotedGuards.pop()));
+    const { hold, unsaved } = this.#parts;
+    const { guards } = this.#invocation;
+    // A run that has stopped goes on without an answer, which a retry must not take for one.
+    if (hold.version <= 2 || guards.stuckReason() !== undefined) return;
+    while (guards.unnoted.length > 0 && unsaved.hasCapacity)
+      unsaved.record(noteOf('reached', guards.unnoted.pop()));
   }
 
   #recordFailure(): void {
-    const { replay, unsaved } = this.#parts;
-    const failure = replay.usageError ?? replay.thrown;
+    const { unsaved } = this.#parts;
+    const { failure } = this.#invocation;
     if (failure === undefined) return;
     const { error, target } = failure;
     // The function may have reacted to the error, say with a refund in a `catch`. A retry would
     // replace the error, but not revert the refund. So the entry lists such effects (those without
     // an undo), and the service refuses an unforced retry if there are any.
-    const value = sequelsOf(replay);
+    const value = sequelsOf(this.#invocation);
     const size = sizeOf(value.join(), 0, error);
     unsaved.record({ name: '', kind: 'failure', state: 'failed', error, target, value, size });
   }
 
   #recordWaits(): void {
-    const { replay, unsaved, steps } = this.#parts;
-    for (const task of replay.tasksToStart) {
+    const { hold, unsaved, steps } = this.#parts;
+    for (const task of this.#invocation.tasksToStart) {
       const { name, kind, wait, undo } = task;
-      // Under version 2 of the service, a signal that went to the loser of a race is passed on to
-      // the next wait for it, which then ends at once.
-      const inherited = replay.inheritedSignals.get(task);
+      const inherited =
+        hold.version > 2 ? undefined : this.#invocation.signalWaits.loans.passOn(task);
       if (inherited !== undefined) steps.endAtOnce(task, inherited);
       else if (wait !== undefined && unsaved.hasCapacity)
         unsaved.record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
@@ -144,8 +139,8 @@ export class Planner {
 
   /** The function has returned, so whatever still runs has lost a race. */
   #planReturn(): void {
-    const { hold, workflow, replay, unsaved, steps } = this.#parts;
-    replay.tasksToStart.clear();
+    const { hold, replay, unsaved, steps } = this.#parts;
+    this.#invocation.tasksToStart.clear();
     for (const attempt of steps.running) {
       if (!unsaved.hasCapacity) return;
       // The note keeps a retry from mistaking the abort for a failure of the step itself. Version 1
@@ -154,14 +149,14 @@ export class Planner {
       attempt.giveUp(aborted('the run has ended without this step'));
     }
     if (!steps.isIdle || hold.version === 1) return;
-    this.#unnotedEffects ??= unusedEffectsOf(replay, workflow.removed);
+    this.#unnotedEffects ??= unusedEffectsOf(this.#invocation, replay.workflow.removed);
     while (this.#unnotedEffects.length > 0 && unsaved.hasCapacity)
       unsaved.record(noteOf('unused', this.#unnotedEffects.pop()));
   }
 
   #planUndo(): void {
-    const { hold, replay, steps } = this.#parts;
-    const { tasksToStart, records } = replay;
+    const { hold, steps } = this.#parts;
+    const { tasksToStart, records } = this.#invocation;
     // A step whose outcome is unknown must run again, because its undo needs its result,
     // unless that result has arrived late.
     const mustRun = ({ name, work, undo }: Task): boolean =>
@@ -169,8 +164,7 @@ export class Planner {
       (!!work && !!undo && records.interruptedSteps.has(name) && !records.lateResults.has(name));
     for (const task of tasksToStart) if (!mustRun(task)) tasksToStart.delete(task);
     this.limitSteps();
-    if (!steps.isIdle) return;
-    if (tasksToStart.size > 0) return;
+    if (!steps.isIdle || tasksToStart.size > 0) return;
     // Only its answer tells whether a call or child must be undone. Under version 1 of the service
     // the run does not wait for children, because that version stops no child before its parent has
     // ended.
@@ -184,34 +178,31 @@ export class Planner {
     const { name, undo, options } = attempt.task;
     if (isUndo(name)) return;
     const reason = (): Error => aborted('the step had not ended long after its run had stopped');
-    if (this.#parts.replay.records.stop?.kind === 'cancel' && undo === undefined) {
+    if (this.#invocation.records.stop?.kind === 'cancel' && undo === undefined) {
       attempt.abort(aborted('the run was cancelled'));
       attempt.limit(stopLimits.abortedMs, reason);
     } else if (options?.timeout === undefined) attempt.limit(stopLimits.runningMs, reason);
   }
 
   #endByReturn(): Next | undefined {
-    const { replay } = this.#parts;
-    const { result, nextInput } = replay;
+    const { result, nextInput } = this.#invocation;
     // The notes that did not fit need a further write.
     if (this.#unnotedEffects?.length) return { status: 'running' };
-    if (nextInput !== undefined)
-      return {
-        status: 'ready',
-        next: { input: nextInput.value, unread: replay.signalWaits.droppedSignals() },
-      };
-    return result && { status: 'completed', result: result.value };
+    if (nextInput === undefined) return result && { status: 'completed', result: result.value };
+    const dropped =
+      this.#parts.hold.version > 2 ? [] : this.#invocation.signalWaits.loans.dropped();
+    const unread = dropped.map(({ signal, data }) => ({ name: signal, data }));
+    return { status: 'ready', next: { input: nextInput.value, unread } };
   }
 
   #endAfterUndos(): Next | undefined {
-    const { replay } = this.#parts;
-    const { stop } = replay.records;
+    const { stop } = this.#invocation.records;
     if (stop === undefined || !this.undos.isFinished) return undefined;
     const failures = this.undos.failures();
     if (stop.kind === 'cancel' && failures.length === 0) return { status: 'cancelled' };
     const step = stop.target === undefined ? '' : `at "${stop.target}": `;
     const cause = stop.error === undefined ? 'it was cancelled' : step + stop.error.message;
-    const error = [cause, ...failures, ...untriedUndosOf(replay)].join('; ');
+    const error = [cause, ...failures, ...untriedUndosOf(this.#invocation)].join('; ');
     return { status: 'failed', error: error.slice(0, 4 * problemLimits.messageLengthMax) };
   }
 }

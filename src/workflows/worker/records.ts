@@ -1,12 +1,10 @@
-// A workflow run's history on its worker, indexed by the names of steps and waits. It knows nothing
-// of the code. A note is a nameless entry about the step in its `target` (`noteKinds` in
-// `service/state.ts`).
+// A run's history on its worker, indexed by the names of steps and waits. It knows no code.
 
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
-import { type Change, isFinal, isNote, isStop, isUndo } from '../service/state.ts';
+import { type Change, type Entry, isFinal, isNote, isStop, isUndo } from '../service/entries.ts';
 
 /** An entry as the service sends it, or a change that the worker is about to write. */
-export type HistoryEntry = Change & { readonly isOptional?: boolean };
+export type HistoryEntry = Change & Partial<Pick<Entry, 'atMs' | 'isOptional'>>;
 
 /** The entries of one name. */
 export interface NameRecord {
@@ -34,13 +32,13 @@ export class Records {
   readonly lateResults = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
   readonly unansweredCalls = new LazyMap<string, Change>();
-  /** The names for which `flow.hasPassed` has answered false, as a note `reached` records. */
-  readonly reachedNames = new LazySet<string>();
+  /** The names for which `flow.hasPassed` has answered false, and where their notes are. */
+  readonly reachedNames = new LazyMap<string, number>();
   /**
    * The waits that had lost a race, and whose signal was requeued because their code would have
-   * begun a step or wait. The value is the history position at which the signal had arrived.
+   * begun a step or wait.
    */
-  readonly declinedWaits = new LazyMap<string, number>();
+  readonly declinedWaits = new LazySet<string>();
   /** The position of the latest outcome. */
   lastOutcomeAt = -1;
   hasSignalWaits = false;
@@ -73,20 +71,18 @@ export class Records {
     const { kind, target: name, value, hasUndo, size } = note;
     if (name === undefined) return;
     if (kind === 'lost') this.interruptedSteps.add(name);
-    if (kind === 'reached') this.reachedNames.add(name);
-    if (kind === 'unread') this.#reopen(name, note, position);
+    if (kind === 'reached') this.reachedNames.set(name, position);
+    if (kind === 'unread') this.#reopen(name, note);
     if (kind !== 'late') return;
     const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
     this.lateResults.set(name, { entry, position });
   }
 
   /** Puts the note in place of the wait's outcome, as the service does (`reopenSignalWait`). */
-  #reopen(name: string, note: HistoryEntry, notePosition: number): void {
+  #reopen(name: string, note: HistoryEntry): void {
     const recorded = this.#byName.get(name);
-    const hasOutcome = recorded?.entry.state === 'done';
-    if (note.value === true && !this.declinedWaits.has(name))
-      this.declinedWaits.set(name, hasOutcome ? recorded.position : notePosition);
-    if (!hasOutcome) return;
+    if (note.value === true) this.declinedWaits.add(name);
+    if (recorded?.entry.state !== 'done') return;
     const { first, entry, position } = recorded;
     this.entries[position] = note;
     this.size += note.size - entry.size;

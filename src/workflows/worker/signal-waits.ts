@@ -1,152 +1,151 @@
-// Keeps signals from being swallowed by waits that a workflow's function no longer awaits. A wait
-// "has lost" if a `Promise.race` was decided without it; it stays open nevertheless. The replay
-// tells this class of every step or wait that the function asks for, and of every outcome. The
-// class passes that on to two parts: `listeners.ts` decides which waits may take a signal, and
-// `signalLoans.ts` tracks the signals that went to a wait which was not awaited, so that they can
-// be requeued.
+// Decides which open waits of a workflow's function listen, that is, may take a signal now (rules 1
+// to 3 of docs/internals/workflow-rules.md). An abandoned wait, such as the loser of a race, stays
+// open, and must not swallow a signal that another wait needs. So it takes none, unless code is
+// attached to it, which may set a flag. It may then borrow the signal (`loans.ts`).
 //
-// Sometimes nobody can tell which wait a signal is meant for (`stuckReason`). The run then gets the
-// status `stuck`, but none of its steps is compensated. A round is the function's reaction to one
-// outcome.
+// The rest serves released programs that race `flow.waitFor`, and is frozen. Where it holds back a
+// signal that matters, `held-signals.ts` stops the run.
 
-import { type Change, type Listening, sizeOf } from '../service/state.ts';
-import { invalid, isSameValue, storableCopy } from '../values.ts';
-import { hasLost, isLost, Listeners } from './listeners.ts';
+import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
+import type { Change } from '../service/entries.ts';
+import type { Listening } from '../service/state.ts';
+import { isSameValue, storableCopy } from '../values.ts';
 import { Loans } from './loans.ts';
 import type { Records } from './records.ts';
-import { type RequestedTask, signalsOf, type Task } from './tasks.ts';
+import { hasLost, type RequestedTask, signalsOf, type Task } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
+import { hasCodeBehind, isLost, lastUseOf, standingOf } from './traces.ts';
 
-/** What the waits need to know of their replay. */
-export interface Replayed {
-  readonly version: number;
-  readonly records: Records;
-  readonly open: ReadonlyMap<string, RequestedTask>;
-  readonly effects: readonly RequestedTask[];
-}
+/** For how many outcomes a wait lets older signals go first, so that it does not wait for ever. */
+export const yieldRoundsMax = 100;
+
+/** A wait takes its signal always, only if no unread one is older (`yields`), or never. */
+type Stance = 'listens' | 'yields' | 'deaf';
 
 /** The signal waits of one call of a function. */
 export class SignalWaits {
-  readonly signalLoans: Loans;
-  readonly #replay: Replayed;
+  readonly loans: Loans;
+  /** For each signal, the last wait that the function has begun for it, open or not. */
+  readonly newest = new LazyMap<string, RequestedTask>();
+  /** Set once nobody can tell which wait a signal is meant for. */
+  stuckReason: string | undefined;
+  readonly #records: Records;
+  readonly #open: ReadonlyMap<string, RequestedTask>;
   readonly #tracer: Tracer;
-  readonly #listeners: Listeners;
-  #stuckReason: string | undefined;
+  /** The waits before which the function had begun none for their signals. */
+  readonly #firstWaits = new LazySet<RequestedTask>();
+  /** The last round in which a signal wait has ended. */
+  #endRound = 0;
+  /** The last such round in which the function has then asked for a step or wait. */
+  #reactionRound = 0;
 
-  constructor(replay: Replayed, tracer: Tracer) {
-    this.#replay = replay;
+  constructor(records: Records, open: ReadonlyMap<string, RequestedTask>, tracer: Tracer) {
+    this.#records = records;
+    this.#open = open;
     this.#tracer = tracer;
-    this.#listeners = new Listeners(tracer);
-    this.signalLoans = new Loans(tracer, replay.records);
-  }
-
-  /** Why the run must be stuck. Call it when the function has had its history. */
-  stuckReason(): string | undefined {
-    const { stop, declinedWaits } = this.#replay.records;
-    if (stop !== undefined) return undefined;
-    return this.#stuckReason ?? (declinedWaits.size > 0 ? this.#ignoredSignalProblem() : undefined);
-  }
-
-  /** Sets `stuckReason`, unless there is an earlier reason. */
-  noteStuckReason(reason: string): void {
-    this.#stuckReason ??= reason;
-  }
-
-  /** The waits that may take a signal now. */
-  receivingWaits(): Listening {
-    const { records, version } = this.#replay;
-    if (this.stuckReason() !== undefined) return { waits: [] };
-    const open = [...this.#replay.open.values()];
-    const isBusy = (requested: RequestedTask): boolean =>
-      (requested.task.kind === 'step' || requested.task.kind === 'call') && !hasLost(requested);
-    // The open `waitForAny` calls whose list of signals a deployment has changed.
-    const changed = open.flatMap(({ task: { name, wait } }) => {
-      const [inCode, inHistory] = [wait?.signals, records.get(name)?.first.signals];
-      return inCode && inHistory && !isSameValue(inCode, inHistory)
-        ? [[name, inCode] as const]
-        : [];
-    });
-    const listening = this.#listeners.receivingWaits({
-      busyRound: open.findLast(isBusy)?.round,
-      isIdle: open.findLast((requested) => !hasLost(requested)) === undefined,
-      mayBorrow: (name) => version > 2 && !records.declinedWaits.has(name),
-    });
-    return changed.length === 0 ? listening : { ...listening, changed };
+    this.loans = new Loans(tracer, records);
   }
 
   /**
-   * The signals that went to waits which had lost, and that the function has never seen. Empty from
-   * version 3 of the service on, which requeues such signals.
+   * The service gives a signal to the oldest of these waits that lists it.
+   * @param canRequeue the service takes a borrowed signal back, as it does from version 3 on
    */
-  droppedSignals(): ReturnType<Listeners['dropped']> {
-    return this.#replay.version > 2 ? [] : this.#listeners.dropped();
+  receivingWaits(canRequeue: boolean): Listening {
+    if (this.stuckReason !== undefined) return { waits: [] };
+    const open = [...this.#open.values()];
+    const all = open.filter(({ task }) => task.kind === 'signal');
+    const wanted = new Set(all.filter((wait) => !hasLost(wait)));
+    const wantedSignals = new Set([...wanted].flatMap(({ task }) => signalsOf(task)));
+    const busy = open.findLast((it) => ['step', 'call'].includes(it.task.kind) && !hasLost(it));
+    const stanceOf = (wait: RequestedTask): Stance => {
+      if (wanted.has(wait)) return this.#stanceOfWanted(wait, busy?.round);
+      const { name } = wait.task;
+      const signals = signalsOf(wait.task);
+      const isReplaced = signals.some(
+        (it) => wantedSignals.has(it) || this.newest.get(it) !== wait,
+      );
+      if (isReplaced || !hasCodeBehind(wait.pendingResult.trace)) return 'deaf';
+      // Nothing else is open, so the function waits for just the flag that the code sets.
+      if (wanted.size === 0 && open.every(hasLost)) return 'listens';
+      // Returning a signal costs two replays, which is too much for each step of a loop. A wait
+      // that is named after its signal is not part of a loop, and the first one may not be.
+      const isCheap = this.#firstWaits.has(wait) || busy === undefined;
+      const mayBorrow = canRequeue && isCheap && !this.#records.declinedWaits.has(name);
+      return name === signals[0] || mayBorrow ? 'yields' : 'deaf';
+    };
+    const waits: string[] = [];
+    const yielding: string[] = [];
+    const changed: [string, readonly string[]][] = [];
+    for (const wait of all) {
+      const { name } = wait.task;
+      const stance = stanceOf(wait);
+      if (stance !== 'deaf') waits.push(name);
+      if (stance === 'yields') yielding.push(name);
+      const [inCode, inHistory] = [wait.task.wait?.signals, this.#records.get(name)?.first.signals];
+      if (inCode && inHistory && !isSameValue(inCode, inHistory)) changed.push([name, inCode]);
+    }
+    return {
+      waits,
+      ...(yielding.length > 0 && { yielding }),
+      ...(changed.length > 0 && { changed }),
+    };
   }
 
-  /**
-   * Checks a wait that the history lacks against the earlier ones for its signals.
-   *
-   * @returns whether there are any
-   * @throws INVALID_ARGUMENT if the function still awaits one
-   */
+  /** Checks a new wait against the open ones of earlier rounds. @returns whether there are any */
   checkNew(task: Task): boolean {
     const signals = signalsOf(task);
-    const earlier = this.#listeners.earlierFor(signals);
-    const stillAwaited = earlier.find((each) => !hasLost(each));
-    if (stillAwaited === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
-    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${stillAwaited.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
-    // Two awaited waits for one signal are a mistake, which fails the run. But the earlier wait may
-    // have lost a race that the tracer could not see. If so, the run only gets stuck.
-    if (this.#tracer.isSurelyAwaited(stillAwaited.pendingResult.trace)) throw invalid(problem);
-    this.noteStuckReason(problem);
-    return true;
+    if (!signals.some((signal) => this.newest.has(signal))) return false;
+    const earlier = [...this.#open.values()].filter(
+      (it) =>
+        it.round < this.#tracer.round && signalsOf(it.task).some((one) => signals.includes(one)),
+    );
+    // Such a wait may have lost in a way that the tracer could not see.
+    const unclear = earlier.find(
+      (each) => !hasLost(each) && !this.#tracer.isSurelyAwaited(each.pendingResult.trace),
+    );
+    if (unclear !== undefined && !isLost(this.#tracer.caller))
+      this.stuckReason ??= `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${unclear.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
+    return earlier.length > 0;
   }
 
-  /**
-   * The function has asked for a step or wait of any kind.
-   *
-   * @returns under version 2 of the service, which cannot requeue signals: the outcome of a new
-   * wait that inherits the signal of an earlier one
-   */
-  noteAsked(requested: RequestedTask): Change | undefined {
-    const { name, kind } = requested.task;
-    const unheeded = this.#listeners.add(requested);
-    if (!this.signalLoans.isEmpty) this.signalLoans.noteAsked(requested);
-    if (unheeded === undefined || this.#replay.version > 2 || this.#replay.records.has(name))
-      return undefined;
-    const { value, size } = storableCopy('the data of the signal', unheeded.value);
-    return { name, kind, state: 'done', value, size: sizeOf(name, size) };
+  /** The function has asked for a step or wait of any kind. */
+  noteAsked(requested: RequestedTask): void {
+    if (this.#endRound === requested.round) this.#reactionRound = requested.round;
+    if (!this.loans.isEmpty) this.loans.noteAsked(requested);
+    if (requested.task.kind !== 'signal') return;
+    const signals = signalsOf(requested.task);
+    if (!signals.some((signal) => this.newest.has(signal))) this.#firstWaits.add(requested);
+    for (const signal of signals) this.newest.set(signal, requested);
   }
 
-  /**
-   * Call it in the round of an outcome of any kind, before the function gets it.
-   *
-   * @returns what the function gets, if it is no error
-   */
+  /** Call it in the round of any outcome. @returns what the function gets, if it is no error */
   noteOutcome(requested: RequestedTask, outcome: Change): unknown {
-    this.#listeners.noteOutcome(requested, outcome);
+    if (requested.task.kind === 'signal') this.#endRound = this.#tracer.round;
     if (outcome.state !== 'done') return undefined;
     const { value: data } = storableCopy('the result', outcome.value);
     const isOfAny = requested.task.wait?.signals !== undefined;
     const signal = isOfAny ? outcome.target : signalsOf(requested.task)[0];
-    if (signal !== undefined) this.signalLoans.noteSignal(requested, signal);
+    if (signal !== undefined) this.loans.noteSignal(requested, signal, outcome.value);
     if (!isOfAny) return data;
     return signal === undefined ? undefined : { signal, data };
   }
 
-  /**
-   * Detects an ambiguous case. A signal was requeued because its wait had lost a race and would
-   * have begun something. If the function now begins another effect instead of waiting for the
-   * signal, the signal may have been meant to prevent that effect.
-   */
-  #ignoredSignalProblem(): string | undefined {
-    const { records, open, effects } = this.#replay;
-    for (const [name, position] of records.declinedWaits) {
-      const wait = open.get(name);
-      if (wait === undefined || !this.#listeners.hasLostRace(wait)) continue;
-      const next = effects.findLast((it) => it.historyLength > position && !hasLost(it))?.task.name;
-      if (next === undefined || records.has(next)) continue;
-      return `the signal "${signalsOf(wait.task).join()}" has come for the wait "${name}", which has lost a race but would act on it, and the function goes on to "${next}" without it. Await that wait again, or wait with flow.waitForAny in place of the race`;
-    }
-    return undefined;
+  /** @param busyRound the round that has begun the newest step or call that is under way */
+  #stanceOfWanted({ task, pendingResult: { trace } }: RequestedTask, busyRound?: number): Stance {
+    // Only a `waitForAny` has `signals`.
+    if (task.wait?.signals !== undefined) return 'listens';
+    // Nothing uses this wait yet, so older signals go first. A wait with a timeout is exempt,
+    // because it might otherwise time out although its signal has come.
+    if (trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
+    const { attention, traces } = standingOf(trace);
+    const usedRound = lastUseOf(traces);
+    const heldRounds = this.#tracer.round - Math.max(usedRound, this.#endRound);
+    if (busyRound === undefined || heldRounds >= yieldRoundsMax) return 'listens';
+    // After its present steps, the function may race this wait against a wait for an older signal.
+    if (attention !== 'awaited') return 'yields';
+    // Since this wait was last used, another branch has reacted to a signal, and has a step or call
+    // under way. That branch may then wait for an older signal, which must not be overtaken.
+    const isOtherBusy = usedRound < this.#reactionRound && this.#reactionRound <= busyRound;
+    return isOtherBusy ? 'yields' : 'listens';
   }
 }

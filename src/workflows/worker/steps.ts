@@ -2,14 +2,14 @@
 // outcomes for the workflow's function. Which steps may begin is decided in `planner.ts`.
 //
 // The history records only the end of an attempt. So that the service knows what is under way, each
-// write and each renewal of the lease lists ("shows") the running steps. A pending step is one that
-// is yet to begin, and `hold` is the worker's lease on the run.
+// write and each renewal of the lease lists ("shows") the running steps.
 
 import { assert } from '../../base/assert.ts';
 import { LazyMap } from '../../base/lazy-collections.ts';
 import { isBug } from '../problems.ts';
+import { type Change, isUndo, lacksResult } from '../service/entries.ts';
 import type { Running } from '../service/inputs.ts';
-import { type Change, isUndo, lacksResult, limits } from '../service/state.ts';
+import { limits } from '../service/state.ts';
 import { type AttemptOwner, StepAttempt, successOf } from './attempt.ts';
 import type { Hold } from './hold.ts';
 import { submitLateResult } from './late-results.ts';
@@ -62,7 +62,7 @@ export class Steps {
 
   /** Begins all pending steps. All that the function has seen must be durable. */
   startPending(): void {
-    const { tasksToStart, records } = this.#replay;
+    const { tasksToStart, records } = this.#replay.invocation;
     // A step under `flow.hasPassed` must first be listed by a write (see `#pendingGuarded`).
     if (this.#pendingGuarded().some((task) => !this.#reportedGuarded.includes(task))) return;
     for (const task of tasksToStart) {
@@ -76,7 +76,7 @@ export class Steps {
 
   /** Queues an outcome that is known already, so that the task need not begin. */
   endAtOnce(task: Task, outcome: Change): void {
-    assert(this.#replay.tasksToStart.delete(task), 'a task begins once');
+    assert(this.#replay.invocation.tasksToStart.delete(task), 'a task begins once');
     this.#outcomeQueue.push(outcome);
   }
 
@@ -108,7 +108,7 @@ export class Steps {
       void shown.push([name, Math.floor(ageMs), options?.timeout !== undefined]);
     for (const { task, beganMs } of this.#running)
       if (shown.length < limits.shownStepsMax) show(task, nowMs - beganMs);
-    for (const task of this.#replay.tasksToStart)
+    for (const task of this.#replay.invocation.tasksToStart)
       if (shown.length < limits.shownStepsMax && task.work !== undefined) show(task, 0);
     this.#reportedSteps = shown;
     return shown;
@@ -149,13 +149,13 @@ export class Steps {
    * write must list them in the lease before they begin.
    */
   #pendingGuarded(): Task[] {
-    const { tasksToStart, guards } = this.#replay;
-    if (guards.size === 0 || this.#hold.version === 1) return [];
-    return [...tasksToStart].filter(({ name }) => guards.has(name));
+    const { tasksToStart, guards } = this.#replay.invocation;
+    if (guards.answers.size === 0 || this.#hold.version === 1) return [];
+    return [...tasksToStart].filter(({ name }) => guards.answers.has(name));
   }
 
   #begin(task: Task): void {
-    const { tasksToStart, records } = this.#replay;
+    const { tasksToStart, records } = this.#replay.invocation;
     const number = (records.get(task.name)?.failureCount ?? 0) + 1;
     const attempt = new StepAttempt(this.#owner, task, number);
     tasksToStart.delete(task);
@@ -171,7 +171,7 @@ export class Steps {
   }
 
   #changeOf(attempt: StepAttempt): Change {
-    const { records, isFinished, hasReturned } = this.#replay;
+    const { records, isFinished, hasReturned } = this.#replay.invocation;
     const { host, claim } = this.#hold;
     const { task, outcome } = attempt;
     const isOfUndo = isUndo(task.name);

@@ -1,8 +1,7 @@
 // The promises of a workflow's function as a graph, which `tracer.ts` records. An edge leads from a
 // promise to the one that waits for it. The paths from a step or wait tell whether the function
 // still waits for it, or has left it behind in a race. A contest is one call of a promise
-// combinator, such as `Promise.race`. A round is the function's reaction to the outcome of one step
-// or wait.
+// combinator, such as `Promise.race`.
 
 /** What is known of one promise. */
 export interface Trace {
@@ -101,6 +100,11 @@ export function standingOf(start: Trace): Standing {
     return attention;
   };
   return { attention: visit(start, 0), traces: [...visited.keys()] };
+}
+
+/** Whether the function has gone on without a promise, and has not come back to it. */
+export function isLost(trace: Trace | undefined): boolean {
+  return trace !== undefined && standingOf(trace).attention === 'lost';
 }
 
 /** The last round in which the function has used any of these promises; 0 if it never has. */

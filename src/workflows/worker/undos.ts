@@ -1,14 +1,10 @@
-// Runs the undos (the compensations of steps, as in a saga) of a run that has failed or was
-// cancelled: one at a time, last first, and each with what the history says was done.
-//
-// The `Replay` is the workflow's function, run against the run's history (`records`). Its `effects`
-// are the steps, calls and children that the function has asked for. This class only chooses the
-// next undo and "opens" it: adds it to the replay's `open` tasks, which the worker then runs like
-// any other. In the history, an undo has the name of its step with `undoPrefix`.
+// Chooses the undos of a run that has failed or was cancelled: one at a time, last first, and each
+// with what the history says was done. It only "opens" the next one: adds it to the tasks of the
+// function's invocation, which the worker then runs like any other.
 
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
-import { isFinal, lacksResult, sizeOf, undoPrefix } from '../service/state.ts';
+import { isFinal, lacksResult, sizeOf, undoPrefix } from '../service/entries.ts';
 import { storableCopy } from '../values.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
@@ -47,7 +43,7 @@ export class Undos {
    * this worker loses the run, any other would run the step again.
    */
   stepAtRisk(): string | undefined {
-    const { records, effects } = this.#replay;
+    const { records, effects } = this.#replay.invocation;
     const isAtRisk = ({ name, undo }: Task): boolean =>
       undo !== undefined &&
       this.#unstoredResults.has(name) &&
@@ -67,7 +63,7 @@ export class Undos {
 
   /** Opens the next undo, unless one is open. Nothing else of the run may be under way. */
   advance(): void {
-    const { records, open } = this.#replay;
+    const { records, open } = this.#replay.invocation;
     if (this.#pending === undefined || this.#lateCount !== records.lateResults.size)
       this.#pending = this.#list();
     for (let task = this.#pending.at(-1); task !== undefined; task = this.#pending.at(-1)) {
@@ -82,7 +78,7 @@ export class Undos {
 
   /** The effects that have succeeded and have an undo, in the order of their success. */
   #list(): Task[] {
-    const { records, effects } = this.#replay;
+    const { records, effects } = this.#replay.invocation;
     this.#lateCount = records.lateResults.size;
     const positionOf = ({ name }: Task): number => {
       const entry = records.get(undoPrefix + name)?.entry;
@@ -106,7 +102,7 @@ export class Undos {
     try {
       const result = lacksResult(entry) ? localResult : storableCopy('the result', entry.value);
       const sentEntry = records.get(taskName)?.first ?? entry;
-      this.#replay.add(must(undo, 'it was listed for its undo')({ sentEntry, result }));
+      this.#replay.invocation.add(must(undo, 'it was listed for its undo')({ sentEntry, result }));
       return true;
     } catch (thrown) {
       const [name, error] = [undoPrefix + taskName, problemOf(thrown)];

@@ -1,21 +1,20 @@
 // A worker's write buffer for one run: the history entries that the workflow's function has seen,
 // and that the service has not stored yet. They make up the next write, so their size is bounded.
 
-import { type Change, isUndo, limits } from '../service/state.ts';
+import { type Change, isUndo } from '../service/entries.ts';
+import { limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';
 import type { Replay } from './replay.ts';
 
 /** The changes (new history entries) since the last write to the workflows service. */
 export class Unsaved {
-  /** The state of the worker's lease on the run. Only the service's version is read from it. */
-  readonly #lease: Hold;
-  /** Runs the workflow's function against the run's history. */
+  readonly #hold: Hold;
   readonly #replay: Replay;
   #changes: Change[] = [];
   #size = 0;
 
   constructor(hold: Hold, replay: Replay) {
-    this.#lease = hold;
+    this.#hold = hold;
     this.#replay = replay;
   }
 
@@ -45,17 +44,15 @@ export class Unsaved {
 
   #asStored(change: Change): Change {
     const { name, kind, error } = change;
-    const { version } = this.#lease;
+    const { version } = this.#hold;
     // The function must get now what it will get in a replay, and version 1 of the service does not
     // store an error's `fields` and `causes`. So they are dropped here too.
     if (version === 1 && error !== undefined)
       return { ...change, error: { ...error, fields: undefined, causes: undefined } };
     if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
     // The start of a step is not recorded in the history, but a retry must know which outcomes
-    // preceded it. So from version 3 of the service on, the step's entry stores `since`:
-    // the length of the history that the function had seen when it called the step. It is left out
-    // if no outcome has been recorded since then. `open` has the calls that have no outcome yet.
-    const { open, records } = this.#replay;
+    // preceded it. So from version 3 of the service on, the step's entry stores `since`.
+    const { open, records } = this.#replay.invocation;
     const { historyLength: since = Infinity } = open.get(name) ?? {};
     return since <= records.lastOutcomeAt ? { ...change, since } : change;
   }

@@ -105,6 +105,7 @@ test('the status names the generation of each node, and who holds each feature b
       'builds bcde',
       'standbys bcde',
       'migrateFirst bcde',
+      'workflows4 bcde',
     ],
   );
 });
@@ -129,6 +130,7 @@ test('the status names every feature whose first use would end the way back', as
       'workflows3',
       'importCycles',
       'builds',
+      'workflows4',
     ],
   );
 });
@@ -258,6 +260,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows3 c:hold',
     'importCycles c:hold',
     'builds c:hold',
+    'workflows4 c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -283,6 +286,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows3 c:hold',
     'importCycles c:hold',
     'builds c:hold',
+    'workflows4 c:hold',
   ]);
 });
 

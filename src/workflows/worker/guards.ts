@@ -1,0 +1,123 @@
+// Answers `flow.hasPassed`, the guard by which newer code skips an added step in the runs that are
+// already past it. The rules are 7 to 9 of docs/internals/workflow-rules.md.
+
+import * as v from 'valibot';
+import { LazyMap } from '../../base/lazy-collections.ts';
+import type { Workflow } from '../definition.ts';
+import { hasEffect, isEffectNote, isUndo } from '../service/entries.ts';
+import { stepName } from '../service/inputs.ts';
+import type { HistoryEntry, Records } from './records.ts';
+import { concurrencyWaitName, type Task } from './tasks.ts';
+
+/**
+ * A worker with other code may have taken another way at a guard, so the function is also replayed
+ * with the opposite answers. Each try costs a replay, so at most this many guards are flipped from
+ * false to true, and as many from true to false.
+ */
+export const triedGuardsMax = 16;
+
+/** How far the function has come. See `Invocation`. */
+interface Position {
+  readonly records: Records;
+  readonly names: ReadonlySet<string>;
+  readonly unaskedNames: { readonly size: number };
+  readonly tasksToStart: ReadonlySet<Task>;
+  readonly outcomeRounds: ReadonlyMap<string, number>;
+}
+
+/** The guards of one call of a function. */
+export class Guards {
+  /** The answers for names that the history lacks, in the order of the calls. */
+  readonly answers = new LazyMap<string, boolean>();
+  /** Those that have answered false and have no note `reached` yet. The planner writes it. */
+  readonly unnoted: string[] = [];
+  /** The first that looks passed, but has answered false because of its note `reached`. */
+  firstContested: string | undefined;
+  readonly #position: Position;
+  readonly #removed: readonly string[];
+  readonly #assumed: ReadonlyMap<string, boolean>;
+  /** For each answer false: the position in the history from which entries came after it. */
+  readonly #laterFrom = new LazyMap<string, number>();
+  #stuckReason: string | undefined;
+
+  constructor(position: Position, workflow: Workflow, assumed: ReadonlyMap<string, boolean>) {
+    this.#position = position;
+    this.#removed = workflow.removed ?? [];
+    this.#assumed = assumed;
+  }
+
+  hasPassed(name: string): boolean {
+    const { records, unaskedNames } = this.#position;
+    if (records.has(name)) return false;
+    const reachedAt = records.reachedNames.get(name);
+    const isReached = reachedAt !== undefined;
+    if (isReached && unaskedNames.size > 0 && !this.#assumed.has(name))
+      this.firstContested ??= name;
+    const hasPassed = this.#assumed.get(name) ?? (!isReached && this.#hasLaterEntry());
+    const isNew = !hasPassed && !this.answers.has(name) && name !== concurrencyWaitName;
+    if (isNew && !isReached && v.is(stepName, name)) this.unnoted.push(name);
+    if (isNew && this.#removed.length > 0)
+      this.#laterFrom.set(name, Math.max(this.#laterFromNow(), reachedAt ?? 0));
+    this.answers.set(name, hasPassed);
+    return hasPassed;
+  }
+
+  /** Whether an answer false is not on record yet, and a removed step could put it in doubt. */
+  isInQuestion(name: string): boolean {
+    return this.#laterFrom.has(name) && this.unnoted.includes(name);
+  }
+
+  /** Why the function must not act on an answer false, which it is about to do. */
+  stuckReason(): string | undefined {
+    if (this.#laterFrom.size === 0) return undefined;
+    const { records, tasksToStart } = this.#position;
+    for (const name of [...this.unnoted, ...Array.from(tasksToStart, (task) => task.name)]) {
+      const from = records.has(name) ? undefined : this.#laterFrom.get(name);
+      const later = from === undefined ? [] : records.entries.slice(from);
+      const entry = later.find((each) => this.#mayBeRemoved(each));
+      if (entry === undefined) continue;
+      const subject = entry.name || entry.target;
+      const what = subject ? `the removed "${subject}"` : 'a step of other code that is not known';
+      this.#stuckReason ??= `flow.hasPassed("${name}") has no answer, because the run may have done ${what}, which may lie before or behind that guard. Until such runs have ended, take the old steps out of the option removed, and keep them in their places, if need be without any work`;
+    }
+    return this.#stuckReason;
+  }
+
+  /**
+   * `unaskedNames` lacks the entries that a retry has kept. They count only if that retry has noted
+   * which names it dropped, as it does from version 3 of the service on.
+   */
+  #hasLaterEntry(): boolean {
+    const { records, names, unaskedNames } = this.#position;
+    if (unaskedNames.size > 0 || records.reachedNames.size === 0) return unaskedNames.size > 0;
+    return records.entries
+      .slice(this.#lengthUpTo(({ name }) => name !== concurrencyWaitName))
+      .some(
+        ({ name }) => name && !isUndo(name) && !names.has(name) && !this.#removed.includes(name),
+      );
+  }
+
+  /** What a retry runs again ends after all that it has kept, whichever came first before. */
+  #laterFromNow(): number {
+    const { entries } = this.#position.records;
+    const keptFrom = this.#lengthUpTo(({ isOptional }) => isOptional);
+    const at = entries.findIndex(
+      (it, at) => at >= keptFrom && it.name && it.isOptional && this.#mayBeRemoved(it),
+    );
+    return at === -1 ? this.#lengthUpTo(() => true) : at;
+  }
+
+  /** The length of the history up to the last outcome of some kind that the function has got. */
+  #lengthUpTo(counts: (entry: HistoryEntry) => boolean | undefined): number {
+    const { records, outcomeRounds } = this.#position;
+    return records.entries.findLastIndex((it) => outcomeRounds.has(it.name) && counts(it)) + 1;
+  }
+
+  /** Whether an entry shows that a removed step may have taken effect, or its wait a signal. */
+  #mayBeRemoved(entry: HistoryEntry): boolean {
+    const { name, kind, state, target } = entry;
+    if (isEffectNote(entry)) return target === undefined || this.#removed.includes(target);
+    const hasSignal = kind === 'signal' && state === 'done';
+    return (hasEffect(entry) || hasSignal) && this.#removed.includes(name);
+  }
+}
