@@ -4,15 +4,17 @@
 
 import { must } from '../../../../src/base/assert.ts';
 import type { RunDetails } from '../../../../src/workflows/index.ts';
-import type { Outcome, Result } from './functions.ts';
 import { isSame, standing } from './ledger.ts';
+import { rules } from './oracle.ts';
 import {
   type Effect,
   expect,
   keyOf,
   type Member,
   type Order,
+  type Outcome,
   type Receipt,
+  type Result,
   type Scene,
 } from './orders.ts';
 import { lastVersion, removedUpTo } from './programs.ts';
@@ -34,6 +36,11 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
   for (const [site, same] of Map.groupBy(effects, (effect) => effect.site))
     check('No effect happens twice', same.length === 1, `${site} stands ${same.length} times`);
   for (const effect of effects) checkAccounted({ scene, order, runs, check }, effect);
+  for (const { member, name, site, hasUndo, isDenied } of order.isForced ? [] : effects) {
+    if (!hasUndo || isDenied || !member.leftOver?.has(name)) continue;
+    if (member.isContinued) scene.run.count('leftByEarlierLap');
+    check(rules.unsettled, runs.get(keyOf(member))?.isUnsettled === true, `${site} stands`);
+  }
   for (const details of runs.values())
     check(
       'A run fails only for a reason that it was given',
@@ -54,14 +61,18 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
 
 /** The text is all that a run keeps of its error. */
 const expectedFailure = new RegExp(
-  `${planted}|not ended within|cancelled|instance of Response|could not be stored|cannot be retried`,
+  `${planted}|not ended within|not come in time|cancelled|instance of Response|could not be stored|cannot be retried`,
 );
 
 function checkResult(books: Books, { outcomes, seen }: Result): void {
   const { scene, order, runs, check } = books;
   checkReliance(books, outcomes);
-  for (const site of seen.flatMap((each) => /^skipped (.*)/.exec(each)?.[1] ?? []))
-    check('A run skips only a step that older code has passed', order.passed.has(site), site);
+  for (const site of seen.flatMap((each) => /^skipped (.*)/.exec(each)?.[1] ?? [])) {
+    // The history does not show that a removed step has held up the branch in front of the guard.
+    const isHidden = order.members.get(site.replace(/[^/]*$/, ''))?.hasLostRemoved === true;
+    const hasPassed = order.passed.has(site) || isHidden;
+    check('A run skips only a step that older code has passed', hasPassed, site);
+  }
   for (const receipt of outcomes.filter((outcome) => typeof outcome === 'object')) {
     const effect = standing(order).find((each) => isSame(each, receipt));
     const what = `its result relies on ${JSON.stringify(receipt)}`;
@@ -79,7 +90,8 @@ function checkResult(books: Books, { outcomes, seen }: Result): void {
     numbers.every((number, at) => number === at),
     `it has got ${numbers.join(', ')}`,
   );
-  const unread = runs.get(keyOf(order.root))?.unreadSignals ?? [];
+  const unread =
+    runs.get(keyOf(order.root))?.unreadSignals.filter((it) => /add|end/.test(it)) ?? [];
   check(
     'A signal that was accepted has reached the function, or is unread',
     numbers.length + unread.length >= order.subjects.size,

@@ -7,7 +7,8 @@ import type { RunDetails, RunSummary, Workflows } from '../../../../src/workflow
 import { type ModelClient, type ModelProcess, within } from '../support/model.ts';
 import { answerOf } from '../support/model-run.ts';
 import { audit } from './audit.ts';
-import { flowsOn, retry } from './operators.ts';
+import { awaitsDeployment } from './observer.ts';
+import { cancel, flowsOn, retry } from './operators.ts';
 import {
   type Attempt,
   expect,
@@ -125,7 +126,12 @@ async function retryAll({ crew, client }: Desk, runs: readonly RunSummary[]): Pr
     const order = orderWith(crew.scene, name);
     if (order === undefined) return;
     retried.add(order);
-    await retry(crew, client, { order, name });
+    // No code can help a run for which the rules have no answer.
+    const isHopeless =
+      name.status === 'stuck' &&
+      !awaitsDeployment.test(name.error ?? '') &&
+      !/fallen silent/.test(name.error ?? '');
+    await (isHopeless ? cancel : retry)(crew, client, { order, name });
   });
   await Promise.all(all);
   return [...retried];

@@ -5,52 +5,35 @@ import { must, unreachable } from '../../../../src/base/assert.ts';
 import { defineWorkflow, type Flow, type Workflow } from '../../../../src/workflows/index.ts';
 import { readInbox } from './inbox.ts';
 import { priceIn } from './ledger.ts';
+import { listedIn } from './oracle.ts';
 import {
   type Basis,
   expect,
+  type Input,
   keyOf,
   lastingRules,
   type Member,
   type Order,
+  type Outcome,
+  pathOf,
   type Receipt,
+  type Result,
   type RunName,
   type Scene,
 } from './orders.ts';
 import {
   type CallPart,
   type ChildPart,
+  type FlagPart,
   type Part,
-  type Program,
+  programOf,
   removedUpTo,
   type StepPart,
+  type WaitPart,
 } from './programs.ts';
 import type { Payment, Service } from './service.ts';
 import { attemptStep, attemptUndo, type Place, planted } from './steps.ts';
 import type { WorkerProcess } from './worker-process.ts';
-
-/** An effect, or the number of a signal that the function has got. */
-export type Outcome = Receipt | number;
-
-export interface Result {
-  /** The path of the run's last lap. */
-  readonly path: string;
-  /** All on which the result relies, also in children and in earlier laps. */
-  readonly outcomes: readonly Outcome[];
-  /**
-   * The sites of the run's own steps, calls and children whose results the function has got. One
-   * that it has skipped for `flow.hasPassed` has `skipped` before it.
-   */
-  readonly seen: readonly string[];
-}
-
-export interface Input {
-  readonly order: number;
-  /** Of a child: the path of its parent, and its name there. */
-  readonly parent?: readonly [path: string, name: string] | undefined;
-  /** Of a run that has continued as new. */
-  readonly lap?: number;
-  readonly earlier?: Result;
-}
 
 interface Scope extends Place {
   readonly flow: Flow;
@@ -67,7 +50,7 @@ export function workflowsOf(scene: Scene, service: Service, worker: WorkerProces
     defineWorkflow({ name, removed, ...options }, async (flow, input: Input) => {
       const order = must(scene.orders[input.order], 'the order was drawn');
       const { earlier, parent } = input;
-      const { body, lapCount } = parent ? childIn(order.program, parent[1]) : order.program;
+      const { body, lapCount } = programOf(order.program, parent?.[1]);
       const member = memberOf(scene, order, { workflow: name, id: flow.id }, input);
       const seen = [...(earlier?.seen ?? [])];
       const given = [...(order.bases.get(parent?.join('') ?? '') ?? [])];
@@ -84,10 +67,6 @@ export function workflowsOf(scene: Scene, service: Service, worker: WorkerProces
   return [child, define('order'), define('limited', { concurrency: 8 })];
 }
 
-function pathOf({ parent, lap = 0 }: Omit<Input, 'order'>): string {
-  return `${parent?.join('') ?? ''}#${lap}/`;
-}
-
 function memberOf(scene: Scene, order: Order, name: RunName, input: Input): Member {
   const { members } = order;
   const { parent, lap = 0, earlier } = input;
@@ -99,23 +78,13 @@ function memberOf(scene: Scene, order: Order, name: RunName, input: Input): Memb
   });
   if (known !== undefined) return known;
   const above = parent && { member: must(members.get(parent[0]), 'it has run'), name: parent[1] };
-  const member = { ...name, path, lap, parent: above };
+  const member = { ...name, path, lap, parent: above, permitted: new Set<string>() };
   members.set(path, member);
   order.runs.set(keyOf(name), name);
   if (earlier === undefined) return member;
   must(members.get(earlier.path), 'the lap before has run').isContinued = true;
   scene.run.count('continued');
   return member;
-}
-
-function childIn({ body }: Program, name: string): ChildPart {
-  const parts = [body];
-  for (const part of parts) {
-    if (part.kind === 'child' && part.name === name) return part;
-    if ('parts' in part) parts.push(...part.parts);
-    if ('body' in part) parts.push(part.body);
-  }
-  throw new Error(`the program has no child ${name}`);
 }
 
 async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
@@ -129,6 +98,10 @@ async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
       return await runChild(scope, part);
     case 'inbox':
       return await readInbox(flow, worker, part);
+    case 'wait':
+      return await wait(scope, part);
+    case 'flag':
+      return await invoice(scope, part);
     case 'sleep':
       await flow.sleep(part.name, part.ms);
       return [];
@@ -150,11 +123,35 @@ async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
     case 'saga':
       return await saga(scope, part);
     case 'bug':
-      if (worker.version < part.correctedIn) throw new Error(planted);
+      if (worker.version < part.correctedIn) throw new Error(`${planted} ${part.name}`);
       return [];
     default:
       return unreachable(part);
   }
+}
+
+async function wait(scope: Scope, part: WaitPart): Promise<Receipt[]> {
+  const { flow, worker } = scope;
+  const { name, isAny, signals, timeoutMs: timeout } = part;
+  if (timeout > 500) scope.scene.waiting.push(scope.order);
+  const got = isAny
+    ? await flow.waitForAny(name, listedIn(part, worker.version), { timeout })
+    : await flow.waitFor(name, { signal: signals.join(), timeout });
+  const next = got === undefined ? part.onTimeout : part.onSignal;
+  return next === undefined ? [] : await step(scope, next);
+}
+
+async function invoice(scope: Scope, { name, collect }: FlagPart): Promise<Receipt[]> {
+  const { flow } = scope;
+  const state = { isPaid: false };
+  const paid = flow.waitFor(name, { signal: 'paid' }).then(() => {
+    state.isPaid = true;
+  });
+  await Promise.race([paid, flow.sleep(`${name} term`, 50)]);
+  await flow.sleep(`${name} grace`, 1_000);
+  // A payment that has only prevented a step would otherwise look unused at `continueAsNew`.
+  scope.seen.push(`${name} ${state.isPaid}`);
+  return state.isPaid ? [] : await step(scope, collect);
 }
 
 async function step(scope: Scope, part: StepPart): Promise<Receipt[]> {

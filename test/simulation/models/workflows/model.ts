@@ -19,7 +19,18 @@ export function workflowParts(
   reach: (service: Service, onRestore: () => void) => Crew['accessOf'],
 ): ModelParts<StateMachine> {
   const features = drawFeatures(run.random);
-  const scene: Scene = { run, features, orders: [], troubled: [], version: 0, isReleased: false };
+  const scene: Scene = {
+    run,
+    features,
+    orders: [],
+    troubled: [],
+    waiting: [],
+    version: 0,
+    workerVersion: 0,
+    writers: new Map(),
+    signalCount: 0,
+    isReleased: false,
+  };
   const service = serviceOf(scene);
   const crew: Crew = {
     scene,

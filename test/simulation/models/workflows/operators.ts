@@ -6,10 +6,10 @@ import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { Workflows } from '../../../../src/workflows/index.ts';
 import type { Answer, ModelClient, ModelProcess } from '../support/model.ts';
 import { flowsWith } from './access.ts';
-import type { Input } from './functions.ts';
 import { standing } from './ledger.ts';
-import { keyOf, type Order, type RunName, tell } from './orders.ts';
-import { drawProgram, lastVersion } from './programs.ts';
+import { rules } from './oracle.ts';
+import { expect, type Input, keyOf, type Order, type RunName, tell } from './orders.ts';
+import { drawProgram, lastVersion, partsIn, signalNames } from './programs.ts';
 import type { Crew } from './workers.ts';
 
 /** Operators choose among so many of the newest orders. */
@@ -26,6 +26,8 @@ export async function operate(crew: Crew, client: ModelClient): Promise<void> {
   const dueVersion = Math.floor(((lastVersion + 1) * run.nowMs()) / run.settings.durationMs);
   if (!run.isOver) scene.version = Math.min(dueVersion, lastVersion);
   if (orders.length === 0 || random.below(3) === 0) return await startOrder(crew, client);
+  const waiting = random.below(3) === 0 ? scene.waiting.splice(-1 - random.below(8), 1) : [];
+  if (waiting[0] !== undefined) return await sendSignal(crew, client, waiting[0]);
   const troubled = random.below(2) === 0 ? scene.troubled.pop() : undefined;
   const order = troubled ?? oneOf(random, orders.slice(-recentCount));
   const name = random.below(2) === 0 ? order.root : oneOf(random, [...order.runs.values()]);
@@ -35,7 +37,7 @@ export async function operate(crew: Crew, client: ModelClient): Promise<void> {
     order.isRepaired ||= random.below(2) === 0;
     await retry(crew, client, { order, name });
   } else if (status !== undefined && (troubled !== undefined || random.below(4) === 0))
-    await cancel(crew, client, { order, name });
+    await cancel(crew, client, { order, name, force: random.below(8) === 0 });
 }
 
 function ask<Value>(
@@ -66,6 +68,10 @@ async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
     abandoned: new Set(),
     bases: new Map(),
     subjects: new Map(),
+    signals: [],
+    usedUp: new Set(),
+    writers: new Map(),
+    judged: new Set(),
     keys: new Map(),
     passed: new Set(),
     retriedAlone: new Set(),
@@ -85,9 +91,29 @@ async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
     : client.call((host) => must(crew.workers.get(host), 'it is open').unlessKilled(start), 500));
   order.isStarted = answer.kind === 'done' && answer.value !== undefined;
   tell(scene, order, `start: ${textOf(answer)}`);
+  for (let count = order.isStarted && hasWaits(order) ? random.below(3) : 0; count > 0; count--) {
+    await scene.run.sleep(random.below(200));
+    await sendSignal(crew, client, order);
+  }
   const { body } = order.program;
   if (order.isStarted && 'parts' in body && body.parts.some(({ kind }) => kind === 'inbox'))
     await sendSignals(crew, client, order);
+}
+
+function hasWaits({ program }: Order): boolean {
+  return partsIn(program).some(({ kind }) => kind === 'wait' || kind === 'flag');
+}
+
+async function sendSignal(crew: Crew, client: ModelClient, order: Order): Promise<void> {
+  const { workflow, id } = order.root;
+  const isInvoice = partsIn(order.program).some(({ kind }) => kind === 'flag');
+  const name = oneOf(client.random, [
+    ...signalNames,
+    ...(isInvoice ? Array<string>(4).fill('paid') : []),
+  ]);
+  const number = ++crew.scene.signalCount;
+  const answer = await ask(crew, client, (flows) => flows.signal(workflow, id, name, number));
+  tell(crew.scene, order, `signal ${name} ${number}: ${textOf(answer)}`);
 }
 
 /** Each signal is sent when the one before it has been accepted, and some are sent twice. */
@@ -140,6 +166,10 @@ export async function retry(
   tell(scene, order, `retry of ${keyOf(name)}${order.isRepaired ? ', repaired' : ''}`);
   const answer = await ask(crew, client, (flows) => flows.retry(name.workflow, name.id));
   tell(scene, order, `retry of ${keyOf(name)}: ${textOf(answer)}`);
+  expect(scene, order, rules.refusal, {
+    holds: !textOf(answer).includes('the unread signal "stray"'),
+    what: textOf(answer),
+  });
   if (answer.kind === 'done' && answer.value)
     scene.run.count(keyOf(name) === keyOf(order.root) ? 'retried' : 'childRetried');
   if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED')
@@ -153,9 +183,12 @@ function haveAllAboveReturned({ members }: Order, name: RunName): boolean {
   return above === undefined;
 }
 
-async function cancel(crew: Crew, client: ModelClient, { order, name }: Subject): Promise<void> {
+export async function cancel(
+  crew: Crew,
+  client: Pick<ModelClient, 'call'>,
+  { order, name, force = false }: Subject & { readonly force?: boolean },
+): Promise<void> {
   const { scene } = crew;
-  const force = client.random.below(8) === 0;
   order.isForced ||= force;
   const what = `${force ? 'forced ' : ''}cancellation of ${keyOf(name)}`;
   tell(scene, order, what);

@@ -5,6 +5,7 @@
 import type { RunDetails } from '../../../../src/workflows/index.ts';
 import type { ModelRun } from '../support/model.ts';
 import type { Counter } from './counters.ts';
+import type { Sent } from './oracle.ts';
 import type { Features, Program } from './programs.ts';
 
 export interface RunName {
@@ -27,6 +28,12 @@ export interface Member extends RunName {
   isContinued?: boolean;
   /** When the first of its undos took effect. */
   undoingSinceMs?: number;
+  /** The names that the oracle has permitted to take effect; undefined stands for any. */
+  readonly permitted: Set<string | undefined>;
+  /** By the oracle's last verdict: the names whose effects make the run unsettled if they stand. */
+  leftOver?: ReadonlySet<string | undefined>;
+  /** A worker was lost in a step of it that a deployment has removed, or may have been. */
+  hasLostRemoved?: boolean;
 }
 
 /** What a step or call returns, and its undo gets. */
@@ -36,6 +43,30 @@ export interface Receipt {
   /** The place of the effect among those of its order. */
   readonly serial: number;
   readonly amount: number;
+}
+
+/** An effect, or the number of a signal that the function has got. */
+export type Outcome = Receipt | number;
+
+export interface Result {
+  /** The path of the run's last lap. */
+  readonly path: string;
+  /** All on which the result relies, also in children and in earlier laps. */
+  readonly outcomes: readonly Outcome[];
+  /**
+   * The sites of the run's own steps, calls and children whose results the function has got. One
+   * that it has skipped for `flow.hasPassed` has `skipped` before it.
+   */
+  readonly seen: readonly string[];
+}
+
+export interface Input {
+  readonly order: number;
+  /** Of a child: the path of its parent, and its name there. */
+  readonly parent?: readonly [path: string, name: string] | undefined;
+  /** Of a run that has continued as new. */
+  readonly lap?: number;
+  readonly earlier?: Result;
 }
 
 export interface Effect extends Receipt {
@@ -69,6 +100,14 @@ export interface Order {
   readonly bases: Map<string, Basis>;
   /** By the number of a signal: the effects that stood while it was sent, and that it is about. */
   readonly subjects: Map<number, readonly number[]>;
+  /** The signals outside of its inbox, each with the effects that stood when it was accepted. */
+  readonly signals: (Sent & { readonly subjects: readonly Effect[] })[];
+  /** The numbers of those that earlier laps have taken. */
+  readonly usedUp: Set<number>;
+  /** By the site and time of an entry: the version of the worker whose write has caused it. */
+  readonly writers: Map<string, number>;
+  /** The sites and times of the entries that the oracle has seen. */
+  readonly judged: Set<string>;
   /** The idempotency key with which each site has begun. */
   readonly keys: Map<string, string>;
   /** The sites of added steps that code without them has passed. */
@@ -83,6 +122,8 @@ export interface Order {
   /** An operator has asked for this, whatever the answer was. */
   isRetried: boolean;
   isForced: boolean;
+  /** It may have undone something before a retry. */
+  hasUndone?: boolean;
   /** It is older than a restore, so its runs may have forgotten what they have done. */
   isRestored: boolean;
 }
@@ -114,10 +155,21 @@ export interface Scene {
   readonly orders: Order[];
   /** The orders whose workers have met a fault during a step, the latest last. */
   readonly troubled: Order[];
+  /** The orders whose functions have lately begun a wait, the latest last. */
+  readonly waiting: Order[];
   /** The version of the code that a new worker gets. */
   version: number;
+  /** The newest version that a worker has got. */
+  workerVersion: number;
+  /** By a run and the token of its lease: the version of the worker. */
+  readonly writers: Map<string, number>;
+  signalCount: number;
   /** Steps hang no longer, even those of orders that are not repaired. */
   isReleased: boolean;
+}
+
+export function pathOf({ parent, lap = 0 }: Omit<Input, 'order'>): string {
+  return `${parent?.join('') ?? ''}#${lap}/`;
 }
 
 export function keyOf({ workflow, id }: RunName): string {

@@ -1,6 +1,7 @@
 // Draws the programs of generated workflows. A program is a tree of parts, which `functions.ts`
 // interprets. Its names are unique, also among its children, so a name identifies an effect.
 
+import { must } from '../../../../src/base/assert.ts';
 import type { Random } from '../../../../src/base/random.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 
@@ -24,7 +25,32 @@ export interface StepPart {
   /** The first version that has the step, or the first that no longer has it. */
   readonly addedIn?: number;
   readonly removedIn?: number;
+  /** The step that the deployment which adds this one removes in its place. */
+  readonly replaces?: string;
 }
+
+/** A wait as the manual teaches it. Without `isAny`, it has one signal, and its timeout throws. */
+export interface WaitPart {
+  readonly kind: 'wait';
+  readonly name: string;
+  readonly isAny: boolean;
+  readonly signals: readonly string[];
+  /** A deployment adds this signal to the list. */
+  readonly added?: { readonly signal: string; readonly version: number } | undefined;
+  readonly timeoutMs: number;
+  readonly onSignal: StepPart | undefined;
+  readonly onTimeout: StepPart | undefined;
+}
+
+/** An invoice as release 0.4.0 taught it: a raced wait sets a flag, which is read after a sleep. */
+export interface FlagPart {
+  readonly kind: 'flag';
+  readonly name: string;
+  readonly collect: StepPart;
+}
+
+/** What operators send besides the signals of an inbox. No wait lists `stray`. */
+export const signalNames = ['a', 'a', 'b', 'b', 'cancel', 'cancel', 'paid', 'stray'] as const;
 
 export interface CallPart {
   readonly kind: 'call';
@@ -71,6 +97,8 @@ type Leaf = StepPart | CallPart | ChildPart;
 export type Part =
   | Leaf
   | InboxPart
+  | WaitPart
+  | FlagPart
   | { readonly kind: 'sleep'; readonly name: string; readonly ms: number }
   | { readonly kind: 'sequence' | 'all'; readonly parts: readonly Part[] }
   | { readonly kind: 'map'; readonly parts: readonly Leaf[]; readonly concurrency: number }
@@ -79,7 +107,7 @@ export type Part =
   /** Pays, and refunds in a `catch` if the body fails. */
   | { readonly kind: 'saga'; readonly name: string; readonly body: Part; readonly throws: boolean }
   /** The function throws, until a deployment corrects it. */
-  | { readonly kind: 'bug'; readonly correctedIn: number };
+  | { readonly kind: 'bug'; readonly name: string; readonly correctedIn: number };
 
 const features = [
   'call',
@@ -92,6 +120,8 @@ const features = [
   'catch',
   'saga',
   'inbox',
+  'wait',
+  'flag',
   'bug',
   'changes',
   'timeouts',
@@ -113,6 +143,8 @@ interface Drawing {
   readonly random: Random;
   readonly features: Features;
   nameCount: number;
+  /** Only the root of an order gets signals. */
+  childDepth: number;
 }
 
 /** No part begins a further level once a program has so many names. */
@@ -127,13 +159,77 @@ export function removedUpTo(version: number): string[] {
 }
 
 export function drawProgram(random: Random, features: Features): Program {
-  const drawing = { random, features, nameCount: 0 };
+  const drawing = { random, features, nameCount: 0, childDepth: 0 };
   const parts = drawParts(drawing, 1);
   const insert = (part: Part): unknown => parts.splice(random.below(parts.length + 1), 0, part);
+  if (features.has('wait') && random.below(4) === 0) insert(drawWaits(drawing));
+  if (features.has('timeouts') && random.below(8) === 0) insert(drawDunning(drawing));
   if (features.has('inbox') && random.below(4) === 0) insert(drawInbox(random));
-  if (features.has('bug') && random.below(8) === 0)
-    insert({ kind: 'bug', correctedIn: 1 + random.below(lastVersion) });
+  else if (features.has('flag') && random.below(8) === 0)
+    insert({ kind: 'flag', name: 'invoice', collect: drawStep(drawing) });
+  if (features.has('bug') && random.below(6) === 0) insert(drawBug(drawing));
   return { body: { kind: 'sequence', parts }, lapCount: drawLapCount(drawing) };
+}
+
+/** The parts of a program, also those of its children. */
+export function partsIn({ body }: Program): Part[] {
+  const parts = [body];
+  for (const part of parts) {
+    if ('parts' in part) parts.push(...part.parts);
+    if ('body' in part) parts.push(part.body);
+    if ('handler' in part) parts.push(part.handler);
+  }
+  return parts;
+}
+
+/** The program of the child with this name; without a name, the whole one. */
+export function programOf(whole: Program, name: string | undefined): Program {
+  if (name === undefined) return whole;
+  const child = partsIn(whole).find((part) => part.kind === 'child' && part.name === name);
+  return must(child as ChildPart | undefined, 'the program has the child');
+}
+
+function drawWait(drawing: Drawing): WaitPart {
+  const { random, features } = drawing;
+  const isAny = random.below(4) > 0;
+  const isChanged = isAny && features.has('changes') && random.below(2) === 0;
+  const step = (): StepPart | undefined => (random.below(3) === 0 ? drawStep(drawing) : undefined);
+  return {
+    kind: 'wait',
+    name: nameOf(drawing, 'wait'),
+    isAny,
+    signals: isAny && random.below(2) === 0 ? ['a', 'b'] : [oneOf(random, ['a', 'b'])],
+    added: isChanged ? { signal: 'cancel', version: 1 + random.below(lastVersion) } : undefined,
+    timeoutMs: oneOf(random, [0, 150, 600, 600, 2_000, 4_000]),
+    onSignal: step(),
+    onTimeout: step(),
+  };
+}
+
+/** Two branches that wait, of which one may fail and abandon the other, and a wait after them. */
+function drawWaits(drawing: Drawing): Part {
+  const { random } = drawing;
+  const failing = { ...drawStep(drawing), manner: oneOf(random, ['down', 'sound'] as const) };
+  const other: Part = { kind: 'sequence', parts: [failing, drawWait(drawing)] };
+  const body: Part = { kind: 'all', parts: [{ ...drawWait(drawing), timeoutMs: 4_000 }, other] };
+  const handler: Part = { kind: 'sleep', name: nameOf(drawing, 'sleep'), ms: 300 };
+  return { kind: 'sequence', parts: [{ kind: 'catch', body, handler }, drawWait(drawing)] };
+}
+
+/** Some bugs strike right after a timeout or a caught error, which is not to blame for them. */
+function drawBug(drawing: Drawing): Part {
+  const { random, features } = drawing;
+  const bug: Part = { kind: 'bug', name: 'bug', correctedIn: 1 + random.below(lastVersion) };
+  if (!features.has('wait') || random.below(2) === 0) return bug;
+  const body = { ...drawWait(drawing), timeoutMs: 150, onTimeout: undefined };
+  const handler: Part = { kind: 'sequence', parts: [] };
+  return { kind: 'sequence', parts: [{ kind: 'catch', body, handler }, bug] };
+}
+
+/** A charge that may succeed after its timeout, and a second one in its place. */
+function drawDunning(drawing: Drawing): Part {
+  const late = { manner: 'slow', undo: 'sound', attempts: 1, timeoutMs: 300 } as const;
+  return { kind: 'catch', body: { ...drawStep(drawing), ...late }, handler: drawStep(drawing) };
 }
 
 function drawInbox(random: Random): InboxPart {
@@ -162,7 +258,8 @@ function drawPart(drawing: Drawing, depth: number): Part {
   const isLast = depth >= depthMax || drawing.nameCount >= nameCountEnough;
   const kinds = ['call', 'sleep', 'child', 'child', 'all', 'map', 'race', 'catch', 'saga'] as const;
   const possible = kinds.slice(0, isLast ? 2 : undefined).filter((it) => drawing.features.has(it));
-  const kind = oneOf(random, [...possible, 'step', 'step', 'step'] as const);
+  const waits = drawing.features.has('wait') && drawing.childDepth === 0 ? ['wait' as const] : [];
+  const kind = oneOf(random, [...possible, ...waits, 'step', 'step', 'step'] as const);
   const body = (): Part =>
     random.below(2) === 0
       ? drawPart(drawing, depth + 1)
@@ -172,7 +269,10 @@ function drawPart(drawing: Drawing, depth: number): Part {
     const name = nameOf(drawing, of);
     if (of === 'child') {
       const hasUndo = random.below(3) > 0;
-      return { kind: of, name, hasUndo, body: body(), lapCount: drawLapCount(drawing) };
+      drawing.childDepth += 1;
+      const child = { kind: of, name, hasUndo, body: body(), lapCount: drawLapCount(drawing) };
+      drawing.childDepth -= 1;
+      return child;
     }
     const refusals = [oneOf(random, [0, 0, 0, 50]), oneOf(random, [0, 0, 0, 0, 50])] as const;
     return { kind: of, name, hasUndo: random.below(5) > 0, refusals };
@@ -189,6 +289,8 @@ function drawPart(drawing: Drawing, depth: number): Part {
   switch (kind) {
     case 'step':
       return withChange(drawing, drawStep(drawing));
+    case 'wait':
+      return drawWait(drawing);
     case 'sleep':
       return { kind, name: nameOf(drawing, kind), ms };
     case 'all':
@@ -225,15 +327,19 @@ function drawStep(drawing: Drawing): StepPart {
   };
 }
 
-/** Lets a deployment add or remove some steps. */
-function withChange({ random, features, nameCount }: Drawing, step: StepPart): StepPart {
-  if (!features.has('changes') || random.below(6) > 0) return step;
+/** Lets a deployment add, remove or replace some steps. */
+function withChange({ random, features, nameCount }: Drawing, step: StepPart): Part {
+  if (!features.has('changes') || random.below(4) > 0) return step;
   const version = 1 + random.below(lastVersion);
   const name = removedUpTo(version).slice(-removableCount)[nameCount];
-  if (name === undefined || random.below(2) === 0) return { ...step, addedIn: version };
+  const change = oneOf(random, ['add', 'remove', 'replace']);
+  if (name === undefined || change === 'add') return { ...step, addedIn: version };
   // Code that lacks a step cannot follow the way that its failure has led a run.
-  const harmless = { manner: 'sound', undo: undefined, timeoutMs: undefined } as const;
-  return { ...step, ...harmless, name, removedIn: version };
+  const manner = step.manner === 'slow' || random.below(2) === 0 ? 'slow' : 'sound';
+  const harmless = { manner, undo: undefined, timeoutMs: undefined } as const;
+  const old = { ...step, ...harmless, name, removedIn: version };
+  if (change === 'remove') return old;
+  return { kind: 'sequence', parts: [{ ...step, addedIn: version, replaces: name }, old] };
 }
 
 function nameOf(drawing: Drawing, prefix: string): string {

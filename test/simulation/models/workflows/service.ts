@@ -6,6 +6,7 @@ import { must } from '../../../../src/base/assert.ts';
 import { type CommandContext, command, defineMachine } from '../../../../src/index.ts';
 import { workflowMachine } from '../../../../src/workflows/index.ts';
 import { checkBeginning, effectWith, enter, receiptOf, standing, undo } from './ledger.ts';
+import { observedCommands } from './observer.ts';
 import { expect, type Receipt, type Scene } from './orders.ts';
 import type { CallPart } from './programs.ts';
 
@@ -65,7 +66,7 @@ export function serviceOf(scene: Scene) {
     ),
   };
   const { definition, commands } = workflowMachine;
-  const extended = { ...definition, commands: { ...commands, ...own } };
+  const extended = { ...definition, commands: { ...commands, ...observedCommands(scene), ...own } };
   return defineMachine(extended as never) as unknown as typeof workflowMachine & {
     readonly commands: typeof own;
   };

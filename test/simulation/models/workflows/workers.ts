@@ -71,7 +71,14 @@ function startWorker(crew: Crew, host: ModelProcess): WorkerProcess {
   const { scene, service } = crew;
   const { version } = scene;
   const name = `${host.node.nodeId}${++crew.workerCount}v${version}`;
-  const worker = new WorkerProcess(host, crew.accessOf(host), { name, version });
+  const access = crew.accessOf(host);
+  const call: Access['call'] = (command, ...given) => {
+    const { run, token } = (given[0] ?? {}) as { run?: string; token?: number };
+    if (command === 'save') scene.writers.set(`${run} ${token}`, version);
+    return access.call(command, ...given);
+  };
+  const worker = new WorkerProcess(host, { ...access, call }, { name, version });
+  scene.workerVersion = version;
   crew.workers.set(host, worker);
   worker.flows.work(workflowsOf(scene, service, worker), {
     leaseMs,
