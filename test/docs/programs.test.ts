@@ -25,8 +25,8 @@ import { anyWarning, expectWarnings } from '../support/warnings.ts';
 
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
-  // test/workflows/patterns.test.ts and signals.test.ts run the same patterns.
-  'docs/build/workflow-patterns.md': 6,
+  // test/workflows/patterns.test.ts, signals.test.ts and rules.test.ts run the same patterns.
+  'docs/build/workflow-patterns.md': 7,
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 1,

@@ -105,6 +105,8 @@ test('the status names the generation of each node, and who holds each feature b
       'builds bcde',
       'standbys bcde',
       'migrateFirst bcde',
+      'backupLosses bcde',
+      'statementLimits bcde',
       'workflows4 bcde',
     ],
   );
@@ -260,6 +262,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows3 c:hold',
     'importCycles c:hold',
     'builds c:hold',
+    'statementLimits c:hold',
     'workflows4 c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
@@ -286,6 +289,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows3 c:hold',
     'importCycles c:hold',
     'builds c:hold',
+    'statementLimits c:hold',
     'workflows4 c:hold',
   ]);
 });
