@@ -68,7 +68,10 @@ async function problemIn(link: Link, replay: Replay, run: RunSummary): Promise<s
   await checkHeldSignals(link, replay);
   // A misuse of `flow` counts only if the run has not already failed or been cancelled.
   const mistake = records.stop === undefined ? usageError : undefined;
-  return invocation.stuckReason() ?? mistake?.error.message ?? changedInputOf(invocation);
+  // A completed child would only undo its steps.
+  const reason =
+    run.status === 'completed' ? invocation.historyMismatch() : invocation.stuckReason();
+  return reason ?? mistake?.error.message ?? changedInputOf(invocation);
 }
 
 /**

@@ -260,6 +260,27 @@ for (const end of ['has ended', 'was lost'])
     if (end === 'has ended') assert.deepEqual(story.log, ['pack']);
   });
 
+test('a replacing step runs if only a parallel branch has gone on', async () => {
+  const story = new Story();
+  const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const version =
+    (pay: Body): Body =>
+    (flow, work, input) =>
+      Promise.all([
+        flow.step('reserve', () => first.promise).then(() => pay(flow, work, input)),
+        flow.step('load', () => second.promise).then(() => flow.sleep('rest', 10)),
+      ]);
+  const older = await story.begin(version((_, work) => work('charge').then(() => work('pack'))));
+  const stopped = older.stop();
+  first.resolve();
+  await stage.cluster.advance(10);
+  second.resolve();
+  await stopped;
+  stage.work(story.define(version(replaced), ['charge']));
+  await story.reached('completed');
+  assert.deepEqual(story.log, ['collect', 'pack']);
+});
+
 test('a cancellation does not run the step of a guard that has no answer', async () => {
   const story = new Story();
   const older = await story.begin((flow) => flow.step('charge', () => new Promise(() => {})));

@@ -105,9 +105,7 @@ export function endOrResume(turn: Turn, run: Run, end: End, resultSize: number):
   setPinned(turn, run, isPinned);
 }
 
-/**
- * Makes a completed child undo its steps. It answers when it is cancelled, or an undo has failed.
- */
+/** Has a completed child undo its steps. It answers when it is cancelled, or an undo fails. */
 export function undoChild(turn: Turn, request: ChildCall): void {
   const run = runAt(turn.shard, keyOf(request));
   if (run === undefined) return refuse(turn, request, 'is no longer kept');

@@ -172,9 +172,7 @@ function failedUndosIn(history: readonly Entry[]): Set<string> {
   return new Set(undos.filter(({ state }) => state !== 'done').map(({ name }) => name));
 }
 
-/**
- * The names of the steps and waits that a retry removes from the history, so that they run again.
- */
+/** The names that a retry removes from the history, so that they run again. */
 function droppedIn(history: readonly Entry[]): Set<string> {
   const stopAt = history.findIndex(isStop);
   const dropped = new Set<string>();

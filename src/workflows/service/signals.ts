@@ -264,10 +264,7 @@ export function serveOpenWaits(turn: Turn, run: Run): void {
   endOverdue(turn, run, Infinity);
 }
 
-/**
- * After the changes of a worker of release 0.4.0, each new wait takes the oldest signal of its
- * name.
- */
+/** After the changes of a worker of release 0.4.0, each new wait takes its oldest signal. */
 function serveNewWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;
   for (const wait of run.waits?.slice() ?? []) {

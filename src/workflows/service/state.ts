@@ -275,9 +275,7 @@ export interface Line {
   unsettled?: Set<string>;
   /** The runs whose `earlyCalls` have waited long enough to cause a finding. */
   early?: Set<string>;
-  /**
-   * The runs with open waits whose answers a recovery may have lost, and the names of those waits.
-   */
+  /** By their runs: the open waits whose answers a recovery may have lost. */
   doubted?: Map<string, Set<string>>;
 }
 

@@ -290,9 +290,7 @@ export class Execution implements Hold {
     return saved.isHeld;
   }
 
-  /**
-   * Saves the changes. If the service rejects them as unwritable, saves the status `stuck` instead.
-   */
+  /** Saves the changes, or the status `stuck` if the service rejects them as unwritable. */
   async #write(
     intended: Next,
   ): Promise<{ readonly next: Next; readonly saved: Saved | undefined }> {
@@ -332,9 +330,7 @@ export class Execution implements Hold {
     };
   }
 
-  /**
-   * After the run is released: reports its error, and notifies this process if the run has ended.
-   */
+  /** After the release: reports the run's error, and notifies this process of its end. */
   #announce({ status, result, error }: Next): void {
     const { link, reporter } = this.host;
     const { run, stamp } = this.claim;

@@ -56,8 +56,11 @@ export class Guards {
     const hasPassed = this.#assumed.get(name) ?? (!isReached && this.#hasLaterEntry());
     const isNew = !hasPassed && !this.answers.has(name) && name !== concurrencyWaitName;
     if (isNew && !isReached && v.is(stepName, name)) this.unnoted.push(name);
-    if (isNew && this.#removed.length > 0)
-      this.#laterFrom.set(name, Math.max(this.#laterFromNow(), reachedAt ?? 0));
+    if (isNew && this.#removed.length > 0) {
+      // A guarded step, or one that a retry repeats, may end after steps that lie behind it.
+      const seenLength = this.#lengthUpTo((entry) => !records.reachedNames.has(entry.name));
+      this.#laterFrom.set(name, Math.max(seenLength, reachedAt ?? 0));
+    }
     this.answers.set(name, hasPassed);
     return hasPassed;
   }
@@ -97,18 +100,8 @@ export class Guards {
       );
   }
 
-  /** What a retry runs again ends after all that it has kept, whichever came first before. */
-  #laterFromNow(): number {
-    const { entries } = this.#position.records;
-    const keptFrom = this.#lengthUpTo(({ isOptional }) => isOptional);
-    const at = entries.findIndex(
-      (it, at) => at >= keptFrom && it.name && it.isOptional && this.#mayBeRemoved(it),
-    );
-    return at === -1 ? this.#lengthUpTo(() => true) : at;
-  }
-
   /** The length of the history up to the last outcome of some kind that the function has got. */
-  #lengthUpTo(counts: (entry: HistoryEntry) => boolean | undefined): number {
+  #lengthUpTo(counts: (entry: HistoryEntry) => boolean): number {
     const { records, outcomeRounds } = this.#position;
     return records.entries.findLastIndex((it) => outcomeRounds.has(it.name) && counts(it)) + 1;
   }

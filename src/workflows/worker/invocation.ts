@@ -91,6 +91,8 @@ export class Invocation {
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** The length of the history up to the last outcome that the function has received. */
   seenLength = 0;
+  /** How many items of a `flow.map` were begun beyond its limit, so that the history fits. */
+  extraItemCount = 0;
 
   readonly #replay: Replayed;
   /** Observes the function's promises, to tell which are awaited and which have lost a race. */
@@ -173,11 +175,11 @@ export class Invocation {
 
   /** Opens a task. The execution does so for undos. */
   add(task: Task): RequestedTask {
-    const { round } = this.#tracer;
+    const pendingResult = this.#tracer.newPendingResult();
     const asked = {
       task,
-      pendingResult: this.#tracer.newPendingResult(),
-      round,
+      pendingResult,
+      round: this.#tracer.round,
       historyLength: this.seenLength,
     };
     const { first, entry } = this.records.get(task.name) ?? {};
@@ -391,6 +393,7 @@ export class Invocation {
     await this.#tracer.runRound(() => {
       hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin());
     });
+    this.extraItemCount += Number(hasBegun);
     return hasBegun;
   }
 

@@ -13,10 +13,7 @@ import { type ClaimedRun, versionIn } from '../service/views.ts';
  */
 export const submitAttemptsMax = 10;
 
-/**
- * The service ignores a result that it already has, so the call may be repeated. @throws its last
- * error
- */
+/** The service ignores a result that it has, so a call may be repeated. @throws its last error */
 export async function submitLateResult(
   link: Link,
   claim: ClaimedRun,

@@ -19,19 +19,19 @@ import type { Task } from './tasks.ts';
 export async function lostStepsOf(replay: Replay): Promise<Task[]> {
   const { invocation, records } = replay;
   const tasks = [...invocation.tasksToStart];
-  const replayWithGuards = async (assumed: ReadonlyMap<string, boolean>): Promise<Invocation> => {
-    const trial = await replay.trial(records.entries, assumed);
+  const replayWithGuards = async (...assumed: [string, boolean][]): Promise<Invocation> => {
+    const trial = await replay.trial(records.entries, ...assumed);
     if (trial.historyMismatch() === undefined) tasks.push(...trial.tasksToStart);
     return trial;
   };
   // The previous worker may have run a step that now looks passed: try each such guard with false.
   for (const name of guardsThatAnswered(invocation, true).slice(-triedGuardsMax))
-    await replayWithGuards(new Map([[name, false]]));
+    await replayWithGuards([name, false]);
   // Its code may have lacked guarded steps: skip one more of them in each replay.
   const skipped = new Map<string, boolean>();
   let [next] = guardsThatAnswered(invocation, false);
   while (next !== undefined && skipped.size < triedGuardsMax)
-    [next] = guardsThatAnswered(await replayWithGuards(skipped.set(next, true)), false);
+    [next] = guardsThatAnswered(await replayWithGuards(...skipped.set(next, true)), false);
   const steps = tasks.filter(({ work }) => work !== undefined);
   return [...new Map(steps.map((task) => [task.name, task])).values()];
 }

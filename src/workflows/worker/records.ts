@@ -25,10 +25,7 @@ export class Records {
   stop: Change | undefined;
   /** The steps whose last attempt has left no outcome. */
   readonly interruptedSteps = new LazySet<string>();
-  /**
-   * The results that came too late, as the entries that they would have had if they had come in
-   * time.
-   */
+  /** The results that came too late, as the entries that they would have had in time. */
   readonly lateResults = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
   readonly unansweredCalls = new LazyMap<string, Change>();

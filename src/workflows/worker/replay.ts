@@ -10,6 +10,9 @@ import { invalid, type StoredValue, storableCopy } from '../values.ts';
 import { triedGuardsMax } from './guards.ts';
 import { type Failure, Invocation, type Replayed } from './invocation.ts';
 import { type HistoryEntry, Records } from './records.ts';
+import { concurrencyWaitName } from './tasks.ts';
+
+type GuardAnswer = readonly [name: string, hasPassed: boolean];
 
 /** One run's history, and the present call of its function. */
 export class Replay implements Replayed {
@@ -31,12 +34,15 @@ export class Replay implements Replayed {
   /** The function has got an outcome that has since left the history. */
   #isOutdated = false;
   #hasTriedGuards = false;
+  /** Absent in a trial, and for code that has removed nothing. */
+  readonly #checkedGuards: Set<string> | undefined;
 
-  constructor(workflow: Workflow, script: Script, assumed?: ReadonlyMap<string, boolean>) {
+  constructor(workflow: Workflow, script: Script, assumed?: readonly GuardAnswer[]) {
     this.workflow = workflow;
     this.script = script;
     this.assumedGuards = new Map(assumed);
     this.invocation = new Invocation(this);
+    if (!assumed && workflow.removed?.length) this.#checkedGuards = new Set([concurrencyWaitName]);
   }
 
   /** Takes the next entry of the history. */
@@ -52,14 +58,12 @@ export class Replay implements Replayed {
     await (this.#isOutdated ? this.#callAgain() : this.invocation.deliverOutcomes());
     if (this.invocation.unaskedNames.size > 0 && !this.#hasTriedGuards)
       await this.#skipPassedGuards();
+    if (this.#checkedGuards && this.invocation.guards.answers.size > 0) await this.#checkGuards();
   }
 
   /** What the function would do with another history, or with other answers of its guards. */
-  async trial(
-    entries: readonly HistoryEntry[],
-    assumed?: ReadonlyMap<string, boolean>,
-  ): Promise<Invocation> {
-    const other = new Replay(this.workflow, this.script, assumed);
+  async trial(entries: readonly HistoryEntry[], ...assumed: GuardAnswer[]): Promise<Invocation> {
+    const other = new Replay(this.workflow, this.script, [...this.assumedGuards, ...assumed]);
     for (const entry of entries) other.addEntry(entry);
     await other.advance();
     return other.invocation;
@@ -112,6 +116,22 @@ export class Replay implements Replayed {
       if (unaskedCount() > bestCount) await this.#assume(name, true);
     }
     this.#hasTriedGuards = tried.length > 0;
+  }
+
+  /**
+   * An entry of a parallel branch makes a guard true, although the run may not have begun the step
+   * that the guarded one replaces, and would do neither. So true stands only if an entry needs it.
+   */
+  async #checkGuards(): Promise<void> {
+    const { records, invocation } = this;
+    const isNew = ([name, hasPassed]: GuardAnswer) => hasPassed && !this.#checkedGuards?.has(name);
+    const passed = records.stop ? [] : [...invocation.guards.answers].filter(isNew);
+    for (const [name] of passed) this.#checkedGuards?.add(name);
+    for (const [name] of passed.slice(-triedGuardsMax)) {
+      const { names, extraItemCount } = await this.trial(records.entries, [name, false]);
+      const fits = [...this.invocation.names].every((it) => names.has(it) || !records.has(it));
+      if (fits && extraItemCount <= this.invocation.extraItemCount) await this.#assume(name, false);
+    }
   }
 
   #assume(guard: string, hasPassed: boolean): Promise<void> {

@@ -14,9 +14,7 @@ export function microtasksDrained(): Promise<void> {
   return new Promise((resolve) => void resolved.then(() => process.nextTick(resolve)));
 }
 
-/**
- * One listener serves all runs of the process, because Node.js warns of more than ten listeners.
- */
+/** One listener serves all runs of the process, because Node.js warns of more than ten. */
 const handlers = new Map<unknown, (reason: unknown) => void>();
 const presentOwner = new AsyncLocalStorage<object>();
 

@@ -24,10 +24,7 @@ export class Steps {
   readonly #replay: Replay;
   readonly #owner: AttemptOwner;
   readonly #running = new Set<StepAttempt>();
-  /**
-   * The outcomes that the function has yet to get. A `Change` is an outcome that has needed no
-   * attempt.
-   */
+  /** The outcomes that the function has yet to get. A `Change` has needed no attempt. */
   readonly #outcomeQueue: (StepAttempt | Change)[] = [];
   /** The steps that the service was last told of. */
   #reportedSteps: readonly Running[] = [];
@@ -130,10 +127,7 @@ export class Steps {
     this.#reportedGuarded = [];
   }
 
-  /**
-   * Once the lease is lost: submits to the service the results among these changes, and those that
-   * are queued.
-   */
+  /** Once the lease is lost: submits the results among these changes, and the queued ones. */
   handInResults(unsaved: readonly Change[] = []): void {
     assert(this.#hold.isLost, 'a worker that holds its run writes the results');
     for (const change of unsaved)

@@ -39,9 +39,7 @@ interface Mark {
 
 type Marked = Promise<unknown> & { [markKey]?: Mark };
 
-/**
- * State that is carried from one hook event to the next. It is global, because the hooks are.
- */
+/** State that is carried from one hook event to the next. It is global, as the hooks are. */
 const hookState: {
   /** Set while a microtask of some workflow's function runs. */
   work: { readonly tracer: Tracer; readonly microtask: Microtask } | undefined;

@@ -17,9 +17,7 @@ export class Undos {
   readonly #unstoredResults: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
-  /**
-   * How many late results (of steps that succeeded after they were given up) `#pending` includes.
-   */
+  /** How many late results `#pending` includes. */
   #lateCount = 0;
 
   /** @param unstored the results of steps that could not be stored, and that this worker has */

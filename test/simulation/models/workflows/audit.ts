@@ -67,12 +67,8 @@ const expectedFailure = new RegExp(
 function checkResult(books: Books, { outcomes, seen }: Result): void {
   const { scene, order, runs, check } = books;
   checkReliance(books, outcomes);
-  for (const site of seen.flatMap((each) => /^skipped (.*)/.exec(each)?.[1] ?? [])) {
-    // The history does not show that a removed step has held up the branch in front of the guard.
-    const isHidden = order.members.get(site.replace(/[^/]*$/, ''))?.hasLostRemoved === true;
-    const hasPassed = order.passed.has(site) || isHidden;
-    check('A run skips only a step that older code has passed', hasPassed, site);
-  }
+  for (const site of seen.flatMap((each) => /^skipped (.*)/.exec(each)?.[1] ?? []))
+    check('A run skips only a step that older code has passed', order.passed.has(site), site);
   for (const receipt of outcomes.filter((outcome) => typeof outcome === 'object')) {
     const effect = standing(order).find((each) => isSame(each, receipt));
     const what = `its result relies on ${JSON.stringify(receipt)}`;

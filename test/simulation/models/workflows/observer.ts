@@ -130,7 +130,7 @@ function observeSave(
 /** @param error of a stuck run; empty if its worker's code may be older than its history */
 function judge(scene: Scene, sight: Sight, status: string, error: string): void {
   const { order, member, history } = sight;
-  const { asked, received, taken, breaches, end, mayBeStuck } = interpret(caseOf(sight));
+  const { asked, received, taken, breaches, missing, end, mayBeStuck } = interpret(caseOf(sight));
   const breach = (rule: string, what: string): void => report(scene, sight, { rule, what });
   const hasReturned = status === 'completed' || status === 'continued';
   scene.run.count('judged');
@@ -140,6 +140,9 @@ function judge(scene: Scene, sight: Sight, status: string, error: string): void 
       report(scene, sight, each);
   for (const line of history) order.judged.add(idOf(member, line));
   if (hasReturned && end?.hasReturned !== true) breach(rules.effects, 'it has returned too early');
+  // An error may have abandoned the branch of such a step.
+  if (hasReturned && missing.length > 0 && history.every(({ state }) => state !== 'failed'))
+    breach(rules.replaced, missing.join());
   if (status === 'stuck' && error !== '') {
     scene.run.count('unanswered');
     const mayHaveOutdated = order.hasUndone === true && /came after/.test(error);
@@ -148,7 +151,6 @@ function judge(scene: Scene, sight: Sight, status: string, error: string): void 
   }
   // A lost worker may have had other code, and so may have gone another way.
   const lost = history.filter(({ kind }) => kind === 'lost').map(({ target }) => target);
-  member.hasLostRemoved ||= lost.some((name = 'old') => name.startsWith('old'));
   for (const name of [...asked.keys(), ...lost]) member.permitted.add(name);
   if (!member.permitted.has(undefined) && !order.isForced)
     for (const { name } of order.effects.filter((effect) => effect.member === member))

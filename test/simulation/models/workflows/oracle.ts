@@ -58,6 +58,8 @@ export interface Verdict {
   /** The numbers of the signals that are used up. */
   readonly taken: Set<number>;
   readonly breaches: Breach[];
+  /** The steps of which the history has nothing, nor of the step that they replace. */
+  readonly missing: string[];
   /** How the function has ended. `culprit` is the name whose own error it has thrown. */
   end?: { readonly hasReturned: boolean; readonly culprit?: string | undefined };
   /** The run has met a case for which the rules have no answer. */
@@ -69,6 +71,7 @@ export const rules = {
   timeout: 'An awaited wait times out only if no signal has come in time',
   flag: 'A run does not go on without a signal that is held back from its flag',
   guard: 'A guarded step runs only in a run that has not passed it',
+  replaced: 'A run that returns has done a replaced step or its replacement',
   effects: 'A run has only the effects that its program and its history permit',
   retry: 'A retry drops an outcome only for its own error, or for an undone step',
   refusal: 'A stray unread signal does not make a retry unsafe',
@@ -136,6 +139,7 @@ class Interpreter {
     received: new Set(),
     taken: new Set(),
     breaches: [],
+    missing: [],
     mayBeStuck: false,
   };
   /** What has been asked for, and what happens at its outcome. */
@@ -265,6 +269,8 @@ class Interpreter {
     const first = history.find((line) => line.name === name);
     if (replaces !== undefined) this.#verdict.asked.set(replaces, this.#length);
     if (replaces !== undefined && !first?.isOptional) this.#checkGuard(name, replaces);
+    const isOfEither = (line: Line): boolean => [name, replaces].includes(line.name || line.target);
+    if (replaces !== undefined && !history.some(isOfEither)) this.#verdict.missing.push(name);
     if (addedIn !== undefined && first === undefined)
       this.#verdict.mayBeStuck ||= history.some(
         (line) =>

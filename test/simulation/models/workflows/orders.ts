@@ -32,8 +32,6 @@ export interface Member extends RunName {
   readonly permitted: Set<string | undefined>;
   /** By the oracle's last verdict: the names whose effects make the run unsettled if they stand. */
   leftOver?: ReadonlySet<string | undefined>;
-  /** A worker was lost in a step of it that a deployment has removed, or may have been. */
-  hasLostRemoved?: boolean;
 }
 
 /** What a step or call returns, and its undo gets. */
