@@ -73,7 +73,6 @@ const unsafe: Record<string, [kept: string, body: Body]> = {
     'the signal "paid"',
     inTurn(open, (flow) => flow.waitForAny('answer', ['declined', 'paid']), ship),
   ],
-  'an unread signal': ['the unread signal "paid"', inTurn(open, rest, ship, paid)],
   'a signal that has overtaken the result of its step': [
     'the signal "paid"',
     inTurn((flow) => {

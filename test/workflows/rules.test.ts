@@ -328,6 +328,28 @@ test('a guard is true for a step that a retry has kept behind it', async () => {
   assert.deepEqual(story.log, ['book']);
 });
 
+test('a guard is true for a step that ended after the failure, and that a retry has kept', async () => {
+  const story = new Story();
+  const mailed = Promise.withResolvers<void>();
+  const mail = (flow: Flow) => flow.step('mail', () => mailed.promise);
+  const pause = (flow: Flow) => flow.sleep('pause', 10);
+  const older = await story.begin((flow) =>
+    Promise.all([mail(flow), pause(flow).then(() => assert.fail('a bug'))]),
+  );
+  mailed.resolve();
+  await story.reached('failed');
+  await older.stop();
+  await story.retry();
+  const body: Body = async (flow, work) => {
+    await pause(flow);
+    if (!flow.hasPassed('screen')) await work('screen');
+    await mail(flow);
+  };
+  stage.work(story.define(body));
+  await story.reached('completed');
+  assert.deepEqual(story.log, []);
+});
+
 const bygones: Record<string, (flow: Flow) => Promise<unknown>> = {
   'a timeout': (flow) => flow.waitForAny('month', ['cancel'], { timeout: '1h' }),
   'a caught error': (flow) => flow.waitFor('month', { timeout: '1h' }).catch(() => {}),

@@ -115,6 +115,8 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
   };
   if (circumstances.version > 2)
     for (const note of reachedNotesOf(run, { dropped, children, followers })) addNote(note);
+  // Guards trust the kept entries only if there is such a note, because version 2 left none.
+  if (circumstances.version > 3 && dropped.size === 0) addNote(noteOf('reached', ''));
   for (const name of dropped) {
     const account = accounts.get(name);
     if (account === undefined) continue;
