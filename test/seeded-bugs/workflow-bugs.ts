@@ -230,7 +230,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run goes on without the signal that is held back from its flag.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 10,
     places: [{ function: 'wouldMatter', change: { returns: 'false' } }],
   },
   {
@@ -246,7 +246,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out by the list of the code that has begun it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 3,
+    seed: 1,
     places: [
       { function: 'timeOut', beside: 'takerOf', change: { condition: 'never' } },
       { function: 'relist', beside: 'takerOf', change: { returns: 'undefined' } },
@@ -265,7 +265,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run does both a removed step and the one that replaces it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'mayBeRemoved', change: { returns: 'false' } }],
   },
   {
@@ -295,7 +295,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'After a retry, a wait takes a signal that came after a step which was undone.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 6,
     places: [{ function: 'rewind', beside: 'droppedIn', change: { without: 'outdatedBy' } }],
   },
   {
@@ -303,7 +303,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run that has left an effect with an undo is settled by continueAsNew.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 10,
     places: [{ function: 'carriedUnsettledOf', change: { returns: '[]' } }],
   },
   {
