@@ -116,9 +116,9 @@ export interface BuildFacts extends OfferedBuild {
   /** Present while the history is empty: records the first build of the folder. */
   readonly adoption: BuildProposal | undefined;
   /** The files of SQL that the cluster has not run: those of the request, or else of this build. */
-  readonly dueFiles: readonly string[];
+  readonly dueFiles?: readonly string[];
   /** Why those of the request cannot run now, as a sentence. */
-  readonly requestRefusal: string | undefined;
+  readonly requestRefusal?: string | undefined;
 }
 
 /** The bounds of a history. */

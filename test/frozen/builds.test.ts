@@ -10,6 +10,7 @@ import { type CommandContext, command, defineMachine, query } from '../../src/in
 import { keptBuildsKey } from '../../src/node/shared/frozen-machines.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
+import { workflowMachine } from '../../src/workflows/index.ts';
 import { type AnyService, code, file, TestBuilds } from '../support/builds.ts';
 
 type Calls = Record<string, (input?: unknown, options?: object) => Promise<unknown>>;
@@ -243,6 +244,34 @@ test('no service switches while another one is blocked, unless that is held', as
   assert.deepEqual(await tillAfter({ machines: { shop: old, till } }), untouched);
   const held = await tillAfter({ machines, holdVersions: { shop: 1 } });
   assert.deepEqual(held, { version: 2, heldBackBy: [] });
+});
+
+test('a service does not wait for the workflows, whose version comes with the release', async () => {
+  const builds = new TestBuilds();
+  const [old, next] = ['old', 'next'].map((it) => builds.image(builds.add(it, counting(it))));
+  const options = { others: { workflows: workflowMachine }, holdVersions: { workflows: 3 } };
+  await using shop = await Shop.open(old as AnyService, options);
+  await shop.cluster.advance(3_000);
+  // As a node of an earlier release, this one lacks the newest version.
+  const { previous } = workflowMachine.definition;
+  for (const [nodeId, workflows] of Object.entries({
+    a: workflowMachine,
+    b: workflowMachine,
+    c: previous,
+  }))
+    await shop.cluster.restart(nodeId, {
+      holdVersions: {},
+      machines: { shop: next, workflows } as never,
+    });
+  const { partitionId = 0 } =
+    shop.cluster
+      .node()
+      .partitionMap()
+      .partitions.find((it) => it.machine === 'shop') ?? {};
+  await shop.cluster.advance(1_000);
+  await shop.cluster.node().transferLeadership(partitionId, 'a');
+  await shop.cluster.advance(5_000);
+  assert.deepEqual(await shop.status(), { versions: [2], why: '' });
 });
 
 test('a service waits for the rollout of another one that its nodes have begun', async () => {

@@ -13,6 +13,7 @@ import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
   buildProblemOf,
+  comesWithRelease,
   machineNameOf,
   machinesBehind,
   planOtherMachine,
@@ -73,7 +74,7 @@ export async function machineVersions(
     const progress = progressOf(memberFacts, ids, running);
     const isBuiltIn = partitions.every(({ versionState }) => versionState?.facts.isBuiltIn);
     const ofOthers = behind.flatMap(({ partitionIds, obstacles }) =>
-      isBuiltIn || partitionIds.includes(ids[0] ?? 0) ? [] : obstacles,
+      partitions.some(comesWithRelease) || partitionIds.includes(ids[0] ?? 0) ? [] : obstacles,
     );
     const status = withBackupNeeds(api, versionsOf(memberFacts, { machine, ids, ofOthers }));
     const builds = buildsOf(api, ids[0] ?? 0, status);

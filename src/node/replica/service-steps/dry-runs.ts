@@ -12,10 +12,12 @@ import { flag, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { termAt } from '../../../raft/log.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Topic } from '../../peers/index.ts';
-import { nowMs } from '../../shared/index.ts';
+import { poll, type Topic } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
 import { addPause, cancelPause } from '../pauses.ts';
+import { leaderNode } from '../replicas.ts';
 import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
@@ -48,14 +50,34 @@ export const dryRunTopic: Topic<DryRunRequest, boolean, Replicas> = {
   isReadOnly: true,
   request: record<DryRunRequest>({ partitionId: whole, version: whole }),
   response: flag,
-  async answer(replicas, { partitionId, version }) {
+  async answer(replicas, { partitionId, version }, from) {
     const partition = replicas.partitions.get(partitionId);
     if (partition === undefined) return false;
     const isTried = (): boolean => validDryRun(replicas, partition)?.version === version;
+    // The partition's own leader makes up for a state that lacks entries, by a dry run of its own.
+    const isFit = (): boolean =>
+      isTried() ||
+      from === leaderNode(replicas, partition) ||
+      hasNoState(partition) ||
+      knowsCommitted(partition);
+    const limits = limitsIn(replicas, replicas.settings.electionMs / 2);
+    if (!isFit() && (await poll(replicas.peers, limits, isFit)) === undefined) return false;
     if (!isTried()) await tryMigration(replicas, partition, version);
     return isTried() && partition.versionState?.dryRun?.failure === undefined;
   },
 };
+
+/**
+ * After a start, the state may lack entries until a leader has committed one in the current term.
+ */
+export function knowsCommitted({ raft }: Partition): boolean {
+  return raft.leader !== undefined && termAt(raft.log, raft.log.commitIndex) === raft.currentTerm;
+}
+
+/** Such a replica has no state to try, and will apply the switch later, or get a snapshot. */
+function hasNoState({ stopError, keyRange }: Partition): boolean {
+  return stopError !== undefined || keyRange.applied.isEmptied;
+}
 
 /**
  * The most recent dry run, unless it has expired: the state changes, so no dry run is valid for
@@ -150,8 +172,7 @@ function tryFromPause(
       costMs(replicas, dryRun) - costMs(replicas, versioning.dryRun);
     versioning.dryRun = dryRun;
   };
-  // Such a replica has no state to try, and will apply the switch later, or get a snapshot.
-  if (partition.stopError !== undefined || partition.keyRange.applied.isEmptied) {
+  if (hasNoState(partition)) {
     recordDryRun({ failure: undefined, index: triedIndex(), durationMs: 0 });
     return Promise.resolve();
   }

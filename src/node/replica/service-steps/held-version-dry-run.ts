@@ -3,11 +3,10 @@
 // the earlier code can still be deployed again. It needs no leader for that: the node may be the
 // only one that has the new code.
 
-import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { heldVersionOf } from '../versions/own-version.ts';
-import { isLongAgo, lastDryRunOf, tryMigration } from './dry-runs.ts';
+import { isLongAgo, knowsCommitted, lastDryRunOf, tryMigration } from './dry-runs.ts';
 
 /** Called at every tick. */
 export function tickHolds(replicas: Replicas): void {
@@ -26,15 +25,13 @@ async function tryHeld(replicas: Replicas): Promise<void> {
 }
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
-  const { versionState, raft, applyState, stopError } = partition;
+  const { versionState, applyState, stopError } = partition;
   if (versionState === undefined || stopError !== undefined || !hasReplica(partition)) return false;
   const { facts } = versionState;
   const dryRun = lastDryRunOf(partition);
   if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
   if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
-  // After a start, the state may lack entries until a leader has committed one in the current term.
-  if (raft.leader === undefined || termAt(raft.log, raft.log.commitIndex) !== raft.currentTerm)
-    return false;
+  if (!knowsCommitted(partition)) return false;
   if (dryRun?.version !== facts.newestVersion) return true;
   if (!isLongAgo(replicas, dryRun)) return false;
   // `holdVersions` may stay set for days, and a dry run blocks the application. So a dry run that

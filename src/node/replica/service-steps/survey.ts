@@ -252,7 +252,8 @@ export async function surveyMachine(
     typedPartitionsOf(replicas)
       .get(name)
       ?.map(({ id }) => id) ?? [];
-  const others = machinesBehind(replicas).filter((each) => each.name !== name);
+  const behind = comesWithRelease(partition) ? [] : machinesBehind(replicas);
+  const others = behind.filter((each) => each.name !== name);
   const askedIds = [...partitionIds, ...others.flatMap((each) => each.partitionIds)];
   const versionSurvey = await surveyVersions(replicas, askedIds);
   // A split that has begun meanwhile may have taken rows to a partition that was not asked about.
@@ -266,13 +267,18 @@ export async function surveyMachine(
  * One that switches only on demand is not waited for.
  */
 export function machinesBehind(replicas: Replicas): MachinePartitions[] {
-  const isBehind = ({ versionState }: Partition): boolean => {
-    const { version = 0, newestVersion = 0, isBuiltIn, isOnDemand } = versionState?.facts ?? {};
-    return Math.max(1, version) < newestVersion && !isBuiltIn && !isOnDemand;
+  const isBehind = (partition: Partition): boolean => {
+    const { version = 0, newestVersion = 0, isOnDemand } = partition.versionState?.facts ?? {};
+    return Math.max(1, version) < newestVersion && !isOnDemand && !comesWithRelease(partition);
   };
   return [...typedPartitionsOf(replicas)].flatMap(([name, partitions]) =>
     partitions.some(isBehind) ? { name, partitionIds: partitions.map(({ id }) => id) } : [],
   );
+}
+
+/** Such a machine switches when Kommander is upgraded, whatever becomes of the application's. */
+export function comesWithRelease({ versionState }: Partition): boolean {
+  return versionState?.facts.isBuiltIn === true || versionState?.facts.isWorkflows === true;
 }
 
 /** By the names of their machines, and in the same order on every node. */
