@@ -4,109 +4,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { sqlOfFiles } from '../../src/base/migration-files.ts';
-import { type BuildMigration, filesOf } from '../../src/frozen/builds/format.ts';
-import { type CommandContext, command, defineMachine, query } from '../../src/index.ts';
+import type { BuildMigration } from '../../src/frozen/builds/format.ts';
+import { type CommandContext, command, defineMachine } from '../../src/index.ts';
 import { keptBuildsKey } from '../../src/node/shared/frozen-machines.ts';
-import { type Database, sqlite } from '../../src/sqlite/index.ts';
-import { type TestCluster, testCluster } from '../../src/testing/index.ts';
-import { workflowMachine } from '../../src/workflows/index.ts';
+import { testCluster } from '../../src/testing/index.ts';
 import { type AnyService, code, file, TestBuilds } from '../support/builds.ts';
-
-type Calls = Record<string, (input?: unknown, options?: object) => Promise<unknown>>;
-
-/** A cluster whose nodes each have an image of the service `shop`. */
-class Shop {
-  readonly cluster: TestCluster;
-  readonly #images = new Map<string, AnyService>();
-  readonly #others: object;
-
-  constructor(cluster: TestCluster, image: AnyService, others: object) {
-    this.cluster = cluster;
-    this.#others = others;
-    for (const nodeId of cluster.nodeIds) this.#images.set(nodeId, image);
-  }
-
-  static async open(image: AnyService, { others = {}, ...options }: Record<string, unknown> = {}) {
-    const machines = { shop: image, ...(others as object) };
-    return new Shop(await testCluster({ ...options, machines }), image, others as object);
-  }
-
-  at(nodeId = 'a'): Calls {
-    return this.cluster.node(nodeId).service(this.#images.get(nodeId) as AnyService) as never;
-  }
-
-  async restart(nodeId: string, shop: AnyService, options: object = {}): Promise<void> {
-    await this.cluster.restart(nodeId, { ...options, machines: { shop, ...this.#others } });
-    this.#images.set(nodeId, shop);
-  }
-
-  async deploy(shop: AnyService, options?: object): Promise<void> {
-    for (const nodeId of this.cluster.nodeIds) await this.restart(nodeId, shop, options);
-    await this.cluster.advance(3_000);
-  }
-
-  async status() {
-    const { machines = [] } = await this.cluster.node().upgradeStatus();
-    const { versions = [], heldBackBy = [] } = machines.find((it) => it.machine === 'shop') ?? {};
-    const why = heldBackBy.map(({ reason, message }) => `${reason}: ${message}`).join('\n');
-    return { versions: versions.map(({ version }) => version), why };
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.cluster.close();
-  }
-}
-
-const items = file('1.sql', 'CREATE TABLE items (id TEXT PRIMARY KEY, price INT)');
-
-/** A build with tables that are divided by `id`. */
-function withTables(builds: TestBuilds, title: string, ...later: BuildMigration[]): string {
-  const migrations = [items, ...later];
-  const schema = sqlOfFiles(filesOf(migrations));
-  const keys = { items: 'id', ...(schema.includes('notes') && { notes: 'id' }) };
-  const byId = { key: String };
-  return builds.add(
-    title,
-    {
-      initial: sqlite({ schema, keys }),
-      commands: {
-        add: command(byId, (db: Database, id) => {
-          db.run('INSERT INTO items (id, price) VALUES (?, 1)', String(id));
-          return title;
-        }),
-      },
-      queries: {
-        get: query(byId, (db: Database, id) => ({
-          ...db.get('SELECT * FROM items WHERE id = ?', String(id)),
-        })),
-      },
-    },
-    migrations,
-  );
-}
-
-/** A schema that says which build has parsed an input. */
-function stamping(title: string) {
-  const validate = (given: unknown) =>
-    given === `not ${title}` ? { issues: [{ message: 'no' }] } : { value: title };
-  return { input: { '~standard': { version: 1 as const, vendor: 'test', validate } } };
-}
-
-/** A build in memory that counts its calls. */
-function counting(title: string, more: object = {}): object {
-  const { commands, ...rest } = more as { commands?: object };
-  return {
-    name: 'shop',
-    initial: () => ({ total: 0 }),
-    commands: {
-      add: command(stamping(title), (state: { total: number }, by) => [++state.total, title, by]),
-      ...commands,
-    },
-    queries: { state: query(stamping(title), (state: object, by) => ({ ...state, by })) },
-    ...rest,
-  };
-}
+import { counting, items, Shop, stamping, withTables } from './shop.ts';
 
 test('a cluster goes back over an added column and table, and forward without running them again', async () => {
   const builds = new TestBuilds();
@@ -215,83 +118,6 @@ test('a hotfix that would delete a column of the release that was rolled back is
     code: 'INVALID_OPTION',
     message: /fix\.sql would delete the column items\.note with its values/,
   });
-});
-
-test('no service switches while another one is blocked, unless that is held', async () => {
-  const builds = new TestBuilds();
-  const old = builds.image(withTables(builds, 'old'));
-  const failing = file('2.sql', 'UPDATE items SET price = json(id)');
-  const next = builds.image(withTables(builds, 'failing', failing));
-  const parts = { initial: () => ({}), commands: { add: () => 0 } };
-  const till = defineMachine(parts);
-  const nextTill = defineMachine({ ...parts, version: 2, previous: till, migrate: () => ({}) });
-  await using shop = await Shop.open(old, { others: { till } });
-  await shop.at().add?.('x');
-  await shop.cluster.node().service(till).add();
-  const tillAfter = async (options: object) => {
-    for (const nodeId of shop.cluster.nodeIds) await shop.cluster.restart(nodeId, options);
-    await shop.cluster.advance(5_000);
-    const { machines = [] } = await shop.cluster.node().upgradeStatus();
-    const { versions, heldBackBy } = machines.find((it) => it.machine === 'till') ?? assert.fail();
-    return { version: versions[0]?.version, heldBackBy };
-  };
-  const machines = { shop: next, till: nextTill };
-  const { version, heldBackBy } = await tillAfter({ machines });
-  assert.deepEqual([version, heldBackBy[0]?.reason], [1, 'otherService']);
-  assert.match(heldBackBy[0]?.message ?? '', /together with "shop", where .* malformed JSON/);
-  await assert.rejects(shop.cluster.node().requireVersion(3, 2), /together with "shop"/);
-  const untouched = { version: 1, heldBackBy: [] };
-  assert.deepEqual(await tillAfter({ machines: { shop: old, till } }), untouched);
-  const held = await tillAfter({ machines, holdVersions: { shop: 1 } });
-  assert.deepEqual(held, { version: 2, heldBackBy: [] });
-});
-
-test('a service does not wait for the workflows, whose version comes with the release', async () => {
-  const builds = new TestBuilds();
-  const [old, next] = ['old', 'next'].map((it) => builds.image(builds.add(it, counting(it))));
-  const options = { others: { workflows: workflowMachine }, holdVersions: { workflows: 3 } };
-  await using shop = await Shop.open(old as AnyService, options);
-  await shop.cluster.advance(3_000);
-  // As a node of an earlier release, this one lacks the newest version.
-  const { previous } = workflowMachine.definition;
-  for (const [nodeId, workflows] of Object.entries({
-    a: workflowMachine,
-    b: workflowMachine,
-    c: previous,
-  }))
-    await shop.cluster.restart(nodeId, {
-      holdVersions: {},
-      machines: { shop: next, workflows } as never,
-    });
-  const { partitionId = 0 } =
-    shop.cluster
-      .node()
-      .partitionMap()
-      .partitions.find((it) => it.machine === 'shop') ?? {};
-  await shop.cluster.advance(1_000);
-  await shop.cluster.node().transferLeadership(partitionId, 'a');
-  await shop.cluster.advance(5_000);
-  assert.deepEqual(await shop.status(), { versions: [2], why: '' });
-});
-
-test('a service waits for the rollout of another one that its nodes have begun', async () => {
-  const [shops, tills] = [new TestBuilds(), new TestBuilds()];
-  const imagesOf = (builds: TestBuilds) =>
-    ['old', 'next', 'other'].map((it) =>
-      builds.image(builds.add(it, counting(it, { name: undefined }))),
-    );
-  const [[old, next], [till, nextTill, otherTill]] = [imagesOf(shops), imagesOf(tills)];
-  await using shop = await Shop.open(old as AnyService, { others: { till } });
-  await shop.cluster.advance(3_000);
-  for (const [nodeId, each] of Object.entries({ a: nextTill, b: nextTill, c: otherTill }))
-    await shop.cluster.restart(nodeId, { machines: { shop: next, till: each } as never });
-  await shop.cluster.advance(5_000);
-  const { versions, why } = await shop.status();
-  assert.deepEqual(versions, [1]);
-  assert.match(why, /^otherCode: it switches only together with "till", where "c" has build/);
-  await shop.cluster.restart('c', { machines: { shop: next, till: nextTill } as never });
-  await shop.cluster.advance(5_000);
-  assert.deepEqual(await shop.status(), { versions: [2], why: '' });
 });
 
 test('a build with another text of a migration that has run is refused, unless it replaces that', async () => {
