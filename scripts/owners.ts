@@ -59,12 +59,13 @@ function holdsState(file: string): boolean {
 
 /**
  * For example, `replica/apply` for both `replica/apply/applier.ts` and `replica/state/apply.ts`.
+ * Each folder in `services` is a part of its own.
  */
 function partOf(file: string): string {
-  const [layer = '', first, second] = file.replace(/\.ts$/, '').split('/');
-  if (first === undefined) return 'wiring';
-  if (layer === 'peers') return layer;
-  return `${layer}/${first === 'state' ? second : first}`;
+  const names = file.replace(/\.ts$/, '').replace('/state/', '/').split('/');
+  if (names.length === 1) return 'wiring';
+  if (names[0] === 'peers') return 'peers';
+  return names.slice(0, names[1] === 'services' ? 3 : 2).join('/');
 }
 
 /**

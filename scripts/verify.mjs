@@ -20,7 +20,7 @@ const steps = [
     'promises and types in use',
     [tool('oxlint', 'oxlint'), '--type-aware', '--deny-warnings', '--format=unix'],
   ],
-  ['tidy', ['--test', '--test-reporter=dot', 'test/repository/tidy.test.ts']],
+  ['tidy', ['--test', '--test-reporter=dot', 'test/repository/{borders,tidy}.test.ts']],
   ['owners of state', ['scripts/owners.ts']],
   ['nothing unused', [tool('knip', 'knip'), '--no-progress']],
   ['generated files', ['scripts/generated-files.ts', '--check']],

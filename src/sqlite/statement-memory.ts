@@ -2,10 +2,11 @@
 // every call into JavaScript until the statement returns, and SQLite may call `random()`, a date
 // function or a trigger's listener for each of any number of rows. So these calls are counted here.
 //
-// There are two bounds. The leader writes one into the log (`service-steps/statement-limit.ts`). It
-// is compared with a count that depends only on the calls, so every replica fails the same command.
-// The other is this process's own heap. It protects against entries that have no bound, such as
-// those of earlier releases, and must never become the outcome of a command.
+// There are two bounds. The leader writes one into the log
+// (`replica/services/steps/statement-limit.ts`). It is compared with a count that depends only on
+// the calls, so every replica fails the same command. The other is this process's own heap. It
+// protects against entries that have no bound, such as those of earlier releases, and must never
+// become the outcome of a command.
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { sizeText } from '../base/wording.ts';

@@ -24,7 +24,7 @@ import { doubtsCodec } from '../../src/node/replica/divergence/stored-divergence
 import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/memory-usage.ts';
-import { demandTopic } from '../../src/node/replica/service-steps/demands.ts';
+import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
 import { holdsCodec } from '../../src/node/shared/formats/holds.ts';

@@ -6,15 +6,15 @@ import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { stackOf } from '../../base/thrown.ts';
-import { CallTime } from '../../node/api/routing/call-time.ts';
+import { CallTime } from '../../node/api/services/calls/call-time.ts';
 import {
   type Method,
   methodsOf,
   parsedInput,
   type ServiceAccess,
   validKey,
-} from '../../node/api/routing/service-access.ts';
-import { accessOf } from '../../node/api/routing/service-handles.ts';
+} from '../../node/api/services/calls/service-access.ts';
+import { accessOf } from '../../node/api/services/calls/service-handles.ts';
 import type { Parsed } from '../../services/commands/schema.ts';
 import type { AnyDefinition, PublicCall } from '../../services/definition.ts';
 import type { Caller } from '../caller.ts';

@@ -4,9 +4,9 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
 import { unpackInput } from '../../client/protocol/values.ts';
-import { writeParsed } from '../../node/api/routing/commands.ts';
-import { askQuery } from '../../node/api/routing/queries.ts';
-import { orInvalidInput } from '../../node/api/routing/service-access.ts';
+import { writeParsed } from '../../node/api/services/calls/commands.ts';
+import { askQuery } from '../../node/api/services/calls/queries.ts';
+import { orInvalidInput } from '../../node/api/services/calls/service-access.ts';
 import type { WorkOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import { Failure } from '../../services/commands/outcome.ts';

@@ -18,22 +18,22 @@ export { withAdviceOnPort } from './diagnosis/port-advice.ts';
 export { tickHealing } from './divergence/automatic-rebuild.ts';
 export { verify } from './divergence/comparison-on-demand.ts';
 export { rebuild } from './divergence/rebuild.ts';
-export { liveOf } from './events/live.ts';
-export { eventMethods } from './events/methods.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';
-export { awaitMessages } from './messages/delivery-wait.ts';
-export { relayMessages, tickRelays } from './messages/relay.ts';
 export { metricsOf } from './metrics/current-values.ts';
 export { detachTelemetryProviders, syncTelemetryProviders } from './metrics/open-telemetry.ts';
 export { tickReadiness } from './readiness/catch-up-triggers.ts';
 export { isServing, unreadyReasons } from './readiness/verdict.ts';
-export { directOf } from './routing/direct.ts';
-export { keysByMachine } from './routing/machine-keys.ts';
-export { machineMethods } from './routing/machine-methods.ts';
 export { queryReplica } from './routing/replica-query.ts';
 export { query, routeAt, routeOf } from './routing/route.ts';
-export { serviceHandle } from './routing/service-handles.ts';
-export type { Owner } from './routing/typed-handles.ts';
+export { directOf } from './services/calls/direct.ts';
+export { keysByMachine } from './services/calls/machine-keys.ts';
+export { machineMethods } from './services/calls/machine-methods.ts';
+export { serviceHandle } from './services/calls/service-handles.ts';
+export type { Owner } from './services/calls/typed-handles.ts';
+export { liveOf } from './services/events/live.ts';
+export { eventMethods } from './services/events/methods.ts';
+export { awaitMessages } from './services/messages/delivery-wait.ts';
+export { relayMessages, tickRelays } from './services/messages/relay.ts';
 export {
   expireGroupedWrites,
   flushAllPendingWrites,

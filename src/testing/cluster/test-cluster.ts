@@ -3,7 +3,7 @@
 
 import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
 import { settingsOf } from '../../base/option-table.ts';
-import { isRelaying } from '../../node/api/messages/relay.ts';
+import { isRelaying } from '../../node/api/services/messages/relay.ts';
 import { machinesAwaitingPartitions } from '../../node/control/index.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';

@@ -16,12 +16,12 @@ import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import { withAdviceOnPort } from '../../node/api/diagnosis/port-advice.ts';
-import { liveOf } from '../../node/api/events/live.ts';
-import { eventMethods } from '../../node/api/events/methods.ts';
-import { keysByMachine } from '../../node/api/routing/machine-keys.ts';
-import { machineMethods } from '../../node/api/routing/machine-methods.ts';
-import { serviceHandle } from '../../node/api/routing/service-handles.ts';
-import type { Owner } from '../../node/api/routing/typed-handles.ts';
+import { keysByMachine } from '../../node/api/services/calls/machine-keys.ts';
+import { machineMethods } from '../../node/api/services/calls/machine-methods.ts';
+import { serviceHandle } from '../../node/api/services/calls/service-handles.ts';
+import type { Owner } from '../../node/api/services/calls/typed-handles.ts';
+import { liveOf } from '../../node/api/services/events/live.ts';
+import { eventMethods } from '../../node/api/services/events/methods.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
 import type {

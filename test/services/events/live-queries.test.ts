@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
-import { liveLimits } from '../../../src/node/api/events/live.ts';
-import { watchTimes } from '../../../src/node/api/events/watches.ts';
+import { liveLimits } from '../../../src/node/api/services/events/live.ts';
+import { watchTimes } from '../../../src/node/api/services/events/watches.ts';
 import { keptLength } from '../../../src/services/service/changes.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { follow, keys } from '../../support/counters.ts';

@@ -12,7 +12,7 @@ import {
   type NodeOptions,
   type StateMachine,
 } from '../../../src/index.ts';
-import { underWayLimits } from '../../../src/node/replica/service-steps/running-migrations.ts';
+import { underWayLimits } from '../../../src/node/replica/services/steps/running-migrations.ts';
 import {
   type Agenda,
   serviceStepCodec,

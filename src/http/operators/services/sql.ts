@@ -9,9 +9,9 @@ import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
 import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
-import { versionAt } from '../../../node/api/routing/encoded-queries.ts';
-import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
-import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
+import { versionAt } from '../../../node/api/services/calls/encoded-queries.ts';
+import type { MachineRange } from '../../../node/api/services/calls/machine-keys.ts';
+import type { ServiceAccess } from '../../../node/api/services/calls/service-access.ts';
 import { aborted } from '../../../node/shared/wait.ts';
 import { storageOf } from '../../../services/service/store.ts';
 import {

@@ -10,8 +10,8 @@ import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type Certificates, newCertificates } from './certificates.ts';
 import { type History, newHistory } from './diagnosis.ts';
-import type { Relay } from './messages.ts';
 import { newReadiness, type Readiness } from './readiness.ts';
+import type { Relay } from './services/messages.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 /**
@@ -42,7 +42,7 @@ export interface Api extends Shared {
   readonly rebuildingIds: Set<PartitionId>;
   /** @owner api/divergence */
   readonly autoRebuilds: Map<PartitionId, RebuildState>;
-  /** @owner api/messages */
+  /** @owner api/services/messages */
   readonly relays: Map<PartitionId, Relay>;
 }
 

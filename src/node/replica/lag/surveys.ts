@@ -28,7 +28,7 @@ import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
-import { isSwitching } from '../state/service-steps.ts';
+import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { ownTimeoutMs, rememberedScale } from '../ticks/own-stalls.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';

@@ -26,7 +26,7 @@ import { restoreBase } from '../snapshots/restoring.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLocked, type Partition } from '../state/partition.ts';
-import { isSwitching } from '../state/service-steps.ts';
+import { isSwitching } from '../state/services/steps.ts';
 import { markDirty } from '../turns.ts';
 import { pauseApplying } from '../units/stages.ts';
 import { unservedError } from './unserved.ts';

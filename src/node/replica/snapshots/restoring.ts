@@ -24,13 +24,13 @@ import {
 } from '../../shared/index.ts';
 import { adviceFor, machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { restorePacing } from '../memory/restore-limit.ts';
+import { reviewVersion } from '../services/versions/own-version.ts';
 import { restoreSessionTable } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { closeForReads } from '../state/ranges.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
-import { reviewVersion } from '../versions/own-version.ts';
 import { durableIndexOf } from './bases.ts';
 import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';

@@ -20,7 +20,7 @@ import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
-import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
+import { newServiceSteps, type ServiceSteps } from './services/steps.ts';
 import { newSessionWork, type SessionWork } from './sessions.ts';
 import { newSkips, type Skips } from './skips.ts';
 import type { Batches } from './ticks/batching.ts';

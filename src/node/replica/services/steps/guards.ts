@@ -1,0 +1,115 @@
+// Checks the versions of a service before a membership change or merge, which could otherwise stop
+// replicas: a node must have the code of a partition that it gets, and a merge migrates the side
+// with the earlier version.
+//
+// Both checks begin with a survey of all members. Each reports (in its `facts`) the oldest and
+// newest version that it has the code of, and about its replica. `planSwitch(…).version` is the
+// latest version that a replica of a partition has reached, or 0 for none.
+
+import { isKommanderError } from '../../../../base/errors.ts';
+import { partitionBusy, partitionRefused } from '../../../../cluster/map-commands.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
+import { callPeer, poll } from '../../../peers/index.ts';
+import type { WaitLimits } from '../../../shared/index.ts';
+import type { Replicas } from '../../state/context.ts';
+import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
+import { dryRunTopic } from './dry-runs.ts';
+import { surveyVersions } from './survey.ts';
+
+/**
+ * The reason to refuse these nodes a replica or vote in a partition: one of them reports that it
+ * lacks the code of the partition's version. Undefined otherwise.
+ */
+export async function codeRefusal(
+  replicas: Replicas,
+  partitionId: PartitionId,
+  nodeIds: readonly NodeId[],
+): Promise<string | undefined> {
+  if (nodeIds.length === 0 || !hasVersions(replicas, partitionId)) return undefined;
+  const versionSurvey = await surveyVersions(replicas, [partitionId]);
+  const { version } = planSwitch(versionSurvey, partitionId);
+  return missingCodeReason(versionSurvey, { partitionId, nodeIds, from: version, to: version });
+}
+
+function hasVersions({ partitions, peers }: Replicas, partitionId: PartitionId): boolean {
+  return peers.releases.hasServices && partitions.get(partitionId)?.versionState !== undefined;
+}
+
+interface Need {
+  readonly partitionId: PartitionId;
+  readonly nodeIds: readonly NodeId[];
+  /** The versions that are needed, both inclusive. */
+  readonly from: number;
+  readonly to: number;
+}
+
+function missingCodeReason(
+  { members }: Survey,
+  { partitionId, nodeIds, from, to }: Need,
+): string | undefined {
+  for (const { nodeId, facts } of members) {
+    const memberFacts = facts?.get(partitionId);
+    const { oldestVersion = 0, newestVersion = 0 } = memberFacts ?? {};
+    if (newestVersion === 0 || from === 0 || !nodeIds.includes(nodeId)) continue;
+    // Only a service with builds (bundled code) has an `offer`.
+    if (memberFacts?.offer !== undefined && oldestVersion > from)
+      return `"${nodeId}" lacks ${lackText(memberFacts, from)}`;
+    if (newestVersion < to)
+      return `"${nodeId}" lacks version ${to} of the partition's machine; deploy the newer code there`;
+    if (oldestVersion > from)
+      return `"${nodeId}" lacks version ${from} of the partition's machine; put that definition back as previous`;
+  }
+  return undefined;
+}
+
+/**
+ * If two partitions have different versions, checks that their merge can migrate the earlier one:
+ * the target's replicas must have the code of both versions, and each replica of the earlier
+ * partition must pass a dry run of the migration.
+ * @throws PARTITION_REFUSED, PARTITION_BUSY, ABORTED
+ */
+export async function checkMergeVersions(
+  replicas: Replicas,
+  { targetId, sourceId }: Readonly<Record<'targetId' | 'sourceId', PartitionId>>,
+  limits: WaitLimits,
+): Promise<void> {
+  if (!hasVersions(replicas, targetId)) return;
+  const hasPassed = await poll(replicas.peers, limits, async () => {
+    const versionSurvey = await surveyVersions(replicas, [targetId, sourceId]);
+    const targetVersion = planSwitch(versionSurvey, targetId).version;
+    const sourceVersion = planSwitch(versionSurvey, sourceId).version;
+    const [from, to] = [
+      Math.min(targetVersion, sourceVersion),
+      Math.max(targetVersion, sourceVersion),
+    ];
+    if (from === to) return true;
+    const replicaNodesOf = (id: PartitionId): NodeId[] =>
+      versionSurvey.members.flatMap(({ nodeId, facts }) => (facts?.get(id)?.replica ? nodeId : []));
+    const need = { partitionId: targetId, nodeIds: replicaNodesOf(targetId), from: from || to, to };
+    const lack = missingCodeReason(versionSurvey, need);
+    if (lack !== undefined) throw partitionRefused(targetId, lack);
+    if (from === 0) return true;
+    const partitionId = from === targetVersion ? targetId : sourceId;
+    for (const nodeId of replicaNodesOf(partitionId)) {
+      const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
+      if (await callPeer(replicas.peers, nodeId, call).catch(falseIfUnavailable)) continue;
+      // The dry run has not passed. Refuse if the survey shows its failure, and else poll again.
+      const facts = versionSurvey.members
+        .find((each) => each.nodeId === nodeId)
+        ?.facts?.get(partitionId);
+      const { triedVersion, failure } = facts?.replica ?? {};
+      if (triedVersion !== to || failure === undefined) return false;
+      const reason = `its migration to version ${to} has failed in a dry run on "${nodeId}": ${failure}`;
+      throw partitionRefused(partitionId, reason);
+    }
+    return true;
+  });
+  if (!hasPassed)
+    throw partitionBusy(targetId, 'the migration for the merge is still in its dry run');
+}
+
+function falseIfUnavailable(error: unknown): false {
+  if (isKommanderError(error, 'PEER_UNAVAILABLE')) return false;
+  throw error;
+}

@@ -1,0 +1,55 @@
+// Writes into the log how much memory one SQL statement of a command may hold, so that all replicas
+// fail the same commands (`sqlite/statement-memory.ts`). The leader takes that limit from its own
+// heap, and appends it before the first write or timer of its term. It ends with the term, because
+// the next leader may run an earlier release. While any member does, there is no limit.
+
+import { type LeaderStep, statementLimitStep } from '../../../../ports/service-steps.ts';
+import { isFeatureAvailable } from '../../../peers/index.ts';
+import type { Replicas } from '../../state/context.ts';
+import type { Partition } from '../../state/partition.ts';
+import type { Proposal } from '../../state/proposals.ts';
+import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
+
+/** Whether the proposal is a write, before which `submitLimit` must be called. */
+export function awaitsLimit(replicas: Replicas, partition: Partition, proposal: Proposal): boolean {
+  const isWrite = proposal.systemType === undefined || proposal.request !== undefined;
+  return isWrite && dueLimitOf(replicas, partition) !== undefined;
+}
+
+/** Puts the limit at the front of the queue. */
+export function submitLimit(replicas: Replicas, partition: Partition): void {
+  submitFire(replicas, partition).catch((error: unknown) =>
+    noteStepFailed(replicas, partition, error),
+  );
+}
+
+/** Appends the step that fires timers. It has the limit, if that is due. @throws as `submitStep` */
+export async function submitFire(replicas: Replicas, partition: Partition): Promise<void> {
+  const { versionState, raft } = partition;
+  const bytes = dueLimitOf(replicas, partition);
+  const step: LeaderStep = bytes === undefined ? { kind: 'fire' } : statementLimitStep(bytes);
+  if (versionState && bytes !== undefined)
+    versionState.statementLimit = { term: raft.currentTerm, bytes };
+  try {
+    await submitStep(replicas, partition, step);
+  } catch (error) {
+    // The step may have been appended or not, so the next write brings another one.
+    if (versionState?.statementLimit && bytes !== undefined)
+      versionState.statementLimit = { ...versionState.statementLimit, bytes: undefined };
+    throw error;
+  }
+}
+
+/** The limit that the log should get now, where 0 lifts it; undefined if the log has it. */
+function dueLimitOf(replicas: Replicas, partition: Partition): number | undefined {
+  const { versionState, raft } = partition;
+  const ownBytes = versionState?.facts._statementBytesMax;
+  if (versionState === undefined || ownBytes === undefined) return undefined;
+  // Release 0.3.0 cannot read the step. It can still open a partition with the earlier journal.
+  if (versionState.facts.journal !== 'upgraded') return undefined;
+  const { statementLimit } = versionState;
+  const loggedBytes = statementLimit?.term === raft.currentTerm ? statementLimit.bytes : 0;
+  const wantedBytes = isFeatureAvailable(replicas.peers, 'statementLimits') ? ownBytes : 0;
+  if (wantedBytes === loggedBytes || replicas.cluster.genesis.isReadOnly) return undefined;
+  return mayAppendSteps(replicas, partition) ? wantedBytes : undefined;
+}

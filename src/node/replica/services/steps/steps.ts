@@ -1,0 +1,65 @@
+// Appends the steps of a service on its leader. A step is a log entry that the leader makes by
+// itself, for example to fire timers or to switch the service's version.
+
+import { assert } from '../../../../base/assert.ts';
+import { encode } from '../../../../base/codec.ts';
+import { isKommanderError } from '../../../../base/errors.ts';
+import { type LeaderStep, serviceStepCodec } from '../../../../ports/service-steps.ts';
+import { Role } from '../../../../raft/types.ts';
+import type { CommitResult } from '../../../shared/index.ts';
+import {
+  limitsIn,
+  OutgoingPayload,
+  systemTypes,
+  typeBytes,
+  waited,
+} from '../../../shared/index.ts';
+import { moveLastProposalToFront, submitProposal } from '../../proposals/proposals.ts';
+import type { Replicas } from '../../state/context.ts';
+import type { Partition } from '../../state/partition.ts';
+import { LocalOrigin, Proposal } from '../../state/proposals.ts';
+import { blocksWritesForDryRun } from '../versions/own-version.ts';
+
+/** Resolves when this node has applied the step. @throws as `replicate` */
+export function submitStep(
+  replicas: Replicas,
+  partition: Partition,
+  step: LeaderStep,
+): Promise<CommitResult> {
+  // A read-only copy of a cluster allows only `begin`, because an empty partition needs its initial
+  // state in order to answer queries.
+  assert(step.kind === 'begin' || !replicas.cluster.genesis.isReadOnly, 'a copy stands still');
+  const payload = new OutgoingPayload(
+    typeBytes(systemTypes.service),
+    encode(serviceStepCodec, step),
+  );
+  const rangeVersion = partition.keyRange.applied.version;
+  return waited<CommitResult>(limitsIn(replicas), (wait) => {
+    const handling = {
+      isBatch: false,
+      mayForward: false,
+      origin: new LocalOrigin(wait),
+      rangeVersion,
+    };
+    submitProposal(replicas, partition, new Proposal([payload], handling));
+    // The writes in the queue wait for this step.
+    const isAwaited = step.kind !== 'fire' && step.kind !== 'switch';
+    if (isAwaited || blocksWritesForDryRun(partition)) moveLastProposalToFront(partition);
+  });
+}
+
+/** A step that has failed is appended again later, if it is still due. */
+export function noteStepFailed(replicas: Replicas, { id }: Partition, error: unknown): void {
+  const level = isKommanderError(error) ? 'debug' : 'error';
+  replicas.observe({ level, name: 'service-step-failed', fields: { partitionId: id, error } });
+}
+
+/**
+ * Whether this node leads the partition and may append steps. A partition that is sealed (frozen
+ * for a merge) takes none: its state continues in the target of the merge.
+ */
+export function mayAppendSteps({ partitions, node }: Replicas, partition: Partition): boolean {
+  const { id, raft, stopError, keyRange } = partition;
+  if (partitions.get(id) !== partition || keyRange.applied.sealedFor !== undefined) return false;
+  return raft.role === Role.leader && stopError === undefined && node.state === 'running';
+}

@@ -1,0 +1,202 @@
+// Tracks which version of its service a replica's state has, and which versions this node has the
+// code of. The state machine knows both, but may run in another thread. So whenever they may have
+// changed, the replica calls the machine's `agenda()`, and caches the answer as
+// `versionState.facts`. Version 0 means that no entry has chosen a version yet. A *switch* is the
+// entry at which the state migrates to a later version. A *build* is a bundle of a service's code,
+// to which the cluster gives a version number.
+
+import { isThenable } from '../../../../base/thenables.ts';
+import { historyOf } from '../../../../cluster/builds.ts';
+import type { BuildNews } from '../../../../ports/builds.ts';
+import type { Agenda } from '../../../../ports/service-steps.ts';
+import type { LogIndex } from '../../../../raft/types.ts';
+import {
+  checkUpgraded,
+  featureObstacles,
+  noteGatedVersion,
+  noteImportsUsed,
+  noteJournalUpgraded,
+  noteServicesUsed,
+  noteWorkflowsVersion,
+  workflowsVersionIf,
+} from '../../../peers/index.ts';
+import { factoryOf, isBorrowed, nameOfMachine } from '../../../shared/index.ts';
+import { missingVersionOf } from '../../machine-failed.ts';
+import { spaceHere } from '../../replicas.ts';
+import type { Replicas } from '../../state/context.ts';
+import { hasReplica, isUnusable, type Partition } from '../../state/partition.ts';
+import type { Proposal } from '../../state/proposals.ts';
+import type { VersionState } from '../../state/services/steps.ts';
+import { markDirty } from '../../turns.ts';
+import { ungatedVersionMax } from './switch-plan.ts';
+
+/**
+ * Tells the machine which builds the cluster has numbered, asks it for its versions, and caches the
+ * answer. Called when a machine is created, after a snapshot, a split, a merge or a switch, and
+ * when the cluster has numbered a build.
+ *
+ * @param neededVersion tells the machine that no replica on this node will need an earlier version
+ * again
+ */
+export function reviewVersion(
+  replicas: Replicas,
+  partition: Partition,
+  neededVersion?: number,
+): void {
+  let agenda: Agenda | PromiseLike<Agenda> | undefined;
+  try {
+    agenda = partition.machine?.agenda?.({ ...buildNewsOf(replicas, partition), neededVersion });
+  } catch (error) {
+    // A damaged store may be unable to read its timers or its journal. The machine is asked again
+    // once the replica has been rebuilt.
+    if (!isUnusable(partition)) throw error;
+  }
+  if (agenda === undefined) return;
+  if (!isThenable(agenda)) return noteVersion(replicas, partition, agenda);
+  void Promise.resolve(agenda).then(
+    (answer) => noteVersion(replicas, partition, answer),
+    // The proxy for a machine in another thread has turned out to be no service.
+    () => wakeWrites(replicas, partition),
+  );
+}
+
+/**
+ * What a machine is told about its builds. A partition without keys belongs to the option
+ * `stateMachine`, whose hash space is 0.
+ */
+export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
+  const space = spaceHere(replicas, id) ?? 0;
+  const { request } = replicas.serviceSteps.migrationRequests.get(space) ?? {};
+  return { space, history: historyOf(replicas.cluster.map.builds, space), request };
+}
+
+/** The id of a version's code. Only the latest versions made by `kommander freeze` have one. */
+export function codeIdAt(facts: VersionState['facts'], version: number): string | undefined {
+  return facts.codeIds?.[facts.newestVersion - version];
+}
+
+/**
+ * Caches the machine's answer. If the answer shows that the state uses a feature which earlier
+ * releases of Kommander lack, the node notes that too.
+ */
+export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
+  const formerVersion = partition.versionState?.facts.version;
+  partition.versionState ??= {
+    facts: agenda,
+    switchIndex: 0,
+    dryRun: undefined,
+    pendingDryRun: undefined,
+    isBeginning: false,
+    awaitedUntilTick: 0,
+  };
+  partition.versionState.facts = agenda;
+  if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
+  if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
+  if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
+  if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
+  if (agenda.version === formerVersion) return;
+  if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
+  wakeWrites(replicas, partition);
+}
+
+function wakeWrites(replicas: Replicas, partition: Partition): void {
+  if (partition.proposals.queue.length > 0) markDirty(replicas, partition);
+}
+
+/** The replica has applied a switch, now or again after a restart. */
+export function noteSwitch({ versionState }: Partition, index: LogIndex): void {
+  if (versionState !== undefined) versionState.switchIndex = index;
+}
+
+/**
+ * Whether a write must wait until the leader has given a new partition its first version. If it did
+ * not wait, the code of its caller would determine that version, which other replicas may lack.
+ *
+ * @throws UPGRADE_NEEDED
+ */
+export function awaitsVersion(
+  replicas: Replicas,
+  { machine, versionState }: Partition,
+  { systemType, request }: Proposal,
+): boolean {
+  if ((versionState?.facts.version ?? 0) > 0 || machine?.agenda === undefined) return false;
+  if (systemType !== undefined && request === undefined) return false;
+  if (versionState !== undefined) checkUpgraded(replicas.peers, 'services', { upTo: 'hold' });
+  return true;
+}
+
+/**
+ * Whether writes are blocked for the leader's final dry run of a migration. That ends with the
+ * term, as another leader may append.
+ */
+export function blocksWritesForDryRun({ versionState, raft }: Partition): boolean {
+  return versionState?.heldInTerm === raft.currentTerm;
+}
+
+/** The name of a partition's machine in `holdVersions` and in the status of an upgrade. */
+export function machineNameOf(replicas: Replicas, { id }: Partition): string {
+  const { settings, cluster } = replicas;
+  const factory = factoryOf(settings, cluster.map, spaceHere(replicas, id));
+  return nameOfMachine(settings, factory) ?? 'stateMachine';
+}
+
+/** The version at which this node pins a partition (`holdVersions`), if it does. */
+export function heldVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const { holdVersions, nodeId } = replicas.settings;
+  const configuredVersion =
+    holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
+  // The versions of the built-in workflows come with features of the release, so this node's
+  // `holdGeneration` pins them too.
+  const facts = partition.versionState?.facts;
+  if (!facts?.isWorkflows) return configuredVersion;
+  const allowed = workflowsVersionIf((name) =>
+    featureObstacles(replicas.peers, name).every(
+      (it) => it.nodeId !== nodeId || it.reason !== 'hold',
+    ),
+  );
+  return allowed < facts.newestVersion
+    ? Math.min(allowed, configuredVersion ?? allowed)
+    : configuredVersion;
+}
+
+/**
+ * The oldest version whose code this replica may need at its next start. A start begins with the
+ * stored state, and replays the switches and merges after it. That holds for a removed replica
+ * too, until its data is deleted.
+ */
+export function neededVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const stored = storedVersionOf(replicas, partition);
+  if (stored === undefined) return undefined;
+  const needed = stored || (partition.versionState?.facts.oldestVersion ?? 0);
+  return Math.min(needed, missingVersionOf(partition.stopError) ?? needed);
+}
+
+/**
+ * The version of the stored state, from which a restart would begin. That is the present version,
+ * provided that the stored state includes the last switch, split and merge. Otherwise it is not
+ * known, and the result is 0. Undefined if this node has no data of the partition.
+ */
+export function storedVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const { versionState, keyRange, storage, raft } = partition;
+  if (!hasReplica(partition) && (raft.log.lastIndex === 0 || keyRange.applied.isEmptied))
+    return undefined;
+  const changedIndex = Math.max(versionState?.switchIndex ?? 0, keyRange.sinceIndex);
+  // After a split or merge, a restart may also need the data of another partition: while this one's
+  // state is stored only in the source's log (`isBorrowed`), or while a partition that has left the
+  // map still has data here (`retiredPartitions`).
+  const isStored =
+    changedIndex <= storage.baseIndex &&
+    !isBorrowed(storage.durableBase) &&
+    replicas.ranges.retiredPartitions.size === 0;
+  return isStored ? (versionState?.facts.version ?? 0) : 0;
+}
+
+/**
+ * Whether a replica that is being added must begin with a snapshot: the leader's log may still
+ * reach back to a version whose code has been deleted.
+ */
+export function lacksFirstVersion(partition: Partition): boolean {
+  if (partition.raft.log.lastIndex > 0 || hasReplica(partition)) return false;
+  const { oldestVersion = 1, _build } = partition.versionState?.facts ?? {};
+  return oldestVersion > 1 || _build !== undefined;
+}
