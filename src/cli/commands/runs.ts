@@ -43,7 +43,8 @@ const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
 /** What `--force` does, for the commands that have it. */
 const forceHelp: Readonly<Record<string, string>> = {
   cancel: 'end it at once, without undos and without a worker',
-  retry: 'retry it although that could forget or repeat an effect',
+  retry:
+    'retry it although that could forget or repeat an effect; an unsettled run that is under way is only marked as settled',
 };
 
 /** Adds `kommander runs` and its subcommands. */
@@ -142,7 +143,11 @@ export function addRunCommands(program: Command): void {
 
   for (const [name, summary, unchanged] of [
     ['cancel', 'have a run undo its steps and end', 'has ended already'],
-    ['retry', 'let a failed or stuck run go on', 'is neither failed nor stuck'],
+    [
+      'retry',
+      'let a failed or stuck run go on',
+      'is neither failed nor stuck; --force marks an unsettled one as settled if it is under way',
+    ],
     ['remove', 'delete a run that has ended', 'has not ended; cancel it first'],
   ] as const) {
     const subcommand = addRunSubcommand(name, summary);
