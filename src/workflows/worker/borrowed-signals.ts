@@ -47,8 +47,11 @@ function notesFor(invocation: Invocation, loans: readonly Loan[]): Change[] {
     invocation.effects.some(({ task, round }) => task.kind === 'step' && round >= loan.round);
   const unclearLoan = loans.find((loan) => loan.reaction === 'begun' || mayHaveBeenRead(loan));
   if (unclearLoan === undefined) return loans.toReversed().map(unreadNoteOf);
-  const next = unclearLoan.dueRound === undefined ? 'continues as new' : 'waits for it again';
-  invocation.signalWaits.stuckReason ??= `the wait "${unclearLoan.name}" has given the signal "${unclearLoan.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Let the function act on the signal first, or pass it on in the input of flow.continueAsNew`;
+  const [next, remedy] =
+    unclearLoan.dueRound === undefined
+      ? ['continues as new', 'passes it on in the input of flow.continueAsNew']
+      : ['waits for it again', 'does without the second wait'];
+  invocation.signalWaits.stuckReason ??= `the wait "${unclearLoan.name}" has given the signal "${unclearLoan.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Deploy code that acts on the signal first or ${remedy}, or cancel the run`;
   return [];
 }
 

@@ -34,7 +34,7 @@ export async function checkHeldSignals(link: Link, replay: Replay): Promise<void
     const [, wait] = waits.find(([name]) => name === signal.name && signal.isHeld) ?? [];
     if (wait && (await wouldMatter(replay, { signal, wait, next, hasOlderToRead }))) {
       const action = next[0] === undefined ? 'ends' : `goes on to "${next[0].name}"`;
-      signalWaits.stuckReason ??= `the signal "${signal.name}" has come for the wait "${wait.task.name}", which would act on it, but the function ${action} without it. Await that wait again before this point, or wait with flow.waitForAny in place of a race or a callback`;
+      signalWaits.stuckReason ??= `the signal "${signal.name}" has come for the wait "${wait.task.name}", which would act on it, but the function ${action} without it. Deploy code that waits for the signal before this point, if need be with flow.waitForAny and a timeout of 0, or cancel the run`;
       return;
     }
     hasOlderToRead ||= signalWaits.newest.has(signal.name);
