@@ -157,6 +157,7 @@ export interface Flow {
   /**
    * Guards a step that a deployment has added. True if this run had already passed this point of
    * the function before the code had a step with this name; the run must then skip the step.
+   * Further calls with this name give the same answer.
    */
   hasPassed(this: void, name: string): boolean;
 }

@@ -350,6 +350,49 @@ test('a guard is true for a step that ended after the failure, and that a retry 
   assert.deepEqual(story.log, []);
 });
 
+test('a guard that is asked twice gives one answer', async () => {
+  const story = new Story();
+  const older = await story.begin(async (flow, work) => {
+    await flow.waitFor('signed');
+    await work('welcome');
+  });
+  await older.stop();
+  const newer = story.define(async (flow, work) => {
+    if (!flow.hasPassed('screen')) await work('screen');
+    await flow.waitFor('signed');
+    if (!flow.hasPassed('screen')) await work('file the screening');
+    await work('welcome');
+  });
+  stage.work(newer);
+  await story.signal('signed');
+  await story.reached('completed');
+  assert.deepEqual(story.log, ['welcome']);
+});
+
+test('a retry repeats a step whose error is the cause of a cause', async () => {
+  const story = new Story();
+  let isDown = true;
+  const wrap = (cause: unknown): Promise<never> => Promise.reject(new Error('no room', { cause }));
+  await story.begin((flow) =>
+    flow
+      .step('book', () => assert.ok(!isDown), { attempts: 1 })
+      .catch(wrap)
+      .catch(wrap),
+  );
+  await story.reached('failed');
+  isDown = false;
+  await story.retry();
+  await story.reached('completed');
+});
+
+test('an error that is its own cause fails the run', async () => {
+  const story = new Story();
+  const error = new Error('no room');
+  error.cause = error;
+  await story.begin(() => Promise.reject(error));
+  await story.reached('failed');
+});
+
 const bygones: Record<string, (flow: Flow) => Promise<unknown>> = {
   'a timeout': (flow) => flow.waitForAny('month', ['cancel'], { timeout: '1h' }),
   'a caught error': (flow) => flow.waitFor('month', { timeout: '1h' }).catch(() => {}),

@@ -53,7 +53,8 @@ export class Guards {
     const isReached = reachedAt !== undefined;
     if (isReached && unaskedNames.size > 0 && !this.#assumed.has(name))
       this.firstContested ??= name;
-    const hasPassed = this.#assumed.get(name) ?? (!isReached && this.#hasLaterEntry());
+    const given = this.answers.get(name) ?? this.#assumed.get(name);
+    const hasPassed = given ?? (!isReached && this.#hasLaterEntry());
     const isNew = !hasPassed && !this.answers.has(name) && name !== concurrencyWaitName;
     if (isNew && !isReached && v.is(stepName, name)) this.unnoted.push(name);
     if (isNew && this.#removed.length > 0) {

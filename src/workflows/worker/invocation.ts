@@ -8,7 +8,7 @@ import { types } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
-import { errorOf, type Problem, problemOf } from '../problems.ts';
+import { errorOf, type Problem, problemLimits, problemOf } from '../problems.ts';
 import {
   type Change,
   hasEffect,
@@ -163,7 +163,7 @@ export class Invocation {
     const problem =
       this.#kindMismatch ??
       `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
-    return `${problem}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
+    return `${problem}. Either a deployment has changed the workflow: put the step or signal back, list the step in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
   /** Why the run must be stuck: the code does not fit the history, or the rules have no answer. */
@@ -221,8 +221,10 @@ export class Invocation {
   }
 
   /** The step or wait whose error this is, or is caused by. */
-  #sourceOf(error: unknown): string | undefined {
-    return this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
+  #sourceOf(error: unknown, depth = 1): string | undefined {
+    const name = this.#errors.get(error);
+    if (name !== undefined || depth === problemLimits.causesMax) return name;
+    return this.#sourceOf((error as Error | undefined)?.cause, depth + 1);
   }
 
   #failUnawaited(name: string, error: unknown): void {
