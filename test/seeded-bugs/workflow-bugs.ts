@@ -8,7 +8,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A worker that has lost a run still writes to it while another holds it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [
       {
         function: 'save',
@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 46,
+    seed: 56,
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -91,7 +91,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A child, or a run that has continued as new, has random idempotency keys.',
     profile: 'calm',
     model: 'workflows',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'keyBaseOf', change: { returns: '(run.continuation ?? run).uid' } }],
   },
   {
@@ -115,7 +115,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 18,
     places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set' } }],
   },
   {
@@ -139,7 +139,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -147,7 +147,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A forced cancellation does not name the steps that were running.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'noteForced', change: { condition: 'always' } }],
   },
   {
@@ -163,7 +163,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run whose function has returned waits for a step that has lost a race.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    seed: 6,
     places: [{ function: 'planReturn', change: { without: 'giveUp' } }],
   },
   {
@@ -259,6 +259,17 @@ export const workflowBugs: readonly SeededBug[] = [
     model: 'workflows',
     seed: 1,
     places: [{ function: 'hasLaterEntry', change: { returns: 'false' } }],
+  },
+  {
+    id: 'guard-needs-no-entry',
+    says: 'A guard lets a run skip a step although nothing lies behind it.',
+    profile: 'calm',
+    model: 'workflows',
+    seed: 1,
+    places: [
+      { function: 'hasLaterEntry', change: { returns: 'true' } },
+      { function: 'checkGuards', beside: 'skipPassedGuards', change: { returns: 'undefined' } },
+    ],
   },
   {
     id: 'guard-ignores-removed-step',

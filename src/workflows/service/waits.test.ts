@@ -70,6 +70,15 @@ test('the outcome of a call says whether it has taken effect, and why not', () =
   assert.deepEqual(refused('INVALID_ARGUMENT', 1), ['failed', `${text}INVALID_ARGUMENT`, 1]);
 });
 
+test('the answer to a call of an earlier history does not end a call of the same name', () => {
+  const flows = calling(call('c'));
+  const address = { run: 'a/1', name: 'c' };
+  flows.send('reply', { ...address, stamp: 'before a retry' }, { result: 7 });
+  assert.equal(flows.story('a'), 'waiting: c waiting');
+  flows.send('reply', { ...address, stamp: flows.run('a').stamp }, { result: 7 });
+  assert.equal(flows.story('a'), 'ready: c waiting, c done');
+});
+
 test('a call that cannot be sent fails at once, and has left nothing', () => {
   const flows = calling(call('c', { value: 'x'.repeat(70_000) }));
   assert.equal(flows.run('a').history[1]?.error?.code, 'INVALID_ARGUMENT');
