@@ -3,9 +3,10 @@
 // benchmarks/README.md explains the options and the method.
 //
 //   npm run bench -- cluster [--table] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
-//     [--taught] [--round-trip MS] [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
+//     [--taught] [--all-nodes] [--round-trip MS] [--cases PART] [--wal default|rocksdb|segment|sqlite|memory]
+//     [--transport socket|grpc|rest] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
-//     [--busy THREADS] [--runs 1] [--warm-up-calls 3000] [--warm-up 5] [--seconds 1] [--repeat 3]
+//     [--busy THREADS] [--runs 1] [--warm-up-calls 3000] [--warm-up-max 90] [--seconds 1] [--repeat 3]
 //     [--histogram] [--profile DIR] [--json]
 
 import { basename, join } from 'node:path';
@@ -25,6 +26,7 @@ import { comparisonsOf, headLine, medianLines, outcomeLines } from './support/cl
 import { printProfiles } from './support/cpu-profile.ts';
 import { libraryCandidate } from './support/library-candidate.ts';
 import { describeMachine, occupyCores } from './support/machine-load.ts';
+import { transportKinds } from './support/network-choice.ts';
 import { walEngines } from './support/node-requests.ts';
 import { entryOfRelease } from './support/other-release.ts';
 import { peerCandidate, peerNames } from './support/peers.ts';
@@ -40,18 +42,20 @@ const { values } = parseArgs({
     partitions: { type: 'string' },
     bytes: { type: 'string' },
     forward: { type: 'boolean' },
+    'all-nodes': { type: 'boolean' },
     read: { type: 'boolean' },
     taught: { type: 'boolean' },
     'round-trip': { type: 'string', default: '0' },
     cases: { type: 'string', default: '' },
     wal: { type: 'string', default: 'default' },
+    transport: { type: 'string', default: 'socket' },
     leaders: { type: 'string', default: 'spread' },
     snapshots: { type: 'boolean' },
     worker: { type: 'boolean' },
     peer: { type: 'string' },
     compare: { type: 'string' },
     busy: { type: 'string', default: '0' },
-    'warm-up': { type: 'string', default: '5' },
+    'warm-up-max': { type: 'string', default: '90' },
     'warm-up-calls': { type: 'string', default: `${usualWarmUpCalls}` },
     runs: { type: 'string', default: '1' },
     seconds: { type: 'string', default: '1' },
@@ -62,12 +66,16 @@ const { values } = parseArgs({
   },
 });
 
+/** All that a peer needs; Kommander goes on until it is steady. */
+const leastWarmUpMs = 1_500;
+
 async function main(root: string): Promise<void> {
   const cases = wantedCases();
   const candidates = wantedCandidates(root);
   const repeat = values.repeat ?? (candidates.length > 1 ? '6' : '3');
   const schedule = {
-    warmUpMs: durationMsOf('warm-up', values['warm-up']),
+    warmUpMs: leastWarmUpMs,
+    steadyMsMax: durationMsOf('warm-up-max', values['warm-up-max']),
     warmUpCalls: numberOf('warm-up-calls', values['warm-up-calls'], { min: 0, max: 1_000_000 }),
     measureMs: durationMsOf('seconds', values.seconds),
     roundCount: numberOf('repeat', repeat, { min: 1, max: 1_000 }),
@@ -102,13 +110,18 @@ async function main(root: string): Promise<void> {
 
 function wantedCandidates(root: string): readonly Candidate[] {
   const [wal = 'default', ...otherWals] = new Set(choicesOf('wal', values.wal, walEngines));
+  const [transport = 'socket', ...otherTransports] = new Set(
+    choicesOf('transport', values.transport, transportKinds),
+  );
   const placement = choiceOf('leaders', values.leaders, ['spread', 'one']);
   if (values.peer !== undefined && roundTripMs() > 0)
     throw new UsageError('--round-trip cannot delay the nodes of a --peer: leave out one of them');
   const entry = compiledEntry(join(root, 'ours'));
-  const ours = { wal, placement, entry, roundTripMs: roundTripMs() };
+  const ours = { wal, transport, placement, entry, roundTripMs: roundTripMs() };
   const candidates = [libraryCandidate('Kommander', ours)];
   for (const other of otherWals) candidates.push(libraryCandidate(other, { ...ours, wal: other }));
+  for (const other of otherTransports)
+    candidates.push(libraryCandidate(other, { ...ours, transport: other }));
   if (values.worker && wal === 'memory') throw new UsageError('--worker needs a durable --wal');
   if (values.worker) candidates.push(libraryCandidate('worker', { ...ours, hasWorker: true }));
   if (values.snapshots)
@@ -128,7 +141,7 @@ function roundTripMs(): number {
 }
 
 function wantedCases(): readonly Case[] {
-  const given = ['in-flight', 'partitions', 'bytes', 'forward', 'read', 'taught'].find(
+  const given = ['in-flight', 'partitions', 'bytes', 'forward', 'all-nodes', 'read', 'taught'].find(
     (name) => name in values,
   );
   if (values.table && given)
@@ -149,19 +162,21 @@ function combinedCases(): readonly Case[] {
     bytes: numbersOf('bytes', '16,1024', { min: 0, max: 1_048_576 }),
     inFlight: numbersOf('in-flight', '1,64,512,4096', { min: 1, max: 65_536 }),
   };
+  if (values.forward && values['all-nodes'])
+    throw new UsageError('the callers run at followers or at all nodes: leave out one option');
+  const caller = values['all-nodes'] ? 'all' : values.forward ? 'follower' : 'leader';
   const cases: Case[] = [];
   for (const partitions of lists.partitions) {
     const add = (rest: Pick<Case, 'operation' | 'caller' | 'bytes'>): void => {
       for (const inFlight of lists.inFlight) cases.push({ ...rest, partitions, inFlight });
     };
     if (values.read) {
-      for (const caller of ['leader', 'follower'] as const)
-        add({ operation: 'read', caller, bytes: 0 });
+      for (const reader of ['leader', 'follower'] as const)
+        add({ operation: 'read', caller: reader, bytes: 0 });
     }
-    const caller = values.forward ? 'follower' : 'leader';
     if (values.taught ?? !(values.read || values.bytes !== undefined))
       add({ operation: 'taught', caller, bytes: taughtBytes });
-    const isOnlyOthers = values.taught || (values.read && !values.forward);
+    const isOnlyOthers = values.taught || (values.read && caller === 'leader');
     if (isOnlyOthers && values.bytes === undefined) continue;
     for (const bytes of lists.bytes) add({ operation: 'write', caller, bytes });
   }
@@ -182,6 +197,7 @@ function printJson(machine: string, outcomes: readonly Outcome[]): void {
     ...outcome.asked,
     rounds: Object.fromEntries(outcome.rounds),
     firstRates: Object.fromEntries(outcome.firstRates),
+    unsteady: outcome.unsteady,
     comparisons: comparisonsOf(outcome),
   }));
   const report = { benchmark: 'cluster', machine, options: values, cases };

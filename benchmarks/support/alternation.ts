@@ -12,6 +12,8 @@ export interface Schedule extends Timing {
   readonly roundCount: number;
   /** Calls with which each case warms up, even if that takes longer than `warmUpMs`. */
   readonly warmUpCalls?: number;
+  /** The warm-up goes on until a call's CPU time is steady, but no longer than this. */
+  readonly steadyMsMax?: number;
   /** Directory of the stores; removed at the end. */
   readonly directory: string;
 }
@@ -22,6 +24,8 @@ export interface Outcome {
   readonly rounds: ReadonlyMap<string, readonly Round[]>;
   /** The rates of the first calls of the warm-up, if that counts its calls. */
   readonly firstRates: ReadonlyMap<string, number>;
+  /** The candidates whose calls were still getting cheaper after `steadyMsMax`. */
+  readonly unsteady: readonly string[];
 }
 
 interface Turn {
@@ -29,10 +33,17 @@ interface Turn {
   readonly cluster: RunningCluster;
   /** What is left of it. */
   warmUpMs: number;
+  /** It was compiled ahead of time, or has little to compile. */
+  readonly isSteadyAtOnce: boolean;
   readonly rounds: Round[];
 }
 
 const warmUpSliceMs = 1_500;
+const steadySliceMs = 1_000;
+/** Fewer slices in a window would let noise end the warm-up. */
+const windowSlicesMin = 4;
+/** A cost that has fallen by less than this share from one window to the next is steady. */
+const steadyFall = 0.03;
 /** Times that a round is measured while leadership moves or calls fail. */
 const attemptsMax = 3;
 /** A round begins with this much load that is not measured. */
@@ -61,10 +72,11 @@ export async function* alternate(
         const cluster = clusters.get(candidate) ?? (await candidate.start(asked, directory));
         clusters.set(candidate, cluster);
         const warmUpMs = share * Math.min(schedule.warmUpMs, warmUpMsMax);
-        turns.push({ name, cluster, warmUpMs, rounds: [] });
+        turns.push({ name, cluster, warmUpMs, isSteadyAtOnce: warmUpMsMax < Infinity, rounds: [] });
       }
       const firstRates = await warmUpByCalls(turns, asked, schedule.warmUpCalls ?? 0);
       await warmUp(turns, asked);
+      const unsteady = await warmUpUntilSteady(turns, asked, schedule.steadyMsMax ?? 0);
       for (let round = 0; round < schedule.roundCount; round++) {
         // Forward and backward, so that a drift of the machine favours nobody.
         for (const turn of round % 2 === 0 ? turns : turns.toReversed()) {
@@ -78,7 +90,7 @@ export async function* alternate(
         }
       }
       const rounds = new Map(turns.map((turn) => [turn.name, turn.rounds]));
-      yield { asked, rounds, firstRates };
+      yield { asked, rounds, firstRates, unsteady };
     }
   } finally {
     for (const cluster of clusters.values()) await cluster[Symbol.asyncDispose]();
@@ -117,6 +129,42 @@ async function warmUp(turns: readonly Turn[], asked: Case): Promise<void> {
       if (sliceMs > 0) await measureRound(cluster, asked, { warmUpMs: sliceMs, measureMs: 0 });
     }
   }
+}
+
+/**
+ * V8 compiles a function when it has run often, and much of a node runs once for a round of Raft
+ * and not for a call. So no number of calls suits all cases. All go on until the last is steady.
+ *
+ * @returns the names of those that are not steady
+ */
+async function warmUpUntilSteady(
+  turns: readonly Turn[],
+  asked: Case,
+  msMax: number,
+): Promise<string[]> {
+  const warming = turns.filter((turn) => !turn.isSteadyAtOnce && msMax > 0);
+  const costs = new Map(warming.map((turn): [Turn, number[]] => [turn, []]));
+  const timing = { warmUpMs: 0, measureMs: Math.min(steadySliceMs, msMax) };
+  for (let doneMs = 0; doneMs < msMax && costs.size > 0; doneMs += steadySliceMs) {
+    for (const turn of warming) {
+      const { cpuMicrosPerEntry } = await measureRound(turn.cluster, asked, timing);
+      const own = costs.get(turn);
+      own?.push(cpuMicrosPerEntry);
+      if (own !== undefined && isSteady(own)) costs.delete(turn);
+    }
+  }
+  return [...costs.keys()].map(({ name }) => name);
+}
+
+/**
+ * Compares the last third of the costs with the third before it. The windows grow, because a cost
+ * falls ever more slowly. The lowest of each counts, because a disturbance only raises a cost.
+ */
+export function isSteady(costs: readonly number[]): boolean {
+  const length = Math.floor(costs.length / 3);
+  if (length < windowSlicesMin) return false;
+  const earlier = Math.min(...costs.slice(-2 * length, -length));
+  return Math.min(...costs.slice(-length)) >= (1 - steadyFall) * earlier;
 }
 
 /** The rounds of the first candidate, with which the others are compared. */

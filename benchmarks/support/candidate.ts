@@ -6,8 +6,8 @@ import type { Latencies } from './latencies.ts';
 export interface Case {
   /** A `write` gives bytes to a machine that only counts; `taught.ts` has the third kind. */
   readonly operation: 'write' | 'read' | 'taught';
-  /** Where the calls are made: at the leaders of the partitions, or at other nodes. */
-  readonly caller: 'leader' | 'follower';
+  /** Where the calls to a partition are made: at its leader, at a follower, or at all nodes. */
+  readonly caller: 'leader' | 'follower' | 'all';
   /** Default 3. */
   readonly nodes?: number;
   readonly partitions: number;

@@ -49,7 +49,11 @@ export function outcomeLines(outcome: Outcome, hasHistogram: boolean): readonly 
       shown(value(rounds, firstRate)).padStart(width),
     );
     const label = `  ${name}`.slice(0, nameWidth).padEnd(nameWidth);
-    lines.push([label, ...cells, doubtsOf(rounds).join(', ')].join(' ').trimEnd());
+    const doubts = [
+      ...doubtsOf(rounds),
+      ...(outcome.unsteady.includes(name) ? ['not steady'] : []),
+    ];
+    lines.push([label, ...cells, doubts.join(', ')].join(' ').trimEnd());
     if (hasHistogram) lines.push(...histogramLines(latenciesOf(rounds)));
   }
   for (const [name, comparison] of Object.entries(comparisonsOf(outcome))) {
@@ -100,7 +104,7 @@ export function comparisonsOf(outcome: Outcome): Readonly<Record<string, Compari
   );
 }
 
-function medianOf(rounds: Rounds, figure: Figure): number {
+export function medianOf(rounds: Rounds, figure: Figure): number {
   return rounded(median(rounds.map((round) => round[figure])));
 }
 

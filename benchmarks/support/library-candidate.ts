@@ -15,7 +15,7 @@ import {
 
 export type LibraryOptions = Pick<
   ClusterOptions,
-  'wal' | 'placement' | 'entry' | 'hasSnapshots' | 'hasWorker' | 'roundTripMs'
+  'wal' | 'transport' | 'placement' | 'entry' | 'hasSnapshots' | 'hasWorker' | 'roundTripMs'
 >;
 
 /** Leaders that are moved. Elections spread a larger number well enough. */
@@ -71,7 +71,7 @@ async function startLoads(
   asked: Case,
 ): Promise<readonly NodeProcess[]> {
   const { operation, bytes, inFlight, duePerSecond } = asked;
-  const mayForward = asked.caller === 'follower';
+  const mayForward = asked.caller !== 'leader';
   // Asked again, because leadership may have moved during an earlier load.
   const leaders = await agreedLeaders(nodes);
   const all = Array.from({ length: asked.partitions }, (_, at) => at + 1);
@@ -79,6 +79,7 @@ async function startLoads(
     const at = nodes.findIndex(({ nodeId }) => nodeId === leaders[partitionId - 1]);
     return must(nodes[mayForward ? (at + 1) % nodes.length : at], 'a leader is one of the nodes');
   });
+  if (asked.caller === 'all') for (const node of nodes) byCaller.set(node, all);
   const shares = [...byCaller].slice(0, inFlight);
   const starts = shares.map(async ([node, partitionIds], at) => {
     await node.ask('startLoad', {

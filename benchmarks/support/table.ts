@@ -3,7 +3,7 @@
 import { must } from '../../src/base/assert.ts';
 import type { Outcome } from './alternation.ts';
 import { type Case, caseName } from './candidate.ts';
-import { doubtsOf, latenciesOf, overRuns } from './cluster-report.ts';
+import { doubtsOf, latenciesOf, medianOf, overRuns } from './cluster-report.ts';
 import { markdownOf, shown } from './figures.ts';
 import { quantileMs } from './latencies.ts';
 import { median, rounded } from './statistics.ts';
@@ -17,7 +17,14 @@ export const tableCases: readonly Case[] = [
   })),
   ...[1, 64, 512, 4_096].map((inFlight) => ({ inFlight, bytes: 16 })),
   ...[512, 4_096].map((inFlight) => ({ inFlight, bytes: 1_024 })),
-  { inFlight: 16_384, partitions: 16, bytes: 16 },
+  ...[16, 256].map((partitions) => ({ inFlight: 512, partitions, bytes: 16 })),
+  ...[1, 16, 256].map((partitions) => ({
+    operation: 'taught' as const,
+    caller: 'all' as const,
+    inFlight: 512,
+    partitions,
+    bytes: taughtBytes,
+  })),
 ].map((row) => ({ operation: 'write', caller: 'leader', partitions: 1, ...row }));
 
 /** The outcomes of each case, one for each run. */
@@ -36,18 +43,20 @@ export function markdownTable(outcomes: readonly Outcome[]): string {
     const cellOf = (name: string): string => {
       if (!candidates.has(name)) return '–';
       const { rounds, rates, ratios } = overRuns(runs, name);
-      const mark = doubtsOf(rounds.flat()).length > 0 ? '?' : '';
+      const isSteady = runs.every(({ unsteady }) => !unsteady.includes(name));
+      const mark = isSteady && doubtsOf(rounds.flat()).length === 0 ? '' : '?';
       const rate = shown(Number(median(rates).toPrecision(3))) + mark;
       return ratios.length > 0 ? `${rate} (${median(ratios).toFixed(2)}×)` : rate;
     };
-    const p99sMs = overRuns(runs, ourName).rounds.map((run) => quantileMs(latenciesOf(run), 0.99));
+    const ours = overRuns(runs, ourName).rounds;
+    const p99sMs = ours.map((run) => quantileMs(latenciesOf(run), 0.99));
     return [
-      shown(asked.inFlight),
-      `${asked.partitions}, ${asked.operation === 'taught' ? 'taught' : `${shown(asked.bytes)} B`}`,
+      caseName(asked),
       cellOf(ourName),
       shown(rounded(median(p99sMs))),
+      shown(median(ours.map((run) => medianOf(run, 'cpuMicrosPerEntry')))),
       ...others.map(cellOf),
     ];
   });
-  return markdownOf(['in flight', 'partitions, payload', ourName, 'p99 ms', ...others], rows);
+  return markdownOf(['case', ourName, 'p99 ms', 'CPU µs', ...others], rows);
 }

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { alternate } from '../../benchmarks/support/alternation.ts';
+import { alternate, isSteady } from '../../benchmarks/support/alternation.ts';
 import { CallRecord } from '../../benchmarks/support/call-record.ts';
 import type {
   Candidate,
@@ -98,8 +98,26 @@ test('candidates take turns in both orders, and a disturbed round is marked afte
     directory: mkdtempSync(join(tmpdir(), 'rounds-')),
   };
   for await (const outcome of alternate(candidates, [asked], schedule))
-    assert.match(markdownTable([outcome]), /\| 600 \| – \| 200\? \(3\.00×\) \|$/);
+    assert.match(markdownTable([outcome]), /\| 600 \| – \| 3,333 \| 200\? \(3\.00×\) \|$/);
   assert.equal(order, ['ab', 'abbb', 'bbba'].join(''));
+});
+
+test('a warm-up ends when a call has stopped getting cheaper, and not at a short disturbance', () => {
+  const endOf = (costs: readonly number[]) =>
+    costs.findIndex((_, at) => isSteady(costs.slice(0, at + 1))) + 1;
+  const falling = Array.from({ length: 90 }, (_, second) => 28 + 100 * 0.85 ** second);
+  assert.ok((falling[endOf(falling) - 1] ?? 0) - 28 < 0.5);
+  assert.ok(endOf(falling) > 30);
+  assert.equal(endOf(falling.with(11, 80).with(12, 80)), endOf(falling));
+  assert.equal(endOf(falling.map(() => 28)), 12);
+});
+
+test('a candidate that is not steady in time is marked', async () => {
+  const candidate: Candidate = { name: 'a', canRun: () => true, start: async () => pretended(600) };
+  const directory = mkdtempSync(join(tmpdir(), 'rounds-'));
+  const schedule = { ...timing, steadyMsMax: 1, roundCount: 1, directory };
+  const outcomes = await Array.fromAsync(alternate([candidate], [asked], schedule));
+  assert.match(markdownTable(outcomes), /\| 600\? \|/);
 });
 
 test('latencies of several processes add up, and quantiles are right to 2 %', () => {
