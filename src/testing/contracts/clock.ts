@@ -6,6 +6,9 @@ import assert from 'node:assert/strict';
 import type { Clock } from '../../ports/clock.ts';
 import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
 
+/** Node.js rounds both the start of a timer and its delay to whole milliseconds. */
+const timerResolutionMs = 2;
+
 /** A clock to try out. */
 export interface ClockSubject {
   readonly clock: Clock;
@@ -110,10 +113,18 @@ function defineTimers(rule: Rule<ClockSubject>): void {
   });
 
   rule('timers fire in the order of their times', async ({ clock, until }) => {
-    const fired: number[] = [];
-    for (const delayMs of [40, 8, 24, 16, 32]) clock.setTimer(delayMs, () => fired.push(delayMs));
+    const fired: { delayMs: number; earliestMs: number; latestMs: number }[] = [];
+    for (const delayMs of [40, 8, 24, 16, 32]) {
+      // The process may be paused while it sets a timer, so its time is known only within bounds.
+      const earliestMs = clock.monotonicMs() + delayMs;
+      clock.setTimer(delayMs, () => fired.push({ delayMs, earliestMs, latestMs }));
+      const latestMs = clock.monotonicMs() + delayMs + timerResolutionMs;
+    }
     await until(() => fired.length === 5);
-    assert.deepEqual(fired, [8, 16, 24, 32, 40]);
+    const overtaking = fired.filter(({ earliestMs }, at) =>
+      fired.slice(at + 1).some(({ latestMs }) => latestMs < earliestMs),
+    );
+    assert.deepEqual(overtaking, []);
   });
 
   rule('a delay of years does not fire at once', async ({ clock, until }) => {
