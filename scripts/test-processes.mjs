@@ -18,14 +18,7 @@ const slowFileMark = /^\/\/ Slow: /m;
  * same sources, and share processes. Those that take long are first.
  */
 const sharingFolders = [
-  [
-    'test/node',
-    'test/services',
-    'test/sqlite',
-    'test/backup/cluster',
-    'test/recipes',
-    'test/key-value',
-  ],
+  ['test/node', 'test/services', 'test/sqlite', 'test/backup', 'test/recipes', 'test/key-value'],
   ['test/simulation'],
   ['src'],
   ['test/server'],
@@ -45,7 +38,7 @@ const reasonsToRunAlone = [
   /\/node-process\.ts'/,
 ];
 /** More would leave a processor without work at the end of a run. */
-const filesPerProcess = 60;
+const filesPerProcess = 100;
 
 /**
  * All test files, from the project's root.

@@ -103,7 +103,7 @@ function shown(layout: Layout): string[] {
   return planBalance(layout, 8).map(({ from = '', to = '', reason }) => `${from}>${to} ${reason}`);
 }
 
-test('every plan ends, keeps the voters that are needed, and uses only nodes that may take part', () => {
+test('every plan ends, keeps the voters that are needed, and uses only nodes that may take part (slow)', () => {
   for (const seed of seedsOf(200, 50_000)) {
     const { nodes, moves } = settle(randomLayout(seed, true));
     for (const move of moves) {
@@ -248,7 +248,7 @@ function checkSteps(
   }
 }
 
-test('no move, and no step of a move, puts a voter beside another one on a host', () => {
+test('no move, and no step of a move, puts a voter beside another one on a host (slow)', () => {
   for (const seed of seedsOf(300, 50_000)) {
     const { nodes, moves } = settle(layoutWithHosts(seed, seed % 2 === 0));
     for (const { partition, roles } of moves) checkSteps(nodes, partition, roles);

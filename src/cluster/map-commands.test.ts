@@ -39,7 +39,7 @@ function finished(map: PartitionMap): PartitionMap {
   return change === undefined ? map : finished(after(map, { ...change, kind: 'advance' }));
 }
 
-test('after any commands every hash has one owner, and a range changes only with its version', () => {
+test('after any commands every hash has one owner, and a range changes only with its version (slow)', () => {
   const random = seededRandom(1);
   let { map } = system;
   const anyId = (): number => [...map.entries.keys()][random.below(map.entries.size)] ?? 0;

@@ -201,7 +201,7 @@ test('a new node expects every promotion that is due, and is not sure without a 
   });
 });
 
-test('a partition follows partition 0 in a few steps, none of which costs it a reachable voter', () => {
+test('a partition follows partition 0 in a few steps, none of which costs it a reachable voter (slow)', () => {
   forSurveys((first, random) => {
     const survey = settled(first);
     const all = placingNodes(survey, new Map());

@@ -35,7 +35,7 @@ const program = `
 for (const node of [process.execPath, oldestNode].filter((each) => existsSync(each))) {
   const which = node === oldestNode ? 'the oldest Node.js' : 'this Node.js';
   const mark = node === oldestNode ? ' (slow)' : '';
-  test(`a store that may use only its own directory works, or says that ${which} cannot sync${mark}`, () =>
+  test(`a store that may use only its own directory works, or says that ${which} cannot sync${mark} (slow)`, () =>
     inDirectory(async (parent) => {
       const [fresh, used] = [join(parent, 'data-new'), join(parent, 'data-used')];
       const wal = segmentWal({ path: used });

@@ -136,7 +136,7 @@ test('a store of several runs has one row per run, and one per record', async ()
   });
 });
 
-test('a batch is one write, synced exactly when it says so', async () => {
+test('a batch is one write, synced exactly when it says so (slow)', async () => {
   await inDirectory(async (path) => {
     const syncs: boolean[] = [];
     const library = await libraryWith((handle) => ({
@@ -442,7 +442,7 @@ test('damage to the last batch of a properly closed store does not count as a to
   });
 });
 
-test('a store can be closed even if its last mark cannot be written', async () => {
+test('a store can be closed even if its last mark cannot be written (slow)', async () => {
   await inDirectory(async (path) => {
     for (const [name, failure] of [
       ['full', new KommanderError('no space left', { code: 'DISK_FULL' })],
@@ -511,7 +511,7 @@ test('the mark of another store in a payload proves nothing', async () => {
   });
 });
 
-test('a damaged file of RocksDB is a damaged store', async () => {
+test('a damaged file of RocksDB is a damaged store (slow)', async () => {
   await inDirectory(async (path) => {
     await writeSingles(path, { synced: 1, last: 100 });
     // Opening moves what the log holds to a table.
@@ -527,7 +527,7 @@ test('a damaged file of RocksDB is a damaged store', async () => {
   });
 });
 
-test('a store without the file CURRENT is not replaced with a new one', async () => {
+test('a store without the file CURRENT is not replaced with a new one (slow)', async () => {
   await inDirectory(async (path) => {
     await writeSingles(path, { synced: 10, last: 10 });
     for (const place of ['logs', 'tables']) {

@@ -91,7 +91,7 @@ test('blocks are merged and merged again, and their sources stay for a minute', 
   assert.equal(await missingObject(merging.objects, head), recordName(16));
 });
 
-test('a crash after any step loses nothing, and the next shipper finishes the work', async (t) => {
+test('a crash after any step loses nothing, and the next shipper finishes the work (slow)', async (t) => {
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
   const crashes: MemoryStore[] = [];
@@ -108,7 +108,7 @@ test('a crash after any step loses nothing, and the next shipper finishes the wo
   }
 });
 
-test('a restore goes on if its records are merged and deleted at any of its requests', async (t) => {
+test('a restore goes on if its records are merged and deleted at any of its requests (slow)', async (t) => {
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
   for (let step = 1, isReached = true; isReached; step++) {
@@ -124,7 +124,7 @@ test('a restore goes on if its records are merged and deleted at any of its requ
   }
 });
 
-test(`two shippers that merge at once lose nothing, seed ${testSeed}`, async (t) => {
+test(`two shippers that merge at once lose nothing, seed ${testSeed} (slow)`, async (t) => {
   lowerLimits(t, { graceMs: 0 });
   const { script, store, head } = await unmerged(21);
   const random = seededRandom(testSeed);
@@ -344,7 +344,7 @@ test('a cluster merges only when no node is held to an earlier release (slow)', 
   assert.deepEqual((await checkBackup({ from: to })).problems, []);
 });
 
-test('a backup that is put into the place at any step is not touched', async (t) => {
+test('a backup that is put into the place at any step is not touched (slow)', async (t) => {
   lowerLimits(t);
   const [own, foreign] = [await unmerged(21), await unmerged(21, newScript('other'))];
   for (let step = 1, isReached = true; isReached; step++) {

@@ -31,7 +31,7 @@ test('cuts beyond keep are deleted within a minute, although no record can give 
   assert.deepEqual((await checkBackup({ from: store })).problems, []);
 });
 
-test('no damaged record keeps old cuts from being given up and deleted', async () => {
+test('no damaged record keeps old cuts from being given up and deleted (slow)', async () => {
   for (let damaged = 1; damaged <= 16; damaged++) {
     const [script, store] = [newScript(), memoryStore()];
     using shipper = await scriptedShipper(script, store, 8 * hourMs);

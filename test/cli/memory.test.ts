@@ -46,7 +46,7 @@ test('a server at its quota refuses puts, says so everywhere, stays ready, and t
   await eventually('puts go on', async () => (await statusOf('PUT', '/v1/kv/k', 'v')) === 200);
 });
 
-test('a put that is refused for lack of memory is offered to no other node', async (t) => {
+test('a put that is refused for lack of memory is offered to no other node (slow)', async (t) => {
   const full = await scriptedNode(t, (_, response) =>
     response.writeHead(507).end('{"code":"MEMORY_FULL","message":"node a is full"}'),
   );

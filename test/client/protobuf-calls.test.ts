@@ -204,7 +204,7 @@ test('a machine without accepts and query takes no calls of clients', waiting, a
   }
 });
 
-test('what a machine makes of a call is told as it is', waiting, async () => {
+test('what a machine makes of a call is told as it is (slow)', waiting, async () => {
   const results: unknown[] = [10n, new Uint8Array(3), { sum: 3 }, undefined];
   await using cluster = await openCluster(['a'], {
     machine: () => ({

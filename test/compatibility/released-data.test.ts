@@ -37,19 +37,16 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   'df12ee8/library-sqlite': (t, directory) => assertBuildsWhole(t, directory, { goesOn: true }),
 };
 
-/** The one archive of each release that every run of the tests opens. */
-const quickNames = [
-  '98b10a7/segment',
-  'e37f017/library-segment',
-  'e6bd94c/library-segment',
-  '7c0c24c/library-segment',
-  '9068625/library-segment',
-  'df12ee8/library-segment',
-];
+/** The archives that every run of the tests opens: one of the first release, one of the last. */
+const quickNames = ['98b10a7/segment', 'df12ee8/library-segment'];
 
-test('every release has one archive in the quick tests, and every archive has a check', () => {
+test('every release has an archive, every archive a check, and the last release a quick one', () => {
+  assert.deepEqual(
+    [...new Set(Object.keys(checks).map(dirname))].sort(),
+    [...releases.keys()].sort(),
+  );
   const quick = Object.keys(checks).filter((name) => quickNames.includes(name));
-  assert.deepEqual(quick.map(dirname), [...releases.keys()]);
+  assert.equal(quick.map(dirname).at(-1), [...releases.keys()].at(-1));
   assert.deepEqual(
     globSync('*/*', { cwd: fixtures }).sort(),
     Object.keys(checks)

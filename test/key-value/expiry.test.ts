@@ -100,7 +100,7 @@ test('lifetimes and leases hold through splits, merges, and a restart from snaps
   assert.deepEqual(await present(cluster), []);
 });
 
-test('very many renewals in a row move the revisions of watchers on', async (t) => {
+test('very many renewals in a row move the revisions of watchers on (slow)', async (t) => {
   await using cluster = await sweptCluster({ nodes: 1, partitions: 1 });
   await write(cluster, { kind: 'grant', lease, ttlMs: 1_000 });
   (await cluster.watch('a')).flow();

@@ -48,7 +48,7 @@ test('a partition switches at its first extended command, and stays so through s
   assert.deepEqual(versionsOn(cluster, 'b'), [2, 2]);
 });
 
-test('the first extended command does not wait for a node that has crashed', async () => {
+test('the first extended command does not wait for a node that has crashed (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 1 });
   await cluster.crash('c');
   await putAll(cluster, ['a']);

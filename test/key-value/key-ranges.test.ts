@@ -54,7 +54,7 @@ test('a transaction that races with a split writes all its keys or none (slow)',
   assert.deepEqual(await keysIn(cluster), written.sort());
 });
 
-test('a repetition gets its first result after a split has separated its keys, and a new transaction is told why it cannot', async () => {
+test('a repetition gets its first result after a split has separated its keys, and a new transaction is told why it cannot (slow)', async () => {
   await using cluster = await watchCluster({ partitions: 1 });
   const [node, other] = [cluster.node('a'), cluster.node('b')];
   const keys = numbered(16);

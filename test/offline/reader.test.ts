@@ -54,7 +54,7 @@ async function reopen(path: string): Promise<void> {
   await fillStore(path, async () => {});
 }
 
-test('a whole store is found as it was written', async (t) => {
+test('a whole store is found as it was written (slow)', async (t) => {
   const path = temporaryDirectory(t);
   await fillThree(path);
   const found = await survey(path);
@@ -304,7 +304,7 @@ test('a store without the file that says which others count is damaged, not empt
   assert.deepEqual([found.damages[0]?.file, found.partitions], ['CURRENT', []]);
 });
 
-test('a store without its log is damaged, and what is in its tables is read', async (t) => {
+test('a store without its log is damaged, and what is in its tables is read (slow)', async (t) => {
   const path = temporaryDirectory(t);
   await fillThree(path);
   await reopen(path);
@@ -326,7 +326,7 @@ test('a store that RocksDB does not open at all is one damage with the file (slo
   assert.equal(found.damages[0]?.file, table);
 });
 
-test('one partition is read without the others', async (t) => {
+test('one partition is read without the others (slow)', async (t) => {
   const path = temporaryDirectory(t);
   await fillThree(path);
   const reader = await readRocksDbStore(path);
@@ -339,7 +339,7 @@ test('one partition is read without the others', async (t) => {
   assert.deepEqual(kinds, ['metadata', 'hardState', 'base', 'compaction', 'run']);
 });
 
-test('a reader leaves nothing behind', async (t) => {
+test('a reader leaves nothing behind (slow)', async (t) => {
   const path = temporaryDirectory(t);
   await fillThree(path);
   await useOwnTemporaryDirectory(t);

@@ -219,7 +219,7 @@ test('an oldest file of which nothing is left is damage: it may have held a vote
   assert.deepEqual(whole.partitions.find((each) => each.partitionId === 2)?.hardState, vote);
 });
 
-test('a torn end is no damage', async (t) => {
+test('a torn end is no damage (slow)', async (t) => {
   const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();

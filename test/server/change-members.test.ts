@@ -73,7 +73,7 @@ test('the members of all partitions are changed and shown by commands (slow)', {
   assert.match((await onA('replace a z')).stderr, /"z" is not a member.*the members are a, b, c/);
 });
 
-test('a wrong role, partition or time exits with 2 and says what would be right', async () => {
+test('a wrong role, partition or time exits with 2 and says what would be right (slow)', async () => {
   const wrong: [string, RegExp][] = [
     ['set a=leader', /"a=leader" is not valid: expected NODE=ROLE,… with the roles voter, /],
     ['set a', /expected NODE=ROLE/],

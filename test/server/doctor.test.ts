@@ -64,7 +64,7 @@ async function expect(flags: Flags, ...lines: RegExp[]): Promise<void> {
   assert.equal(code, Number(lines.some(({ source }) => source.includes('FAILED'))), stdout);
 }
 
-test('before the first start every check has a verdict, silent peers only warn, and nothing is left behind', async (t) => {
+test('before the first start every check has a verdict, silent peers only warn, and nothing is left behind (slow)', async (t) => {
   const [a] = await pair(t);
   await expect(
     a,

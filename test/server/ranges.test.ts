@@ -128,7 +128,7 @@ test('a large partition is split into equal parts, which stay until they have be
   assert.equal(node.partitionMap().partitions.length, 3);
 });
 
-test('resizing neither counts nor changes the partition of the recipes', async (t) => {
+test('resizing neither counts nor changes the partition of the recipes (slow)', async (t) => {
   const limits = { splitBytes: 20_000, partitionsMin: 1 };
   const { node, events, put, look, finish } = await openStore(t, 1, limits);
   const recipes = node.partition(recipeMachine);
@@ -185,7 +185,7 @@ test('a look begins a bounded number of changes, and failed ones wait for the ne
   );
 });
 
-test('a listing has every key once, whatever is split or merged between its queries', async (t) => {
+test('a listing has every key once, whatever is split or merged between its queries (slow)', async (t) => {
   const { node, put, finish } = await openStore(t, 1);
   const keys = keysOf(answeredKeysMax + 50);
   await put(keys);

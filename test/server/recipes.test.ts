@@ -1,5 +1,6 @@
 // Locks, elections, sequences and queues of one real server: by plain HTTP, and from the client.
 // What depends on time is in `http/recipe-waits.test.ts`.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -74,7 +75,7 @@ test('queries and waits leave the map as it is, and the first write makes the pa
   assert.equal(server.node.partitionMap().partitions.at(-1)?.machine, 'recipes');
 });
 
-test('keys, watches and the commands of operators take no notice of the partition of the recipes', async () => {
+test('keys, watches and the commands of operators take no notice of the partition of the recipes (slow)', async () => {
   const client = newClient();
   await Promise.all(['k/1', 'k/2', 'k/3'].map((key) => client.put(key, 'v')));
   const listed: string[] = [];
@@ -93,7 +94,7 @@ test('keys, watches and the commands of operators take no notice of the partitio
   assert.match(await (await fetch(`${url}/metrics`)).text(), /partition="3"/);
 });
 
-test('a cluster that keeps a downgrade possible refuses the first use, also to a caller that waits', async (t) => {
+test('a cluster that keeps a downgrade possible refuses the first use, also to a caller that waits (slow)', async (t) => {
   const held = await open({ holdGeneration: 5 });
   t.after(() => held.close());
   const acquiring = newClient({ urls: [`http://${held.http}`] })

@@ -162,7 +162,7 @@ test("a reload reaches the transport in the node's thread (slow)", async (t) => 
   await b.server.close();
 });
 
-test('any number of signals during a reload lead to one more', async (t) => {
+test('any number of signals during a reload lead to one more (slow)', async (t) => {
   const { signal, answers } = await (await openFixture(t)).open('a', {});
   const first = signal();
   await Promise.resolve();

@@ -45,7 +45,7 @@ async function take({ body }: Response, count: number): Promise<SeenEvent[]> {
   return events();
 }
 
-test('keys and values arrive unchanged, whatever they contain, until the server says that it closes', async (t) => {
+test('keys and values arrive unchanged, whatever they contain, until the server says that it closes (slow)', async (t) => {
   const { server, watch, put } = await open(t);
   const response = await watch();
   assert.equal(response.headers.get('content-type'), 'text/event-stream');
@@ -71,7 +71,7 @@ test('keys and values arrive unchanged, whatever they contain, until the server 
   );
 });
 
-test('a revision comes as a parameter, a body or a header, and a wrong request gets no stream', async (t) => {
+test('a revision comes as a parameter, a body or a header, and a wrong request gets no stream (slow)', async (t) => {
   const { watch, put } = await open(t, { watchHistoryBytes: 65_536 });
   await put('old', 'x'.repeat(65_536));
   const [, listed, { id = '' } = {}] = await take(await watch('?list=true'), 3);

@@ -48,7 +48,7 @@ test('a caller shares nothing with the state, or with the input that a query get
   assert.deepEqual(await drive(Promise.all(pass)), ['REQUEST_REFUSED', ['pear']]);
 });
 
-test('queries follow their keys through a split', async () => {
+test('queries follow their keys through a split (slow)', async () => {
   const cluster = await opened();
   const { at, drive } = cluster;
   const owners = Array.from({ length: 6 }, (_, count) => `owner${count}`);

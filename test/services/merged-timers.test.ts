@@ -42,7 +42,7 @@ const pasts = {
 };
 
 for (const [store, service] of Object.entries(services))
-  test(`in ${store}, a merge fires no timer early, whatever the time of the other side`, async () => {
+  test(`in ${store}, a merge fires no timer early, whatever the time of the other side (slow)`, async () => {
     for (const [past, times] of Object.entries(pasts))
       for (const isTargetOdd of [true, false]) {
         await using target = sqliteReplica(service);

@@ -94,7 +94,7 @@ async function opened() {
   };
 }
 
-test('a query refuses as a command does, on any node', async () => {
+test('a query refuses as a command does, on any node (slow)', async () => {
   await using nodes = await opened();
   const { cluster, a, b, logged } = nodes;
   for (const node of [a, b]) {
@@ -161,7 +161,7 @@ test('a statement of Drizzle that was returned but never run is named as such', 
   }
 });
 
-test('a command, timer or query that holds the node is a finding, for a while', async (t) => {
+test('a command, timer or query that holds the node is a finding, for a while (slow)', async (t) => {
   await using nodes = await opened();
   const { cluster, a, findings, logged } = nodes;
   const { think, ponder, later } = a.service(blog);

@@ -23,7 +23,7 @@ const failures = {
   },
 };
 
-test('a failure keeps its cause in a repetition, a ticket and a snapshot, and on a node without a replica', async () => {
+test('a failure keeps its cause in a repetition, a ticket and a snapshot, and on a node without a replica (slow)', async () => {
   await using cluster = nodeCluster({ settings: { stateMachine: seats } });
   await cluster.openAll();
   await cluster.makeLeader('a');

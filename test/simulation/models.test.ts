@@ -12,21 +12,11 @@ import { sized } from '../support/test-size.ts';
 import type { Model } from './models/support/model.ts';
 import { modelProof } from './models/support/model-run.ts';
 
-const slowNames = [
-  'backup-places',
-  'backups',
-  'bank',
-  'bank-recovery',
-  'branches',
-  'continuous-backups',
-  'databases',
-  'given-up',
-  'workflows',
-  'workflows-replicated',
-];
+/** Some models of the Raft library itself. Most others take a second or more. */
+const quickNames = ['feed', 'reads', 'sessions'];
 
 for (const name of modelNames) {
-  test(`the model ${name} holds among faults${slowNames.includes(name) ? ' (slow)' : ''}`, async () => {
+  test(`the model ${name} holds among faults${quickNames.includes(name) ? '' : ' (slow)'}`, async () => {
     const model = await loadModel(name);
     const counters = Object.keys(model.counters);
     let missing = sized(counters.slice(0, 1), counters);

@@ -105,7 +105,7 @@ function unlike(): () => Counter {
   };
 }
 
-test('a machine that answers by more than its entries is found at the answer', async () => {
+test('a machine that answers by more than its entries is found at the answer (slow)', async () => {
   const { report = '', violation } = await firstViolation((seed) =>
     simulate(counterRun(seed, unlike())),
   );
@@ -130,7 +130,7 @@ test('a machine that depends on more than its entries is found at the end: equal
   assert.match(violation?.rule ?? '', /have the same state/);
 });
 
-test('a mistake of the user is told as one', async () => {
+test('a mistake of the user is told as one (slow)', async () => {
   const good = counterRun(1, () => counter((total, entry) => total + numberIn(entry)));
   const { workload } = good;
   const ruleWith = async (over: Partial<typeof good>): Promise<string> =>

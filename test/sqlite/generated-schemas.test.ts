@@ -61,7 +61,7 @@ interface World extends Source {
 
 const stepCount = 24;
 
-test('generated schemas and statements stop no replica, and leave the rows of a plain SQLite', async () => {
+test('generated schemas and statements stop no replica, and leave the rows of a plain SQLite (slow)', async () => {
   for (const seed of seedsOf(3, 60)) {
     const world = worldOf(seed);
     try {

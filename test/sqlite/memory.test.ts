@@ -111,7 +111,7 @@ function sumsOf(replica: Pick<ReturnType<typeof sqliteReplica>, 'machine'>): rea
     .connection.changeHashSums;
 }
 
-test('a statement that may sort or copy many rows runs only with files', async (t) => {
+test('a statement that may sort or copy many rows runs only with files (slow)', async (t) => {
   lowerLimits(t, tempStoreLimits, { fileCountMax: 1 });
   const { write, isInMemory, makeBusy } = await opened(t);
   const runsInMemory = async (sql: string): Promise<unknown> => {

@@ -153,7 +153,7 @@ const reads: (readonly [string, Read])[] = [
   ],
 ];
 
-test('a statement gives the same rows with ticks, and is stopped when its time is over', () => {
+test('a statement gives the same rows with ticks, and is stopped when its time is over (slow)', () => {
   for (const [name, read] of reads) {
     assert.deepEqual(guarded(read), unguarded(read), name);
     assert.equal(guarded(read, 1), 'stopped', name);

@@ -53,7 +53,7 @@ async function replicaOf(t: TestContext, directory?: string): Promise<SqliteRepl
   return replica;
 }
 
-test('replicas fail the same statements, whatever they have cached or staged', async (t) => {
+test('replicas fail the same statements, whatever they have cached or staged (slow)', async (t) => {
   const values = ['1', 'random()', 'randomblob(16)', 'randomblob(3000)', 'CURRENT_TIMESTAMP'];
   values.push("date(i * 9000, 'unixepoch')", 'julianday(i)', "unixepoch('now', i || ' days')");
   const random = seededRandom(78);
@@ -107,7 +107,7 @@ test('whoever does not know the limit takes its entry for one that fires timers'
   assert.equal(Buffer.from(limitStep(1).data).toString('hex'), '0104018102');
 });
 
-test('a full heap stops the replica although the command catches it, and only fails a query', async (t) => {
+test('a full heap stops the replica although the command catches it, and only fails a query (slow)', async (t) => {
   const replica = await replicaOf(t);
   lowerLimits(t, heapLimits, { fullShare: 0, blamedShare: 0, checkShare: 1_000 / heapBytesMax });
   const counting = 'SELECT count(DISTINCT date(value)) FROM json_each(?)';
@@ -121,7 +121,7 @@ test('a full heap stops the replica although the command catches it, and only fa
   await assert.rejects(replica.write(catching), { code: 'APPLY_FAILED', message: /node's heap/ });
 });
 
-test('a migration that fills the heap fails its dry run, and the replica continues', async (t) => {
+test('a migration that fills the heap fails its dry run, and the replica continues (slow)', async (t) => {
   const migrate = (db: Database): void => void db.run(dates(500));
   const initial = sqlite({ schema });
   const replica = sqliteReplica(

@@ -17,7 +17,7 @@ test('a test cluster needs no directory for databases (slow)', async () => {
   assert.equal((await node.service(shows).show('hamlet')).free, 98);
 });
 
-test('checkMachine compares databases, and allows a refusal after a change', async () => {
+test('checkMachine compares databases, and allows a refusal after a change (slow)', async () => {
   await checkMachine(pricedShows, {
     commands: [
       { name: 'open', input: 'hamlet' },

@@ -1,5 +1,6 @@
 // A signal that goes to a callback sets its flag at once. If the function does not act on it, the
 // signal is not used up. Where nobody can tell, the run is stuck and nothing is undone.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

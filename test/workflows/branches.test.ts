@@ -1,4 +1,5 @@
 // What a function does besides its steps stays within its run: its errors, and its async context.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { AsyncLocalStorage } from 'node:async_hooks';

@@ -1,5 +1,6 @@
 // What comes too late misleads no run: the write of a worker that has lost its lease, the answer to
 // a wait of an earlier run with the same id, and an undo after a forced cancellation.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

@@ -1,4 +1,5 @@
 // A retry keeps nothing that has followed an undone step, and skips nothing that a run has reached.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';

@@ -1,4 +1,5 @@
 // What runs do through messages: calls of services, child runs and limits of concurrency.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

@@ -1,5 +1,6 @@
 // The usual samples: a run that polls for ever, a saga of children, a large fan-out, and a page
 // that follows the progress of a run.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
 // The worker sees which waits have lost a race, whatever stands between them and the race.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
 // A retry neither forgets a compensation nor repeats a child, and is refused where it could.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';

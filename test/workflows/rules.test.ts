@@ -1,5 +1,6 @@
 // The cases of docs/internals/workflow-rules.md that have a story of their own. The simulator's
 // oracle checks the rules in all combinations.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

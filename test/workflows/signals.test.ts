@@ -1,4 +1,5 @@
 // Signals keep their order, and none is lost to a race, in whichever way a loop is written.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
 // An undo gets what was really done, and what has begun is undone or named.
+// Slow: its cases share a cluster, which needs a process of its own.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -15,7 +15,7 @@ function certificateIn(directory: string, name: string): X509Certificate {
 
 const hosts = ['127.0.0.1', '::1', 'localhost'];
 
-test('every node gets a certificate of the CA with its id, its hosts and a key of its own', async (t) => {
+test('every node gets a certificate of the CA with its id, its hosts and a key of its own (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   const nodes = ['a', 'b_2.c'];
   const nowMs = Date.UTC(2026, 0, 1);

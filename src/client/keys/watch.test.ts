@@ -37,7 +37,7 @@ async function story(events: AsyncIterable<WatchEvent>): Promise<string> {
   return words.join(' ');
 }
 
-test('a stream that is cut at any byte is continued without a gap or a repetition', async (t) => {
+test('a stream that is cut at any byte is continued without a gap or a repetition (slow)', async (t) => {
   const finish = virtualTime(t);
   const bursts = [put('🦊', '1'), put('b') + put('end', '2')];
   const from = (at = '0'): Buffer =>
@@ -130,7 +130,7 @@ test('a watch gives up after connections in a row that bring nothing', async (t)
   }
 });
 
-test('what no node sends ends a watch, and does not fill its memory', async () => {
+test('what no node sends ends a watch, and does not fill its memory (slow)', async () => {
   const long = `data: ${'x'.repeat(heldCharsMax + 1)}`;
   for (const text of [
     long,

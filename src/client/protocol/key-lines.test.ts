@@ -109,7 +109,7 @@ test('the output of etcdctl gives its keys and values, and marks those of leases
   assert.deepEqual(await readAlike('{"kvs":[{"key":"YQ==","value":""}]}'), [['a', Buffer.of()]]);
 });
 
-test('a document may be larger than a line, but an item may not', async () => {
+test('a document may be larger than a line, but an item may not (slow)', async () => {
   const item = JSON.stringify({ key: 'k', value: 'a'.repeat(1_000_000) });
   assert.equal((await read(`[${Array(9).fill(item)}]`)).length, 9);
   await assert.rejects(read(`[{${' '.repeat(lineBytesMax)}}]`), /more than 8388608 bytes/);

@@ -18,7 +18,7 @@ function heldBytes(): number {
   return heapUsed + external;
 }
 
-test('a body in pieces of one byte takes memory in proportion to its bytes', async () => {
+test('a body in pieces of one byte takes memory in proportion to its bytes (slow)', async () => {
   const bytes = 500_000;
   const request = Object.assign(new Readable({ read() {} }), { headers: {} });
   const bodyBudget = { bytesMax: bytes, bytes: 0 };

@@ -330,7 +330,7 @@ test('a list of CAs is not used before it is completely written', async (t) => {
   assert.deepEqual(material.serverOptions().ca, [other, own]);
 });
 
-test('files that do not fit together are not used, and reported once', async (t) => {
+test('files that do not fit together are not used, and reported once (slow)', async (t) => {
   const directory = await certificatesOf(t, 'a', 'b');
   const files = filesOf(directory, 'a');
   const wallMs = systemClock.wallMs() - 10 * dayMs;

@@ -174,7 +174,7 @@ export const serveOptionTable = {
     otherwise: 'the engine that wrote the directory; in a new one segment',
   },
   backupTo: {
-    value: { ...directory, placeholder: 'PLACE' },
+    value: { ...directory, placeholder: 'DESTINATION' },
     help: 'back up continuously to s3://bucket/path, or into a directory that all nodes share',
     note: 'the same on every node',
     otherwise: 'no backup',

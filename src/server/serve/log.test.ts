@@ -63,7 +63,7 @@ test('an error is logged with its message, code, details, stack and cause (slow)
   assert.equal(error.cause?.cause?.message, 'the disk');
 });
 
-test('a thrown value that is not an error is logged unchanged', () => {
+test('a thrown value that is not an error is logged unchanged (slow)', () => {
   const [line] = logLines(
     `observer({ level: 'warn', name: 'odd', fields: { error: 'only text' } });`,
   );

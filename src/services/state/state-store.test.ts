@@ -81,7 +81,7 @@ test('a digest has its golden bytes', async () => {
   assert.equal(await digestOf(holding(cycle)), '44ab0cb36c6aa7c5');
 });
 
-test('a digest is the same after a restore, and whether or not equal parts are one object', async () => {
+test('a digest is the same after a restore, and whether or not equal parts are one object (slow)', async () => {
   await fc.assert(
     fc.asyncProperty(values, async (value) => {
       const made = (): unknown => {
@@ -204,7 +204,7 @@ test('a large state with a codec is compared only on request, and any state can 
   assert.equal('stateDigest' in holding(0, { compare: false }), false);
 });
 
-test('outlines lead to the first path that differs', async () => {
+test('outlines lead to the first path that differs (slow)', async () => {
   const orders = (id: number) => list(3_000, (at) => ({ id: at < 2_345 ? at : id }));
   const ring = (id: number) => {
     const first = { next: {} };
@@ -295,7 +295,7 @@ test('a restored state needs the spare heap that it needed before (slow)', async
   assert.ok(Math.abs((machine.memoryUse?.().spareHeapBytes ?? 0) / before - 1) < 0.01);
 });
 
-test('the spare heap of a state that was never measured allows for objects that look alike', () => {
+test('the spare heap of a state that was never measured allows for objects that look alike (slow)', () => {
   const bytesPerObject = (make: (at: number) => object): number =>
     Math.round((holding(list(400_000, make)).memoryUse?.().spareHeapBytes ?? 0) / 400_000);
   assert.equal(
@@ -312,7 +312,7 @@ test('the spare heap of a state that was never measured allows for objects that 
   );
 });
 
-test('a restore tells of the table that it is about to allocate', async () => {
+test('a restore tells of the table that it is about to allocate (slow)', async () => {
   const machine = holding(new Map(list(20_000, (at) => [at, { at }])));
   const bytes = await snapshotOf(machine);
   let imminentBytes: number | undefined;

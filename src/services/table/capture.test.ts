@@ -78,7 +78,7 @@ test('a capture gives the bytes and the digest of any data, with sharing, cycles
   );
 });
 
-test('a capture gives the bytes of long rows of every kind', () => {
+test('a capture gives the bytes of long rows of every kind (slow)', () => {
   const shared = list(3_000, (at) => ({ [`key${at % 11}`]: at % 7 }));
   const bytes = Uint8Array.from({ length: 1_100_000 }, (_, at) => at % 251);
   assertCaptured([

@@ -132,7 +132,7 @@ test('reading takes steps, also for one long piece and for the references at its
   assert.ok([...reader.end()].length >= 5);
 });
 
-test('beyond its first objects, a writer remembers only those that are shared or look alike', () => {
+test('beyond its first objects, a writer remembers only those that are shared or look alike (slow)', () => {
   const [leaf, ring] = [{ count: 0 }, { next: {} }];
   ring.next = { next: ring };
   const hidden = Object.assign([1], { leaf });
@@ -158,7 +158,7 @@ test('a table of objects with one hash holds more than its first Map', () => {
   assert.equal(table.get({}, 7), undefined);
 });
 
-test('a value that changes between pieces still gives a table that ends and can be read', () => {
+test('a value that changes between pieces still gives a table that ends and can be read (slow)', () => {
   const value = {
     map: new Map(records.map((each) => [each.id, [each.share] as unknown[]])),
     array: [...records],

@@ -42,13 +42,13 @@ test('a new version passes, with its way back, and its new command is refused on
   assert.ok(counts.early > 0 && counts.late > 0);
 });
 
-test('a command that was changed without a new version is found', async () => {
+test('a command that was changed without a new version is found (slow)', async () => {
   await assert.rejects(check(defineMachine({ initial, commands: adding(2) })), {
     message: /in the deployment with holdVersions, at node a: the replicas differ at \$\.total/,
   });
 });
 
-test('a missing previous and a migration that throws are found', async () => {
+test('a missing previous and a migration that throws are found (slow)', async () => {
   const second = { version: 2, initial, commands: adding(2) };
   await assert.rejects(check(defineMachine(second)), { message: /on node a, .*as `previous`/ });
   const broken = defineMachine({ ...second, previous: v1, migrate: () => assert.fail('no way') });

@@ -15,7 +15,7 @@ function add(node: KommanderNode, amount: number): Promise<number> {
   return node.partition(1, counter).replicate(amount, { retry: true });
 }
 
-test('nodes keep their data through crashes and restarts, and new ones join', async () => {
+test('nodes keep their data through crashes and restarts, and new ones join (slow)', async () => {
   await using cluster = await testCluster({ stateMachine: counter });
   assert.equal(await add(cluster.node(), 5), 5);
   const leader = await cluster.leaderOf();
@@ -82,7 +82,7 @@ test('a day passes without a change of leader', async () => {
   assert.equal(term(), termBefore);
 });
 
-test('a steady load does not hold up time or elections', async () => {
+test('a steady load does not hold up time or elections (slow)', async () => {
   await using cluster = await testCluster({ stateMachine: counter });
   const leader = await cluster.leaderOf();
   const writer = cluster.node(leader === 'a' ? 'b' : 'a');

@@ -80,7 +80,7 @@ const sources: [string, () => unknown][] = [
   ['crypto.getRandomValues', () => crypto.getRandomValues(new Uint32Array(1))[0]],
 ];
 
-test('a source that reaches the state is named, with its caller and the path', async () => {
+test('a source that reaches the state is named, with its caller and the path (slow)', async () => {
   for (const [name, mark] of sources) {
     const inInitial = defineMachine({ initial: () => ({ ...initial(), at: mark() }), apply() {} });
     for (const check of [checked, contracted]) {
@@ -112,7 +112,7 @@ test('a machine of bytes that reads the clock after an await is found', async ()
   assert.match(await contracted(machine), /depends on the clock\n.*'year 1970' and 'year 21/);
 });
 
-test('a query or a read that sorts the state is named, with the path', async () => {
+test('a query or a read that sorts the state is named, with the path (slow)', async () => {
   const [plain, withQuery] = [listWith(() => 0), listWith(() => 0, sorting)];
   assert.match(await checked(plain, sorting), /reads\[0\] changes the state at \$\.items\[0\]/);
   assert.match(await checked(withQuery), /the query "query" changes the state at \$\.items/);

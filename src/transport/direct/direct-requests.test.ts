@@ -248,7 +248,7 @@ test('a request and an answer may have the highest size, and not one byte more',
   await assert.rejects(a.ask(server, sent), { code: 'TRANSPORT_FAILED', message: /at most/ });
 });
 
-test('requests are bounded in time, and in number while the node works on them', async (t) => {
+test('requests are bounded in time, and in number while the node works on them (slow)', async (t) => {
   const clock = virtualClock();
   const [full, answered] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()];
   let count = 0;

@@ -58,7 +58,7 @@ function plain(value: Frame): unknown {
   );
 }
 
-test('every frame arrives as it was sent, and its bytes are those of the published format', () => {
+test('every frame arrives as it was sent, and its bytes are those of the published format (slow)', () => {
   fc.assert(
     fc.property(frame, (sent) => {
       const encoded = encodeWhole(sent);
@@ -238,7 +238,7 @@ function isMalformed(error: unknown): boolean {
   return isKommanderError(error, 'MALFORMED_MESSAGE');
 }
 
-test('random and damaged bytes are either decoded or refused with MALFORMED_MESSAGE', () => {
+test('random and damaged bytes are either decoded or refused with MALFORMED_MESSAGE (slow)', () => {
   const decoder = new FrameDecoder();
   const damaged = fc
     .tuple(frame, fc.array(fc.tuple(fc.nat(), fc.nat(255))))

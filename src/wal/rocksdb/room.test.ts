@@ -121,7 +121,7 @@ function batchOf(parts: Partial<WalBatch['writes'][number]>): WalBatch {
 
 const all = { partitionId: 1, fromIndex: 1, bytesMax: Number.POSITIVE_INFINITY } as const;
 
-test('a batch that would use the reserve is refused, and nothing is changed', async () => {
+test('a batch that would use the reserve is refused, and nothing is changed (slow)', async () => {
   await inRoom(async (room) => {
     const wal = room.wal();
     await wal.open();

@@ -71,7 +71,7 @@ function owner(
 
 describe('segment engine after a power loss', () => {
   for (const seed of seeds) {
-    test(`has what was acknowledged, and nothing else than what was written (seed ${seed})`, async () => {
+    test(`has what was acknowledged, and nothing else than what was written (seed ${seed}) (slow)`, async () => {
       const random = seededRandom(seed);
       const files = simulatedFiles(random);
       let models: WalModel[] = [emptyModel()];

@@ -171,7 +171,7 @@ test('a store on a full disk gives back the files that it no longer needs', asyn
 const long = new Uint8Array(7_800).fill(1);
 const endingInZeros = new Uint8Array(12_000).fill(1, 0, 100);
 
-test('long batches are written once, and short ones after them go into allocated blocks', async () => {
+test('long batches are written once, and short ones after them go into allocated blocks (slow)', async () => {
   const { disk, files, wal: first } = await openOnCountingDisk();
   await first.close();
   const attached = files.attach(disk);
@@ -211,7 +211,7 @@ test('long batches are written once, and short ones after them go into allocated
   await wal.close();
 });
 
-test('a batch that a full disk refuses in a hole is not stored, and votes still are', async () => {
+test('a batch that a full disk refuses in a hole is not stored, and votes still are (slow)', async () => {
   // The disk fills at every place of a segment, and keeps different parts of the refused write.
   for (let count = 9; count < 26; count++) {
     const { disk, files, wal, write } = await openOnCountingDisk(count);

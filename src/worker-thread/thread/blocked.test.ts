@@ -68,7 +68,7 @@ test('after ten election timeouts in a row, the node hands its leaderships over 
   );
 });
 
-test('a leader that lags because its application is blocked is left to the watchdog', async (t) => {
+test('a leader that lags because its application is blocked is left to the watchdog (slow)', async (t) => {
   const { clock, layers } = await ledPair(t);
   const node = nodeOf(layers);
   void watchApplication(blockedApplication().channel, layers);

@@ -40,7 +40,7 @@ test('a node that cannot hear from a leader gives no backup: it may lack what wa
   assert.ok(['READ_TIMEOUT', 'NO_LEADER'].includes(failure), failure);
 });
 
-test('what was acknowledged elsewhere is in the backup of a follower that was behind', async (t) => {
+test('what was acknowledged elsewhere is in the backup of a follower that was behind (slow)', async (t) => {
   await using cluster = await opened();
   await cluster.makeLeader('a');
   cluster.isolate(['c']);
@@ -55,7 +55,7 @@ test('what was acknowledged elsewhere is in the backup of a follower that was be
 });
 
 for (const when of ['before', 'during'])
-  test(`a node whose disk fills ${when} the backup takes the leader's copies`, async (t) => {
+  test(`a node whose disk fills ${when} the backup takes the leader's copies (slow)`, async (t) => {
     await using cluster = await opened();
     for (const partitionId of [0, 1]) await cluster.makeLeader('a', partitionId);
     await cluster.converge();
@@ -74,7 +74,7 @@ for (const when of ['before', 'during'])
     disk.makeRoom();
   });
 
-test('a leader without room for a snapshot takes the copy of a follower that has room', async (t) => {
+test('a leader without room for a snapshot takes the copy of a follower that has room (slow)', async (t) => {
   await using cluster = await opened();
   await cluster.makeLeader('a');
   await write(cluster, 'x');
@@ -177,7 +177,7 @@ test('a log that a snapshot of the leader has replaced is copied once it begins 
   await cluster.drive(rest);
 });
 
-test('the log of a partition without a machine is not compacted while it is copied', async (t) => {
+test('the log of a partition without a machine is not compacted while it is copied (slow)', async (t) => {
   await using cluster = await opened({
     nodes: 1,
     machine: undefined,

@@ -29,7 +29,7 @@ function beginChain(cluster: NodeCluster, durationsMs: number[] = []): () => Pro
   };
 }
 
-test('a backup that has a write has all that were acknowledged before that one began', async (t) => {
+test('a backup that has a write has all that were acknowledged before that one began (slow)', async (t) => {
   let taken = (): Promise<void> => Promise.resolve();
   await using cluster = await counterCluster({ partitions }, (machine) => ({
     ...machine,

@@ -26,7 +26,7 @@ import { memoryStore } from '../../support/memory-store.ts';
 import { codeOf, nodeCluster, text } from '../../support/node-cluster.ts';
 import { nodeDisk } from '../../support/node-disk.ts';
 
-test('a backup is restored to a time, ships nothing while idle, and is complete after a close', async () => {
+test('a backup is restored to a time, ships nothing while idle, and is complete after a close (slow)', async () => {
   const store = memoryStore();
   await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
   const tooEarly = dateOf(cluster);

@@ -13,7 +13,7 @@ async function versionsIn(from: MemoryStore) {
   return (await restoreBackup({ from, wal, nodeId: 'a', members: ['a'] })).versions;
 }
 
-test('a switch between a cut and its snapshot leaves a state of the new version', async () => {
+test('a switch between a cut and its snapshot leaves a state of the new version (slow)', async () => {
   const reachable = Promise.withResolvers<void>();
   const to = memoryStore(() => reachable.promise);
   await using cluster = await countedCluster({ nodes: 1 });
@@ -24,7 +24,7 @@ test('a switch between a cut and its snapshot leaves a state of the new version'
   assert.deepEqual(await versionsIn(to), [{ machine: 'stateMachine', oldest: 2, newest: 2 }]);
 });
 
-test('after a switch, the old version counts as needed until the backup has new snapshots', async () => {
+test('after a switch, the old version counts as needed until the backup has new snapshots (slow)', async () => {
   let isSlow = false;
   const uploaded = Promise.withResolvers<void>();
   const to = memoryStore((call, _moment, name) =>

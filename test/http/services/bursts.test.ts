@@ -1,4 +1,5 @@
 // Many live queries that begin at once must leave the event loop to the node's other work.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
@@ -8,7 +9,7 @@ import { sourcesPerTurnMax } from '../../../src/http/services/stream-limits.ts';
 import { defineMachine, query, unchecked } from '../../../src/index.ts';
 import { openPorts } from './support.ts';
 
-test('a node opens a burst of live queries over many turns', async (t) => {
+test('a node opens a burst of live queries over many turns (slow)', async (t) => {
   let [inTurnCount, mostCount] = [0, 0];
   const opened = new Set<unknown>();
   const echo = defineMachine({

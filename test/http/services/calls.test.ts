@@ -136,7 +136,7 @@ test('a later version cannot drop the hook unnoticed', () => {
   assert.throws(() => defineMachine({ initial, commands, version: 2, previous }), /authorize/);
 });
 
-test('commands that begin together are grouped, and each keeps its own outcome', async () => {
+test('commands that begin together are grouped, and each keeps its own outcome (slow)', async () => {
   const paths: string[] = [];
   let groupCount = 0;
   const counting = ports.client({

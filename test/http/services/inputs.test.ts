@@ -1,4 +1,5 @@
 // What the port takes as the input of a call.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';

@@ -67,7 +67,7 @@ function counting(urlOf = (url: string): string => url) {
 
 const next = async <Value>(values: AsyncGenerator<Value, void>) => (await values.next()).value;
 
-test('one stream carries live queries and subscriptions that come and go', async () => {
+test('one stream carries live queries and subscriptions that come and go (slow)', async () => {
   const own = counting();
   const client = ports.client({ fetch: own.fetch });
   const { add, one } = client.service<Counts>('counts');

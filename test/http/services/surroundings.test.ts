@@ -1,5 +1,6 @@
 // Services behind what usually stands in front of them, middleware and proxies, and the mistakes
 // that their callers make there.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

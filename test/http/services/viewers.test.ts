@@ -1,5 +1,6 @@
 // What a node sends to the viewers of a live query: to a crowd, to one whom it would now refuse, to
 // one who has the answer already, and when the answer is too large.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -74,7 +75,7 @@ test('every viewer gets an answer whose copies would exceed the bytes of a port 
   }
 });
 
-test('whom authorize would now refuse gets no new answer or event, and keeps its other queries', async () => {
+test('whom authorize would now refuse gets no new answer or event, and keeps its other queries (slow)', async () => {
   const client = ports.client();
   const { text } = client.service<Texts>('texts');
   await fill('club', 1);

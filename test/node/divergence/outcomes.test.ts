@@ -242,7 +242,7 @@ test('the only replica with what a caller was given is not overwritten after its
   assert.deepEqual(cluster.logged('replica-rebuilt'), []);
 });
 
-test('if callers were given both outcomes, the majority goes on and nothing is overwritten', async () => {
+test('if callers were given both outcomes, the majority goes on and nothing is overwritten (slow)', async () => {
   await using cluster = await opened({ settings });
   cluster.faults.set('c', 'amount');
   await cluster.drive(Promise.all([cluster.call('a', 'add'), cluster.call('c', 'add')]));

@@ -92,7 +92,7 @@ test('a leader with a quick disk waits for slow followers', async () => {
   assert.deepEqual(givenAway(cluster, 'a'), []);
 });
 
-test('a leader that lags because its disk is a little slower than slow ones stays', async () => {
+test('a leader that lags because its disk is a little slower than slow ones stays (slow)', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
   setLatency(cluster, 'bc', 5);
@@ -170,7 +170,7 @@ test('nodes that stand still together keep their leader, also if some take longe
   }
 });
 
-test('nodes that stand still briefly, one after the other, keep their leader', async () => {
+test('nodes that stand still briefly, one after the other, keep their leader (slow)', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
   for (const nodeId of 'bcabcabca') {
@@ -302,7 +302,7 @@ for (const nodes of [1, 3])
     await cluster.drive(cluster.leader(), 4 * electionMs);
   });
 
-test('a quorum that returns after an outage is found quickly, also after a stall', async () => {
+test('a quorum that returns after an outage is found quickly, also after a stall (slow)', async () => {
   await using cluster = await ledByA();
   await pause(cluster, 'abc', 8);
   for (const nodeId of 'abc') cluster.isolate([nodeId]);
@@ -311,7 +311,7 @@ test('a quorum that returns after an outage is found quickly, also after a stall
   await cluster.drive(cluster.leader(), 3 * electionMs);
 });
 
-test('a candidate repeats its request until the votes arrive, and its voter waits', async () => {
+test('a candidate repeats its request until the votes arrive, and its voter waits (slow)', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
   cluster.network.dropWhen(({ frame }) => frame.items.some(isVote));

@@ -53,7 +53,7 @@ for (const worker of [false, true]) {
   });
 }
 
-test('a development node does not wait for an election timeout', async (t) => {
+test('a development node does not wait for an election timeout (slow)', async (t) => {
   const node = await open(t, { data: temporaryDirectory(t), electionTicks: 10_000 });
   assert.equal(await add(node, 1), 1);
   await node.close();

@@ -10,7 +10,7 @@ import { codeOf, electionMs } from '../../support/node-cluster.ts';
 const codes = ['WAL_FAILED', 'DISK_FULL'] as const;
 
 for (const code of codes) {
-  test(`a start ends whichever of its writes gets ${code}, and the next one has all data`, async () => {
+  test(`a start ends whichever of its writes gets ${code}, and the next one has all data (slow)`, async () => {
     const outcomes: string[] = [];
     for (const acceptedCount of [0, 1, 2, 3]) {
       await using cluster = await crashedWithWritesToReplay();

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { defineMachine } from '../../../src/index.ts';
 import { codeOf, electionMs, nodeCluster } from '../../support/node-cluster.ts';
 
-test('a local query sees a write that the leader made before the snapshot arrived', async () => {
+test('a local query sees a write that the leader made before the snapshot arrived (slow)', async () => {
   const counter = defineMachine({
     initial: () => ({ total: 0 }),
     commands: { add: (state) => (state.total += 1) },

@@ -52,7 +52,7 @@ function rosterOf(cluster: NodeCluster, nodeId: string): string {
   return roster.map((member) => `${member.nodeId}=${member.endpoint}`).join(' ');
 }
 
-test('members that are named by id form their cluster when all have found each other, and not before', async () => {
+test('members that are named by id form their cluster when all have found each other, and not before (slow)', async () => {
   const nodes = strangers();
   await using cluster = nodes.cluster;
   for (const nodeId of members) await openAlone(nodes, nodeId);

@@ -108,7 +108,7 @@ test('joins, the balancer, splits, merges and removals never give a host two vot
   }
 });
 
-test('a second vote on a host is refused, and so is a learner beside a voter', async () => {
+test('a second vote on a host is refused, and so is a learner beside a voter (slow)', async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'x' };
   await using cluster = await hosted(hosts, { settings: { balance: false, ...hasty } });
   await cluster.join('d');

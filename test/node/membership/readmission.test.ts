@@ -129,7 +129,7 @@ test('a readmitted node is the same replica after a restart of any node (slow)',
   await cluster.converge();
 });
 
-test('it comes in by a snapshot where the log is compacted', async () => {
+test('it comes in by a snapshot where the log is compacted (slow)', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 0 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

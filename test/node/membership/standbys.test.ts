@@ -40,7 +40,7 @@ for (const ending of ['close', 'crash'] as const) {
   }
 }
 
-test('further nodes stand by, and a voter that closes has given its vote away when it exits', async () => {
+test('further nodes stand by, and a voter that closes has given its vote away when it exits (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('de');
   await cluster.reach('abc/de', 'd');
@@ -64,7 +64,7 @@ test('a voter of many partitions has given all its votes away when it exits (slo
   assert.ok(cluster.time.monotonicMs() - startMs < 2 * electionMs);
 });
 
-test('all voters close at once, and the standbys take over', async () => {
+test('all voters close at once, and the standbys take over (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('def');
   await cluster.drive(Promise.all(['a', 'b', 'c'].map((nodeId) => cluster.node(nodeId).close())));
@@ -83,7 +83,7 @@ test('voters that close at once stay for as long as their votes keep moving (slo
   assert.deepEqual(votersOf(cluster, 'd'), ['def']);
 });
 
-test('a single voter gives its vote to a standby', async () => {
+test('a single voter gives its vote to a standby (slow)', async () => {
   await using cluster = await standbyCluster({ firstMembers: 1, settings: { voters: 1 } });
   await cluster.launch('b');
   await cluster.close('a');
@@ -91,7 +91,7 @@ test('a single voter gives its vote to a standby', async () => {
   await cluster.reach('b/a', 'b');
 });
 
-test('a voter keeps its vote through a short absence, and loses it in one joint change after a long one', async () => {
+test('a voter keeps its vote through a short absence, and loses it in one joint change after a long one (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('d');
   await cluster.makeLeader('b', 0);
@@ -108,14 +108,14 @@ test('a voter keeps its vote through a short absence, and loses it in one joint 
   await cluster.reach('bcd/a', 'a');
 });
 
-test('a new node is not ready until the vote of an absent voter has moved in every partition', async () => {
+test('a new node is not ready until the vote of an absent voter has moved in every partition (slow)', async () => {
   await using cluster = await standbyCluster({ partitions: 20 });
   await cluster.crash('a');
   await cluster.launch('d');
   assert.deepEqual(votersOf(cluster, 'b'), ['bcd']);
 });
 
-test('a cluster grows to the wanted number of voters, and shrinks to it', async () => {
+test('a cluster grows to the wanted number of voters, and shrinks to it (slow)', async () => {
   await using small = await standbyCluster({ firstMembers: 1 });
   await small.launch('bcd');
   assert.equal(votersOf(small, 'a').join().length, 3);
@@ -184,7 +184,7 @@ test('a voter that is cut off with a standby is replaced only by the majority (s
   await cluster.reach('bce/ad', 'a');
 });
 
-test('a voter that closes does not wait without a standby, and not for ever for one that is behind', async () => {
+test('a voter that closes does not wait without a standby, and not for ever for one that is behind (slow)', async () => {
   await using cluster = await standbyCluster();
   const closingMs = async (nodeId: string): Promise<number> => {
     const startMs = cluster.time.monotonicMs();
@@ -217,7 +217,7 @@ test('a voter that closes waits 10 s at most for a move, however long the electi
   assert.equal(Math.floor((cluster.time.monotonicMs() - startMs) / 1_000), 10);
 });
 
-test('a voter that has closed is not needed again if the others lose power at once', async () => {
+test('a voter that has closed is not needed again if the others lose power at once (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('d');
   for (const id of [0, 1, 2, 3]) await cluster.makeLeader('b', id);
@@ -229,7 +229,7 @@ test('a voter that has closed is not needed again if the others lose power at on
   await cluster.write('c');
 });
 
-test('a voter that is heard, but hears nobody, loses its vote', async () => {
+test('a voter that is heard, but hears nobody, loses its vote (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('d');
   for (const nodeId of 'bcd') cluster.network.setLink(nodeId, 'a', 'drop');
@@ -246,7 +246,7 @@ test('a node that does not lead removes no member which it alone cannot reach (s
   assert.equal(rosterOf(cluster), 'a b c d e');
 });
 
-test('a standby that the leader does not reach is passed over', async () => {
+test('a standby that the leader does not reach is passed over (slow)', async () => {
   // The leader lacks the option, so that a alone decides.
   await using cluster = await standbyCluster({ settings: {} }, { a: { voters: 3 } });
   await cluster.launch('de', { voters: 3 });
@@ -256,7 +256,7 @@ test('a standby that the leader does not reach is passed over', async () => {
   assert.deepEqual(votersOf(cluster, 'b'), ['bce']);
 });
 
-test('a standby with a stopped replica takes no vote', async () => {
+test('a standby with a stopped replica takes no vote (slow)', async () => {
   const broken = (): StateMachine => ({ apply: () => assert.fail('the disk of d is broken') });
   await using cluster = await standbyCluster({}, { d: { stateMachine: broken } });
   await cluster.launch('de');
@@ -266,7 +266,7 @@ test('a standby with a stopped replica takes no vote', async () => {
   assert.deepEqual(votersOf(cluster, 'b'), ['bce']);
 });
 
-test('a read replica takes no vote, and is ready while a voter is absent', async () => {
+test('a read replica takes no vote, and is ready while a voter is absent (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.crash('a');
   await cluster.launch('d', { joinAs: 'learner' });
@@ -321,7 +321,7 @@ test('every partition keeps its replication factor, also while the balancer is p
   assert.deepEqual(counts(), [5, 3, 3, 3, 3, 3, 3, 3, 3]);
 });
 
-test('the highest value counts, and one node does not shrink a cluster that lacks the option', async () => {
+test('the highest value counts, and one node does not shrink a cluster that lacks the option (slow)', async () => {
   await using mixed = await standbyCluster({}, { d: { voters: 5 }, e: { voters: 1 } });
   await mixed.launch('de');
   await mixed.reach('abcde/', 'a');
@@ -331,7 +331,7 @@ test('the highest value counts, and one node does not shrink a cluster that lack
   await plain.reach('abc/d', 'a');
 });
 
-test('a node that joins without the option does not add to the number of voters', async () => {
+test('a node that joins without the option does not add to the number of voters (slow)', async () => {
   await using cluster = await standbyCluster(
     { settings: {} },
     { a: { voters: 3 }, b: { voters: 3 }, c: { voters: 3 } },
@@ -387,7 +387,7 @@ test('a value that is no number of voters, or too low for the replication factor
   }
 });
 
-test('a voter that an administrator removes is replaced by a standby', async () => {
+test('a voter that an administrator removes is replaced by a standby (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.launch('d');
   await cluster.drive(cluster.node('b').setMembers({ a: 'removed' }));

@@ -38,7 +38,7 @@ test('with the option voters, such a member is replaced and removed unasked (slo
   await assertServes(cluster, 'd');
 });
 
-test('the first partitions are not left out on the word of a minority', async () => {
+test('the first partitions are not left out on the word of a minority (slow)', async () => {
   await using cluster = await namedCluster(
     { machines: { ones }, machinesOnDemand: true },
     { nodes: 5 },
@@ -50,7 +50,7 @@ test('the first partitions are not left out on the word of a minority', async ()
   assert.equal(error.code, 'NO_LEADER');
 });
 
-test('the first partitions are not left out while a member serves them', async () => {
+test('the first partitions are not left out while a member serves them (slow)', async () => {
   await using cluster = await withoutC();
   await cluster.restart('b', { stateMachine: ones, machines: { ones } });
   const error = await cluster.driveFailure(cluster.node('a').setMembers({ c: 'removed' }));

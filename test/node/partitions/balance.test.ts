@@ -78,7 +78,7 @@ test('a node with a slow disk loses its leaderships, and gets them back only aft
   assert.equal(await leadersOfC(), 1);
 });
 
-test('two busy partitions get different leaders although the numbers are even', async () => {
+test('two busy partitions get different leaders although the numbers are even (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 2, partitions: 4 });
   const node = cluster.node('a');
   for (const id of [1, 2, 3, 4]) await cluster.makeLeader(id <= 2 ? 'a' : 'b', id);

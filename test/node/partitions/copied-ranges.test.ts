@@ -181,7 +181,7 @@ test('a borrowed base opens without copyRange; a full disk then fails the start 
   await cluster.check();
 });
 
-test('when a replica stops before it has stored its range, its source stops too', async () => {
+test('when a replica stops before it has stored its range, its source stops too (slow)', async () => {
   const failing = { copyRange: () => assert.fail() };
   await using cluster = await copyingCluster({}, (nodeId) => (nodeId === 'c' ? failing : {}));
   await cluster.drive(cluster.node('a').splitPartition(1));

@@ -119,7 +119,7 @@ test('a merge ends although it keeps a new leader of its target from committing 
   await scene.check(5 * electionMs);
 });
 
-test('a merge and the removal of a voter that it needs do not wait for each other', async () => {
+test('a merge and the removal of a voter that it needs do not wait for each other (slow)', async () => {
   await using scene = await movedTarget({ b: 'none', c: 'none' });
   await appendMerge(scene);
   const removal = scene.node('a').setMembers({ d: 'removed' });

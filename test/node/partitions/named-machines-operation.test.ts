@@ -32,7 +32,7 @@ async function assertWhole(cluster: NodeCluster, nodeId = 'a'): Promise<void> {
   assert.deepEqual(await cluster.drive(countsOf(cluster.node(nodeId), tens)), [10]);
 }
 
-test('a backup is restored with its names, and with the options of the old cluster', async (t) => {
+test('a backup is restored with its names, and with the options of the old cluster (slow)', async (t) => {
   await using cluster = await filled();
   const { directory } = await backedUp(t, cluster, 'a');
   await using fresh = await restored(directory, { nodes: 1, machine: undefined, settings });

@@ -6,7 +6,7 @@ import type { NodeCalls } from '../../../src/ports/calls.ts';
 import { addToAll, namedCluster, ones, tens } from '../../support/named-cluster.ts';
 import { electionMs } from '../../support/node-cluster.ts';
 
-test('a node without a machine of the cluster is healthy, unless one of its own has stopped', async () => {
+test('a node without a machine of the cluster is healthy, unless one of its own has stopped (slow)', async () => {
   await using cluster = await namedCluster({ machines: { ones, tens } });
   await cluster.drive(addToAll(cluster.node('a'), tens));
   async function isReadyWith(nodeId: string, machine: typeof ones): Promise<boolean | undefined> {

@@ -73,7 +73,7 @@ test('no write takes more than 28 steps during a merge (slow)', async () => {
   assert.ok(steps <= 28, `${steps}`);
 });
 
-test('no write takes more than 13 steps while the leader moves', async () => {
+test('no write takes more than 13 steps while the leader moves (slow)', async () => {
   await using cluster = await steppingCluster(1);
   cluster.time.setTimer(10 * stepMs, () => void cluster.node('a').transferLeadership(1, 'b'));
   const steps = await longestWrite(cluster, () => cluster.node('b').isLeader(1));

@@ -212,7 +212,7 @@ test('a transfer ends the lease and does not wait for the promises', async () =>
   assert.ok(!(await isAtOnce(cluster)));
 });
 
-test('after an aborted transfer, whose order may still arrive, the term has no lease', async () => {
+test('after an aborted transfer, whose order may still arrive, the term has no lease (slow)', async () => {
   await using cluster = await leased();
   cluster.network.setLink('a', 'b', 'drop');
   await cluster.driveFailure(cluster.node('a').transferLeadership(1, 'b'));
@@ -294,7 +294,7 @@ test('a follower that hears its leader but lacks entries is not within the bound
   assert.ok(!(await isAtOnce(cluster, bounded, 'b')));
 });
 
-test('steady bounded reads never wait, and ask the quorum about twice per bound', async () => {
+test('steady bounded reads never wait, and ask the quorum about twice per bound (slow)', async () => {
   await using cluster = await led({ nodes: 5 });
   await cluster.drive(cluster.node('b').read(1, bounded));
   const requests = requestsOf(cluster);

@@ -154,6 +154,6 @@ async function play(seed: number): Promise<void> {
 }
 
 for (const seed of seedsOf(1, 2_000)) {
-  test(`every acknowledged write that a survivor has is recovered, and every key has one owner (seed ${seed})`, () =>
+  test(`every acknowledged write that a survivor has is recovered, and every key has one owner (seed ${seed}) (slow)`, () =>
     play(seed));
 }

@@ -85,7 +85,7 @@ test('for a follower that is slower than the writes, the log grows by eight chec
   assert.ok(countMax > 100 && countMax <= bytesMax / entry.length + 10, `${countMax}`);
 });
 
-test('the log is kept for a silent follower for thirty election timeouts, and no longer', async () => {
+test('the log is kept for a silent follower for thirty election timeouts, and no longer (slow)', async () => {
   await using run = await withLateFollower(90);
   const { cluster } = run;
   await write(cluster, 80);

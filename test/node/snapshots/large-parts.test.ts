@@ -13,7 +13,7 @@ const echo = (state: Uint8Array) => (): StateMachine => ({
   restore() {},
 });
 
-test('tickets and results that span several pieces of a snapshot survive a restart', async () => {
+test('tickets and results that span several pieces of a snapshot survive a restart (slow)', async () => {
   await using cluster = await opened({
     nodes: 1,
     settings: { stateMachine: echo(Uint8Array.of(1)) },

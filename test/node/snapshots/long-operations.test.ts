@@ -54,7 +54,7 @@ test('a follower needs one snapshot, although that takes many checkpoint interva
   assert.equal(appliedAt('c'), appliedAt('a'));
 });
 
-test('entries are applied while a machine prepares a snapshot, which then serves all who wait', async () => {
+test('entries are applied while a machine prepares a snapshot, which then serves all who wait (slow)', async () => {
   const calls: string[] = [];
   const preparation = Promise.withResolvers<void>();
   await using cluster = nodeCluster({

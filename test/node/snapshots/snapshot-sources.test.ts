@@ -104,7 +104,7 @@ for (const [sender, settings] of [
   ['a', {}],
   ['b', sparing],
 ] as const) {
-  test(`node ${sender} keeps a superseded snapshot until the read of an ended transfer is over`, async () => {
+  test(`node ${sender} keeps a superseded snapshot until the read of an ended transfer is over (slow)`, async () => {
     const { cluster } = watched(2, settings);
     await using _ = cluster;
     await cluster.openAll();

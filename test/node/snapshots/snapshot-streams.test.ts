@@ -325,7 +325,7 @@ async function removeAll(cluster: NodeCluster): Promise<void> {
   await files.syncNames();
 }
 
-test('an older snapshot goes when the base that names the next one is durable, and not before', async () => {
+test('an older snapshot goes when the base that names the next one is durable, and not before (slow)', async () => {
   const { cluster } = watched(2);
   await using _ = cluster;
   await cluster.openAll();

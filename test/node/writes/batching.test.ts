@@ -12,7 +12,7 @@ import {
   write,
 } from '../../support/busy-cluster.ts';
 
-test('the slower follower of a busy leader gets batches, and all has arrived soon after the last write', async () => {
+test('the slower follower of a busy leader gets batches, and all has arrived soon after the last write (slow)', async () => {
   await using cluster = await busyCluster();
   const sent = listen(cluster, 'appendEntries');
   assert.equal(await write(cluster, 60), 60);
@@ -77,7 +77,7 @@ test('a transfer of leadership does not wait for a batch (slow)', async () => {
   assert.ok((await timed(cluster, () => cluster.node('a').transferLeadership(1, 'c'))) < 10);
 });
 
-test('the reads of a tick ask one follower after the first, and the other if that one is silent', async () => {
+test('the reads of a tick ask one follower after the first, and the other if that one is silent (slow)', async () => {
   await using cluster = await busyCluster();
   const sent = listen(cluster, 'heartbeat');
   await read(cluster, 10);

@@ -19,7 +19,7 @@ test('a write is applied on every replica, and its caller gets what apply return
   }
 });
 
-test('writes that are appended while earlier ones wait for their commit get places of their own', async () => {
+test('writes that are appended while earlier ones wait for their commit get places of their own (slow)', async () => {
   await using cluster = nodeCluster({ settings: { proposalTimeoutMs: 60_000 } });
   await cluster.openAll();
   await cluster.makeLeader('a');
@@ -39,7 +39,7 @@ test('writes that are appended while earlier ones wait for their commit get plac
   );
 });
 
-test('a write whose leader is deposed is answered as committed when the next leader commits it', async () => {
+test('a write whose leader is deposed is answered as committed when the next leader commits it (slow)', async () => {
   await using cluster = nodeCluster({ settings: { proposalTimeoutMs: 600_000 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

@@ -73,7 +73,7 @@ test('retried writes take one round trip too, because a group is no larger than 
   assert.ok(medianMs > 20 && medianMs < 1.3 * 20, `${medianMs} ms`);
 });
 
-test('a slow disk on a short network gets all writes in one batch', async () => {
+test('a slow disk on a short network gets all writes in one batch (slow)', async () => {
   await using cluster = await distantCluster(0.2, 10);
   const syncCount = (): number => cluster.node('a').status().wal.syncCount;
   const before = syncCount();

@@ -26,7 +26,7 @@ test('a put answers with partition, index, term and timestamp, and a get returns
   assert.equal(await read.text(), 'hello\n');
 });
 
-test('values of 0 bytes and of 1 MiB, binary ones too, come back unchanged', async (t) => {
+test('values of 0 bytes and of 1 MiB, binary ones too, come back unchanged (slow)', async (t) => {
   const { url } = await openFixture(t);
   const large = new Uint8Array(1_048_576).map((_, at) => at * 7);
   for (const value of [new Uint8Array(0), new Uint8Array([0]), large]) {

@@ -169,7 +169,7 @@ test('bytes that are no HTTP behind a write are not taken for its answer', async
   assert.equal(received, '', 'it would say that nothing was written');
 });
 
-test('a client that takes no answer, or never hangs up, does not hold its connection for ever', async (t) => {
+test('a client that takes no answer, or never hangs up, does not hold its connection for ever (slow)', async (t) => {
   const limits = { connectionsMax: 1, keepAliveTimeoutMs: 50, stalledAnswerMs: 100 };
   const { api, url } = await openFixture(t, limits);
   const isFree = async (): Promise<boolean> => {

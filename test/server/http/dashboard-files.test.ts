@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openServerApi } from '../../../src/server/api.ts';
 
-test('a starting server gives everybody the files of the page, and nothing else', async (t) => {
+test('a starting server gives everybody the files of the page, and nothing else (slow)', async (t) => {
   const api = await openServerApi({
     listen: '127.0.0.1:0',
     tokens: { token: 'a-token-of-the-test' },

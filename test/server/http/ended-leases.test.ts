@@ -64,7 +64,7 @@ test('a repeated put gets its first answer, also when its lease has ended since 
   assert.equal(other, 'IDEMPOTENCY_KEY_REUSED');
 });
 
-test('a request that can only be refused or do nothing keeps a downgrade possible', async (t) => {
+test('a request that can only be refused or do nothing keeps a downgrade possible (slow)', async (t) => {
   const { client, send, node } = await opened(t);
   await node.splitPartition(1);
   const once = { 'idempotency-key': 'once' };

@@ -1,4 +1,5 @@
 // Keys that expire and leases, by HTTP and through the client, on one real server.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

@@ -25,7 +25,7 @@ test('a number counts as changed if its whole part is', () => {
     assert.match(precisionLossIn(json) ?? '', /would become/, json);
 });
 
-test('the server refuses a job or an entry of a map whose number it would change', async (t) => {
+test('the server refuses a job or an entry of a map whose number it would change (slow)', async (t) => {
   const url = await singleServer(t);
   const post = (path: string, body: string) => fetch(`${url}/v1/${path}`, { method: 'POST', body });
   const call = (fields: string): string => `{"op":"recipe","call":{"name":"q",${fields}}}`;

@@ -1,4 +1,5 @@
 // Tokens that may read or write only certain prefixes, on a real server and over all its routes.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
 // Transactions and ranges of keys, by HTTP and through the client, on one real server.
+// Slow: it starts a node with a port, in a process of its own.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

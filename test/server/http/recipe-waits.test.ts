@@ -22,7 +22,7 @@ import { memoryWal } from '../../../src/wal/memory.ts';
 /** Milliseconds for which the client asks a node to hold a query. */
 const heldMs = 4_000;
 
-test('a client that waits sends nothing until something changes, and its waits share requests', async (t) => {
+test('a client that waits sends nothing until something changes, and its waits share requests (slow)', async (t) => {
   await using stage = await openStage(t);
   const { service, pass, finish } = stage;
   let requestCount = 0;
@@ -49,7 +49,7 @@ test('a client that waits sends nothing until something changes, and its waits s
   assert.partialDeepStrictEqual(await finish(taking), jobs);
 });
 
-test('a request that waits for a lock keeps its place past its lease', async (t) => {
+test('a request that waits for a lock keeps its place past its lease (slow)', async (t) => {
   await using stage = await openStage(t);
   const { service, finish } = stage;
   const first = await finish(acquire(service, { 'lease-ms': '3000' }));

@@ -112,7 +112,7 @@ test('a recovery lists the messages of which it keeps only one side, and later o
   assert.equal(audit(await fresh.drive(all())).surplus, 1 - 2);
 });
 
-test('partitions that are both full of messages for each other go on', async () => {
+test('partitions that are both full of messages for each other go on (slow)', async () => {
   const journal = { keptBytes: 0, bytesMax: 1_024 };
   const bouncing = (name: string, other: string) =>
     defineMachine({

@@ -53,7 +53,7 @@ for (const kind of ['memory', 'sqlite'] as const)
       assert.equal((await node.verify(partitionId)).outcome, 'equal');
   });
 
-test('a transfer settles with the next commit, and after a kill within an election', async () => {
+test('a transfer settles with the next commit, and after a kill within an election (slow)', async () => {
   const bank = bankIn('memory');
   // With this seed the message waits for one election. With some, a split vote adds another.
   const settings = { partitions: 2, tickMs: 100, electionTicks: 10, seed: 11 };
@@ -189,7 +189,7 @@ test('a message passes the schema of another service, and one that fails is answ
   assert.deepEqual(await node.failedMessages(first), []);
 });
 
-test('messages wait for their service and its version, and refuse only the commands that add to them', async () => {
+test('messages wait for their service and its version, and refuse only the commands that add to them (slow)', async () => {
   await using cluster = await testCluster({ nodes: 1, machines: { author } });
   const { write, regret } = cluster.node().service(author);
   await write({ from: 'a', note: { to: 'x', text: 'nailed' }, how: 'nailed' });
@@ -259,7 +259,7 @@ test('checkDeployment gives a service its own name, and finds a change of it', a
   await assert.rejects(checkDeployment({ ...check, to: author }), /has the name "author"/);
 });
 
-test('behind 256 senders that wait, the others wait too, and an input has a limit', async () => {
+test('behind 256 senders that wait, the others wait too, and an input has a limit (slow)', async () => {
   const crowd = defineMachine({
     name: 'crowd',
     initial: () => ({}),
@@ -287,7 +287,7 @@ test('behind 256 senders that wait, the others wait too, and an input has a limi
   assert.equal((await node.failedMessages(second)).length, 1);
 });
 
-test('a long chain of messages and answers is a finding while it runs, and is not stopped', async (t) => {
+test('a long chain of messages and answers is a finding while it runs, and is not stopped (slow)', async (t) => {
   const usual = { ...thresholds };
   t.after(() => Object.assign(thresholds, usual));
   Object.assign(thresholds, { messageHops: 20 });

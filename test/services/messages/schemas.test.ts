@@ -241,7 +241,7 @@ test('a new schema that throws for a pending timer blocks the switch, and ends n
   await setImmediate();
 });
 
-test('a schema that hangs delays only the later messages of its key, and then fails its own', async () => {
+test('a schema that hangs delays only the later messages of its key, and then fails its own (slow)', async () => {
   const never = new Promise<boolean>(() => {});
   const post = postWith(z.string().refine(async (text) => !text.endsWith('?') || (await never)));
   await using cluster = await testCluster({ nodes: 1, machines: { post } });

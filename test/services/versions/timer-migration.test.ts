@@ -13,7 +13,7 @@ const timerCount = 300;
 const initials = { memory: () => ({}), SQLite: sqlite({ schema: 'CREATE TABLE t (id TEXT)' }) };
 
 for (const [kind, initial] of Object.entries<() => object>(initials))
-  test(`a timer that could not fire blocks the switch, until migrateTimer fixes it, in ${kind}`, async () => {
+  test(`a timer that could not fire blocks the switch, until migrateTimer fixes it, in ${kind} (slow)`, async () => {
     const fired: unknown[] = [];
     const ring = (_state: object, input: unknown): void => void fired.push(input);
     const set = (_state: object, _input: void, { setTimer }: CommandContext): void => {

@@ -45,7 +45,7 @@ async function breakRule(cluster: NodeCluster): Promise<KommanderError> {
   return error;
 }
 
-test('a replica that fails an internal check writes a crash report, which the error and the event name and which can be replayed', async (t) => {
+test('a replica that fails an internal check writes a crash report, which the error and the event name and which can be replayed (slow)', async (t) => {
   const directory = join(temporaryDirectory(t), 'made', 'later');
   await using cluster = nodeCluster({ settings: { evidenceDirectory: directory } });
   const error = await breakRule(cluster);
@@ -122,7 +122,7 @@ test('a directory that cannot be written is logged, and the replica still stops'
   assert.match(String(report.fields.error), /ENOTDIR/);
 });
 
-test('a node writes at most 16 reports between two starts', async (t) => {
+test('a node writes at most 16 reports between two starts (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   const partitions = 20;
   await using cluster = nodeCluster({ partitions, settings: { evidenceDirectory: directory } });

@@ -220,7 +220,7 @@ test('a large state is given up before its restore, and queries wait for the new
   assert.deepEqual(await machine.query(request), before);
 });
 
-test('there is no digest during a long move, for which writes would have to wait', async () => {
+test('there is no digest during a long move, for which writes would have to wait (slow)', async () => {
   const source = emptySide();
   const value = new Uint8Array(1);
   for (let index = 1; index <= 1.1 * awaitedKeysMax; index++)

@@ -270,7 +270,7 @@ test('a range that is copied in memory gives the same bytes as one that is resto
   }
 });
 
-test('what is encoded is decoded again, for any key, value and condition', () => {
+test('what is encoded is decoded again, for any key, value and condition (slow)', () => {
   const keys = fc.string({ unit: 'binary', minLength: 1, maxLength: 40 }).filter(isValidKey);
   fc.assert(
     fc.property(
