@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { alternate, isSteady } from '../../benchmarks/support/alternation.ts';
+import { alternate, isSteady, type Outcome } from '../../benchmarks/support/alternation.ts';
 import { CallRecord } from '../../benchmarks/support/call-record.ts';
 import type {
   Candidate,
@@ -116,7 +116,8 @@ test('a candidate that is not steady in time is marked', async () => {
   const candidate: Candidate = { name: 'a', canRun: () => true, start: async () => pretended(600) };
   const directory = mkdtempSync(join(tmpdir(), 'rounds-'));
   const schedule = { ...timing, steadyMsMax: 1, roundCount: 1, directory };
-  const outcomes = await Array.fromAsync(alternate([candidate], [asked], schedule));
+  const outcomes: Outcome[] = [];
+  for await (const outcome of alternate([candidate], [asked], schedule)) outcomes.push(outcome);
   assert.match(markdownTable(outcomes), /\| 600\? \|/);
 });
 

@@ -1,4 +1,5 @@
 // What `GET /v1/backup/times` tells, and how often it asks the store.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { renameSync } from 'node:fs';
@@ -19,7 +20,7 @@ import { portCluster } from '../support/port-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { machines } from './shop.ts';
 
-test('the times are those of the store, kept for a while, and none of another cluster (slow)', async (t) => {
+test('the times are those of the store, kept for a while, and none of another cluster', async (t) => {
   const to = path.join(temporaryDirectory(t), 'backups');
   let status: object;
   {

@@ -1,5 +1,6 @@
 // Releases from the branches of a generated project follow each other on one history. A node takes
 // each that the oracle finds harmless, and none that it finds harmful.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -54,7 +55,7 @@ function outcomesOf(seed: number): string[] {
   });
 }
 
-test('a build takes over unless the cluster would lack, lose or misplace something (slow)', () => {
+test('a build takes over unless the cluster would lack, lose or misplace something', () => {
   const outcomes = seedsOf(40, 1_000).flatMap(outcomesOf).join('\n');
   for (const expected of [
     /^backported/m,

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine } from '../../src/index.ts';
+import type { AnyDefinition } from '../../src/services/definition.ts';
 import { workflowMachine } from '../../src/workflows/index.ts';
 import { type AnyService, file, TestBuilds } from '../support/builds.ts';
 import { counting, Shop, withTables } from './shop.ts';
@@ -44,7 +45,7 @@ test('a service does not wait for the workflows, whose version comes with the re
   await using shop = await Shop.open(old as AnyService, options);
   await shop.cluster.advance(3_000);
   // As a node of an earlier release, this one lacks the newest version.
-  const { previous } = workflowMachine.definition;
+  const { previous } = workflowMachine.definition as AnyDefinition;
   for (const [nodeId, workflows] of Object.entries({
     a: workflowMachine,
     b: workflowMachine,

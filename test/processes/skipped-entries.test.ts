@@ -1,4 +1,5 @@
 // An operator gets a real process out of a command that overflows the stack or never returns.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -46,7 +47,7 @@ for (const [fault, thread] of [
     ],
   ),
 ] as const) {
-  test(`an entry is named and skipped: ${fault}, ${thread} thread (slow)`, async () => {
+  test(`an entry is named and skipped: ${fault}, ${thread} thread`, async () => {
     await using folder = await mkdtempDisposable(join(tmpdir(), 'kommander-skip-'));
     const args = [folder.path, fault, thread];
     const skip = (...more: string[]) => runCommand(['wal', 'skip', folder.path, ...more]);

@@ -1,4 +1,5 @@
 // Outcomes are compared when the machines run in another thread than their nodes.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -15,7 +16,7 @@ function counter(isFaulty: boolean) {
   });
 }
 
-test('a replica in a worker thread takes the state of the majority (slow)', async (t) => {
+test('a replica in a worker thread takes the state of the majority', async (t) => {
   const directory = temporaryDirectory(t);
   await using stack = new AsyncDisposableStack();
   const members: Record<string, string> = {};

@@ -1,4 +1,5 @@
 // Workers that lose their runs, on three nodes.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,7 +9,7 @@ import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workfl
 import { portCluster } from '../support/port-cluster.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
-test('a worker that is cut off is aborted before another goes on, and writes nothing (slow)', async (t) => {
+test('a worker that is cut off is aborted before another goes on, and writes nothing', async (t) => {
   const cluster = await workflowCluster(3);
   t.after(() => cluster.close());
   const log: string[] = [];
@@ -47,7 +48,7 @@ test('a worker that is cut off is aborted before another goes on, and writes not
   assert.equal(await a.result('order', id), 'b');
 });
 
-test('a step that was lost with its worker runs again before a cancellation undoes it (slow)', async (t) => {
+test('a step that was lost with its worker runs again before a cancellation undoes it', async (t) => {
   const cluster = await workflowCluster(1);
   t.after(() => cluster.close());
   const log: string[] = [];
@@ -68,7 +69,7 @@ test('a step that was lost with its worker runs again before a cancellation undo
   assert.deepEqual(log, [log[0], log[0], 'refund']);
 });
 
-test('a step that blocks the only node for longer than its lease keeps its result (slow)', async () => {
+test('a step that blocks the only node for longer than its lease keeps its result', async () => {
   await using cluster = await portCluster({ a: { machines: { workflows: workflowMachine } } });
   await using flows = openWorkflows(cluster.node('a'));
   let count = 0;

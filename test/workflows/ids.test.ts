@@ -1,4 +1,5 @@
 // An id prevents a second start for its lifetime, also when its run is no longer kept.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -33,7 +34,7 @@ function counting(options: { readonly idLifetime?: '1h' } = {}) {
   return { order, inputs };
 }
 
-test('an id outlasts its run for seven days, through a snapshot, a split and a merge (slow)', async (t) => {
+test('an id outlasts its run for seven days, through a snapshot, a split and a merge', async (t) => {
   lower(t, limits, { keptCountMax: 1 });
   const { order, inputs } = counting();
   const [short = '', long = '', failed = '', removed = '', ...others] = idsOf('order', 6);
@@ -70,7 +71,7 @@ test('an id outlasts its run for seven days, through a snapshot, a split and a m
   assert.deepEqual(inputs, ['again', 'later']);
 });
 
-test('a workflow chooses the lifetime of its ids, and a drawn id has none (slow)', async (t) => {
+test('a workflow chooses the lifetime of its ids, and a drawn id has none', async (t) => {
   lower(t, limits, { keptCountMax: 1 });
   const { order, inputs } = counting({ idLifetime: '1h' });
   const [first = '', second = ''] = idsOf('order', 2);
@@ -91,7 +92,7 @@ test('a workflow chooses the lifetime of its ids, and a drawn id has none (slow)
   assert.ok(outcomes.some(({ status }) => status === 'rejected'));
 });
 
-test('ids that are dropped before their time are a finding until that time (slow)', async (t) => {
+test('ids that are dropped before their time are a finding until that time', async (t) => {
   lower(t, limits, { keptCountMax: 1 });
   lower(t, idLimits, { pageCount: 1, sizeMax: 70 });
   const { order } = counting({ idLifetime: '1h' });
@@ -112,7 +113,7 @@ test('ids that are dropped before their time are a finding until that time (slow
   assert.deepEqual(counts, [0, 0, 0, 1, 0]);
 });
 
-test('a run beyond the size of all kept ones displaces none, and goes first (slow)', async (t) => {
+test('a run beyond the size of all kept ones displaces none, and goes first', async (t) => {
   lower(t, limits, { keptSizeMax: 4_000 });
   const { order } = counting();
   const ids = idsOf('order', 3);

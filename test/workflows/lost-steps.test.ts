@@ -1,4 +1,5 @@
 // A worker loses its run within a step, which must not go unnoticed, whatever `hasPassed` answers.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -36,14 +37,14 @@ async function remainingBehind(t: TestContext, newCount: number, goesOn = false)
   return run.remaining?.filter(({ name }) => name === 'charge' || goesOn);
 }
 
-test('a cancelled run names a lost step behind the new steps of a deployment (slow)', async (t) => {
+test('a cancelled run names a lost step behind the new steps of a deployment', async (t) => {
   const named = [{ name: 'charge', reason: 'unknown' }];
   assert.deepEqual(await remainingBehind(t, 1), named);
   assert.deepEqual(await remainingBehind(t, triedGuardsMax), named);
   assert.deepEqual(await remainingBehind(t, triedGuardsMax + 1), []);
 });
 
-test('a run that goes on does the new steps and the lost one, and nothing remains (slow)', async (t) => {
+test('a run that goes on does the new steps and the lost one, and nothing remains', async (t) => {
   assert.deepEqual(await remainingBehind(t, 2, true), []);
 });
 
@@ -51,7 +52,7 @@ for (const [holdGeneration, outcome, expected] of [
   [9, 'runs again', [2, []]],
   [8, 'is named under version 2', [1, [{ name: 'screen', reason: 'unknown' }]]],
 ] as const)
-  test(`a lost guarded step ${outcome}, although a parallel branch has gone on (slow)`, async () => {
+  test(`a lost guarded step ${outcome}, although a parallel branch has gone on`, async () => {
     await using cluster = await testCluster({
       nodes: 1,
       machines: { workflows: workflowMachine },
@@ -76,7 +77,7 @@ for (const [holdGeneration, outcome, expected] of [
     assert.deepEqual([beginCount, remaining], expected);
   });
 
-test('a lost step is named although a deployment has removed it, and no other is (slow)', async (t) => {
+test('a lost step is named although a deployment has removed it, and no other is', async (t) => {
   const cluster = await workflowCluster(1);
   t.after(() => cluster.close());
   const before = defineWorkflow('order', async (flow) => {
@@ -125,14 +126,14 @@ const withScreen: Code = (work) =>
     await flow.step('fax', work);
   });
 
-test('an unlisted step is in doubt if the lost code has removed other steps (slow)', async (t) => {
+test('an unlisted step is in doubt if the lost code has removed other steps', async (t) => {
   const anyStep = [{ name: undefined, reason: 'unknown' }];
   assert.deepEqual(await remainingAfter(t, withFax, withoutFax), anyStep);
   assert.deepEqual(await remainingAfter(t, withoutFax, withFax), anyStep);
   assert.deepEqual(await remainingAfter(t, withoutFax, withoutFax), []);
 });
 
-test('older code names the guarded step that a lost worker had just begun (slow)', async (t) => {
+test('older code names the guarded step that a lost worker had just begun', async (t) => {
   assert.deepEqual(await remainingAfter(t, withScreen, withFax), [
     { name: 'screen', reason: 'unknown' },
   ]);

@@ -1,4 +1,5 @@
 // What an operator and a limited token can do with messages and workflows through the port.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
@@ -49,7 +50,7 @@ async function opened(): Promise<PortCluster> {
   return cluster;
 }
 
-test('only a token with full access can work on runs, and so reach any command (slow)', async (t) => {
+test('only a token with full access can work on runs, and so reach any command', async (t) => {
   const own = await opened();
   const clientWith = (token: string): Client => createClient({ urls: [own.url('a')], token });
   const open = (token: string): ReturnType<typeof openWorkflows> => {
@@ -82,7 +83,7 @@ test('only a token with full access can work on runs, and so reach any command (
   assert.doesNotMatch(document, /workflows\/save/);
 });
 
-test('failed messages are listed, retried and removed as the finding says (slow)', async () => {
+test('failed messages are listed, retried and removed as the finding says', async () => {
   const own = await opened();
   const coins = own.node('a').service(mint);
   const run = async (line: string, token = portTokens.full): Promise<string> => {

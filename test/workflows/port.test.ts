@@ -1,4 +1,5 @@
 // `kommander serve FILE` with workflows, a worker that has only a client, and `kommander runs`.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { rm, writeFile } from 'node:fs/promises';
@@ -20,7 +21,7 @@ export const order = defineWorkflow('order', async (flow, count) => {
   return { total, parcel: await flow.waitFor('shipped') };
 });`;
 
-test('a served file runs its workflows, and a client runs others (slow)', async (t) => {
+test('a served file runs its workflows, and a client runs others', async (t) => {
   const machines = join(temporaryDirectory(t), 'shop.mjs');
   await writeFile(machines, source);
   const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
@@ -75,7 +76,7 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
   assert.match(await runs('retry remote r1'), /never started, or is no longer kept/);
 });
 
-test('a restored copy gets no worker until it is to replace the cluster (slow)', async (t) => {
+test('a restored copy gets no worker until it is to replace the cluster', async (t) => {
   const folder = temporaryDirectory(t);
   const [machines, from, data] = [
     join(folder, 'shop.mjs'),

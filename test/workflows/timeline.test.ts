@@ -1,4 +1,5 @@
 // What the query `timeline` gives the dashboard, in both versions of the service.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -20,7 +21,7 @@ const long = defineWorkflow('long', async (flow) => {
 });
 
 for (const holdGeneration of [7, 8, 9])
-  test(`a timeline has pages, and values only for the opened step, in generation ${holdGeneration} (slow)`, async () => {
+  test(`a timeline has pages, and values only for the opened step, in generation ${holdGeneration}`, async () => {
     const machines = { workflows: workflowMachine };
     await using cluster = await testCluster({ nodes: 1, machines, holdGeneration });
     await using flows = openWorkflows(cluster.node());

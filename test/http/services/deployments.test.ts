@@ -1,4 +1,5 @@
 // Calls and live queries through the client while the nodes run different code.
+// Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,7 +9,7 @@ import { openPorts } from './support.ts';
 const open = { public: true } as const;
 const base = { initial: () => ({}), commands: {} };
 
-test('a live query finds the node that has it, and a blocked switch ends a call (slow)', async (t) => {
+test('a live query finds the node that has it, and a blocked switch ends a call', async (t) => {
   const old = query(open, () => 'old');
   const previous = defineMachine({ ...base, queries: { old, shown: () => 'shown' } });
   const opened = defineMachine({ ...base, queries: { old, shown: query(open, () => 'shown') } });
