@@ -48,7 +48,7 @@ const retry: Verb<RunSummary> = {
     'The step that has failed, and those that were undone, run again. If an undo has failed, only that is repeated.',
     'A retry that could leave wrong effects is refused, and so is that of a child.',
     'A run that is unsettled because of a recovery is only marked as right to wait.',
-    'A run under way that has left an effect before continueAsNew does not change. Settle that effect by hand, and use `kommander runs retry --force`.',
+    'A run under way that has left an effect before continueAsNew does not change. Settle that effect by hand, and use `kommander runs retry WORKFLOW ID --force`.',
   ],
   suits: (run) =>
     run.status === 'failed' || run.status === 'stuck' || (!!run.isUnsettled && !hasEnded(run)),

@@ -49,6 +49,7 @@ const cases: Readonly<Record<string, Case>> = {
   'messages list': { values: ['shop'] },
   'runs list': { values: ['checkout', '--unsettled'] },
   'runs show': { rest: 'checkout order-1' },
+  'runs retry': { values: ['checkout', 'order-1'], refusal: /neither failed nor stuck/ },
   'queue failed': { values: ['mails'] },
   'queue resume': { values: ['mails'] },
   'queue drain': { values: ['mails'] },

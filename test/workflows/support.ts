@@ -64,15 +64,18 @@ export function sharedStage(): Stage {
       stage.flows.work(all, { onError: (error) => stage.errors.push(error as Error) }),
     balanceOf: (account) => stage.cluster.node().service(bank).balance(account),
   } as Stage;
+  let opening: Promise<TestCluster> | undefined;
   before(async () => {
-    stage.cluster = await workflowCluster(1, { bank });
+    opening = workflowCluster(1, { bank });
+    stage.cluster = await opening;
   });
   beforeEach(() => {
     stage.flows = openWorkflows(stage.cluster.node());
     stage.errors = [];
   });
   afterEach(() => stage.flows.close({ timeoutMs: 0 }));
-  after(() => stage.cluster.close());
+  // If no test of the file is selected, the runner does not wait for `before`.
+  after(async () => (await opening)?.close());
   return stage;
 }
 

@@ -90,7 +90,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       problem: 'that have continued as new or have ended without undoing all that they did',
       flags: '--unsettled',
       advice:
-        '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run; if it has not ended, `kommander runs retry --force` only takes it off this list.',
+        '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run; if it has not ended, `kommander runs retry WORKFLOW ID --force` only takes it off this list.',
       appliesTo: ({ workflow }) => has(workflow, ({ unsettled }) => unsettled),
     },
     {
