@@ -54,6 +54,25 @@ test('a run at rest takes a signal at once, and the next one waits for its worke
   assert.deepEqual(newsIn(listen(flows, 'x')), ['x x1']);
 });
 
+for (const [version, outcome] of [
+  [3, 'y'],
+  [4, 'y a1'],
+] as const)
+  test(`a signal that is late for the oldest wait that lists it, in version ${version}`, () => {
+    const flows = new WorkflowService({ version });
+    flows.command('start', 'a');
+    const waitForAny = (name: string, afterMs: number): Change =>
+      waitFor(name, { target: undefined, signals: ['a'], afterMs });
+    const listening = { waits: ['x', 'y'] };
+    flows.save('a', 'running', [waitForAny('x', 100), waitForAny('y', 300)], { listening });
+    signal(flows, 'z1');
+    flows.advance(200);
+    signal(flows, 'a1');
+    flows.advance(200);
+    const news = [listen(flows, 'x y'), listen(flows, 'y')].flatMap(newsIn);
+    assert.deepEqual(news, ['x', outcome]);
+  });
+
 test('queued signals are given one with each write, the oldest first', () => {
   const flows = started();
   signal(flows, 'y1', 'x1', 'y2');

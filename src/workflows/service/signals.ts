@@ -153,13 +153,15 @@ function isAtRest({ status, lossCount }: Run): boolean {
 function listeningWaitFor(
   { waits, listening }: Run,
   signal: UnreadSignal,
-  { mayGoFirst }: { readonly mayGoFirst: boolean },
+  { mayGoFirst, skipsLate }: { readonly mayGoFirst: boolean; readonly skipsLate?: boolean },
 ): Entry | undefined {
-  const wait = waits?.find((each) => isFor(each, signal) && listening?.waits.includes(each.name));
   // A `waitForAny` takes no signal that came after its deadline. That can happen even to a new
   // wait, whose deadline may be in the past.
-  if (wait?.signals !== undefined && (signal.atMs ?? 0) > (wait.dueMs ?? Infinity))
-    return undefined;
+  const isLate = (wait?: Entry): boolean =>
+    wait?.signals !== undefined && (signal.atMs ?? 0) > (wait.dueMs ?? Infinity);
+  const listens = (wait: Entry) => isFor(wait, signal) && listening?.waits.includes(wait.name);
+  const wait = waits?.find((each) => listens(each) && !(skipsLate && isLate(each)));
+  if (isLate(wait)) return undefined;
   // The worker marks a wait as `yielding` if it is to let older signals go first.
   return mayGoFirst || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
@@ -274,14 +276,14 @@ function serveNewWaits(turn: Turn, run: Run): void {
 }
 
 function nextMatch({ version, context }: Turn, run: Run): Match | undefined {
-  // From version 4 on, a wait does not time out for the sake of an older signal.
+  // From version 4 on, a wait does not time out for the sake of an older signal or wait.
   const isDue = ({ dueMs = Infinity }: Entry): boolean => dueMs <= context.timeMs;
   const due = (version > 3 && run.hasOverdue && run.waits?.filter(isDue)) || [];
   const tried = new Set<string>();
   for (const signal of run.signals ?? []) {
     if (tried.has(signal.name)) continue;
     const mayGoFirst = tried.size === 0 || due.some((each) => isFor(each, signal));
-    const wait = listeningWaitFor(run, signal, { mayGoFirst });
+    const wait = listeningWaitFor(run, signal, { mayGoFirst, skipsLate: version > 3 });
     if (wait !== undefined) return { signal, wait };
     tried.add(signal.name);
   }

@@ -137,7 +137,7 @@ export class Invocation {
   async deliverOutcomes(): Promise<void> {
     const tracer = this.#tracer;
     if (tracer.round === 0) await tracer.runRound(() => tracer.start(() => this.#run()));
-    while (!this.isFinished) {
+    while (!this.isFinished || this.#mayHaveEndedEarly()) {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
@@ -207,6 +207,13 @@ export class Invocation {
       this.#replay.workflow.removed?.includes(name);
     if (!isOptional && !this.names.has(name)) this.unaskedNames.add(name);
     if (isFinal(entry) && !hasStopped) this.#undelivered.set(name, entry);
+  }
+
+  /** Abandoned branches may have gone on while a step ran that the code has since removed. */
+  #mayHaveEndedEarly(): boolean {
+    const { workflow, usageError } = this.#replay;
+    const hasOwnError = usageError !== undefined || (this.thrown && !this.thrown.target);
+    return this.unaskedNames.size > 0 && !!workflow.removed?.length && !hasOwnError;
   }
 
   /** Fails the run if a branch of its function has thrown, and nothing awaits that branch. */

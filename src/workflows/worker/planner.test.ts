@@ -164,6 +164,32 @@ test('a late result is undone too, after the undo that has begun', async () => {
   assert.equal(await finished.work(), 'failed: undo:y done');
 });
 
+test('a lost step that another worker has run after the undos began is undone too', async () => {
+  const run = saga();
+  assert.equal(await run.work(done('x'), cancel, retrying('undo:x')), 'waiting:');
+  const others = [lost('y'), done('y', undoable), due('undo:x')];
+  assert.equal(await run.work(...others), 'cancelled: undo:x done, undo:y done');
+});
+
+test('an abandoned branch fits if it went on during a step that is now removed', async () => {
+  const runOf = (removed: string[], end: (error: unknown) => unknown): PlannedRun =>
+    new PlannedRun(
+      (flow) => {
+        const branch = flow.step('x', () => {}, withUndo).then(() => flow.step('y', hang));
+        return Promise.all([flow.step('s', fail), branch]).catch(end);
+      },
+      { removed },
+    );
+  const history = [failed('s'), done('x', undoable), done('y')];
+  const rethrow = (error: unknown): never => assert.fail(error as Error);
+  assert.match(await runOf(['old'], () => {}).work(...history), /^completed/);
+  assert.equal(await runOf(['old'], () => {}).work(...history, cancel), 'cancelled: undo:x done');
+  assert.equal(await runOf(['old'], rethrow).work(...history), 'failed: failure s, undo:x done');
+  // A new bug, or an end that no removed step explains, must undo nothing.
+  assert.equal(await runOf(['old'], fail).work(...history), 'stuck:');
+  assert.equal(await runOf([], rethrow).work(...history), 'stuck:');
+});
+
 test('after a stop, only a lost step with an undo runs, so that it can be undone', async () => {
   assert.equal(await saga().work(cancel), 'cancelled:');
   const history = [done('y'), lost('x'), lost('plain'), cancel];

@@ -38,6 +38,8 @@ export class Records {
   readonly declinedWaits = new LazySet<string>();
   /** The position of the latest outcome. */
   lastOutcomeAt = -1;
+  /** How many steps and waits have succeeded, in time or not. */
+  successCount = 0;
   hasSignalWaits = false;
   readonly #byName = new Map<string, NameRecord>();
 
@@ -73,6 +75,7 @@ export class Records {
     if (kind !== 'late') return;
     const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
     this.lateResults.set(name, { entry, position });
+    this.successCount += 1;
   }
 
   /** Puts the note in place of the wait's outcome, as the service does (`reopenSignalWait`). */
@@ -92,6 +95,7 @@ export class Records {
     const failureCount = error === undefined ? before : before + 1;
     this.#byName.set(name, { first, entry, position, failureCount });
     if (isFinal(entry)) this.lastOutcomeAt = position;
+    if (state === 'done' && !isUndo(name)) this.successCount += 1;
     if (kind === 'signal') this.hasSignalWaits = true;
     else if (kind === 'step') {
       if (state !== 'due') this.interruptedSteps.delete(name);

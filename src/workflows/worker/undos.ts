@@ -17,8 +17,8 @@ export class Undos {
   readonly #unstoredResults: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
-  /** How many late results `#pending` includes. */
-  #lateCount = 0;
+  /** Of how many successes `#pending` knows. A late result or another worker may add one. */
+  #successCount = 0;
 
   /** @param unstored the results of steps that could not be stored, and that this worker has */
   constructor(
@@ -33,7 +33,7 @@ export class Undos {
 
   /** Whether every undo has succeeded, or has failed permanently. */
   get isFinished(): boolean {
-    return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.lateResults.size;
+    return this.#pending?.length === 0 && this.#successCount === this.#replay.records.successCount;
   }
 
   /**
@@ -62,7 +62,7 @@ export class Undos {
   /** Opens the next undo, unless one is open. Nothing else of the run may be under way. */
   advance(): void {
     const { records, open } = this.#replay.invocation;
-    if (this.#pending === undefined || this.#lateCount !== records.lateResults.size)
+    if (this.#pending === undefined || this.#successCount !== records.successCount)
       this.#pending = this.#list();
     for (let task = this.#pending.at(-1); task !== undefined; task = this.#pending.at(-1)) {
       const name = undoPrefix + task.name;
@@ -77,7 +77,7 @@ export class Undos {
   /** The effects that have succeeded and have an undo, in the order of their success. */
   #list(): Task[] {
     const { records, effects } = this.#replay.invocation;
-    this.#lateCount = records.lateResults.size;
+    this.#successCount = records.successCount;
     const positionOf = ({ name }: Task): number => {
       const entry = records.get(undoPrefix + name)?.entry;
       // An undo that has begun is finished before the undo of a late result begins.
