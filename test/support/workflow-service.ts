@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { kommanderProblem } from '../../src/workflows/problems.ts';
 import { type Change, sizeOf } from '../../src/workflows/service/entries.ts';
 import type { Save } from '../../src/workflows/service/inputs.ts';
-import { checkShard } from '../../src/workflows/service/invariants.ts';
 import { workflowMachine } from '../../src/workflows/service/machine.ts';
 import { runAt } from '../../src/workflows/service/shard-runs.ts';
 import {
@@ -22,6 +21,7 @@ import {
 import { detailsOf, type RunDetails } from '../../src/workflows/service/views.ts';
 import type { Saved, Taken } from '../../src/workflows/service/worker-commands.ts';
 import { storableCopy } from '../../src/workflows/values.ts';
+import { checkShard } from './workflow-invariants.ts';
 
 interface Sent {
   readonly service: string;

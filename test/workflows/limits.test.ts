@@ -10,7 +10,6 @@ import { defineWorkflow } from '../../src/workflows/index.ts';
 import type { LinkEvent } from '../../src/workflows/link.ts';
 import { release, startChild } from '../../src/workflows/service/children.ts';
 import type { Save } from '../../src/workflows/service/inputs.ts';
-import { checkShard } from '../../src/workflows/service/invariants.ts';
 import { cancel, retry, start } from '../../src/workflows/service/run-commands.ts';
 import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
 import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
@@ -22,6 +21,7 @@ import { submitAttemptsMax, submitLateResult } from '../../src/workflows/worker/
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { RunWorker, relistingCountMax } from '../../src/workflows/worker/worker.ts';
 import { quickStart } from '../support/quick-start.ts';
+import { checkShard } from '../support/workflow-invariants.ts';
 
 function newTurn(): Turn {
   const ignore = (): void => {};

@@ -115,8 +115,9 @@ function observeSave(
   const saved = run() as { readonly isHeld: boolean } | undefined;
   const after = saved && sightOf(scene, state, name);
   const version = scene.writers.get(`${write.run} ${write.token}`) ?? 0;
+  // The time of the log may stand still, so that later writes have the same one.
   for (const line of after?.history ?? [])
-    if (after !== undefined && line.atMs === timeMs)
+    if (after && line.atMs === timeMs && !after.order.writers.has(idOf(after.member, line)))
       after.order.writers.set(idOf(after.member, line), version);
   if (saved?.isHeld !== false) return saved;
   const { status = '', error = '' } = ask<RunDetails>(state, 'inspect', name) ?? {};

@@ -1,10 +1,16 @@
 // The rules that hold between the workflow runs of a shard and its indexes after every command.
 // Checking them reads the whole shard, so only tests and the simulator do.
 
-import { assert } from '../../base/assert.ts';
-import { isFinal, isStop } from './entries.ts';
-import { indexedRun } from './shard-runs.ts';
-import { isEnd, nameOf, type Run, runStatuses, type Shard } from './state.ts';
+import { assert } from '../../src/base/assert.ts';
+import { isFinal, isStop } from '../../src/workflows/service/entries.ts';
+import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
+import {
+  isEnd,
+  nameOf,
+  type Run,
+  runStatuses,
+  type Shard,
+} from '../../src/workflows/service/state.ts';
 
 /** @throws AssertionError */
 export function checkShard(shard: Shard): void {
