@@ -45,7 +45,7 @@ test('a service does not wait for the workflows, whose version comes with the re
   await using shop = await Shop.open(old as AnyService, options);
   await shop.cluster.advance(3_000);
   // As a node of an earlier release, this one lacks the newest version.
-  const { previous } = workflowMachine.definition as AnyDefinition;
+  const { previous } = workflowMachine.definition as unknown as AnyDefinition;
   for (const [nodeId, workflows] of Object.entries({
     a: workflowMachine,
     b: workflowMachine,

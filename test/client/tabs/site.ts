@@ -46,6 +46,8 @@ export async function openSite(t: TestContext, ttlMs: number): Promise<Site> {
     bundle: true,
     minify: true,
     write: false,
+    // As for a package in `node_modules`, about whose unused imports esbuild says nothing.
+    logOverride: { 'ignored-bare-import': 'silent' },
   });
   const site = { url: '', serviceFile: path.join(directory, 'board.ts'), ttlMs };
   const server = createServer(({ url }, response) => {
