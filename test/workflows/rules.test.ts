@@ -160,6 +160,24 @@ test('a signal that came before the code which lists it is found by the new work
   for (const id of ids) assert.equal((await flows.inspect(story.name, id))?.result, 'cancel');
 });
 
+test('a borrowed signal reaches the open wait to which a deployment adds it', async () => {
+  const story = new Story();
+  const version =
+    (...signals: string[]): Body =>
+    async (flow) => {
+      const confirm = async () => await flow.waitForAny('confirm', ['cancel']);
+      await Promise.all([confirm(), refuse(flow, 'import')]).catch(() => flow.sleep('trial', '1h'));
+      return (await flow.waitForAny('month', signals))?.data;
+    };
+  const older = await story.begin(version('upgrade'));
+  await story.signal('cancel');
+  await stage.cluster.advance(hourMs);
+  await older.stop();
+  stage.work(story.define(version('upgrade', 'cancel')));
+  await stage.flows.signal(story.name, 'one', 'cancel', 'again');
+  assert.equal((await story.reached('completed')).result, 'cancel');
+});
+
 /** An invoice as release 0.4.0 taught it. */
 const invoice =
   (grace: (flow: Flow) => Promise<unknown>, turnCount = 1): Body =>

@@ -88,11 +88,15 @@ export class Loans {
       else newest.reaction = 'begun';
     }
     if (isFromLosingBranch) return;
-    // A new wait for a lent signal makes the loan due. If the history already has that wait, this
-    // is a replay of a point at which the signal was not returned, so the loan ends.
-    const requestedLoans = this.#all.filter(({ signal }) => signalsOf(task).includes(signal));
-    if (isNewTask) for (const loan of requestedLoans) loan.dueRound ??= round;
-    else this.forget(requestedLoans);
+    // A new wait for a lent signal makes the loan due, as does an open one to which a deployment
+    // has added the signal. Any other wait in the history has listed the signal at a point at which
+    // it was not returned, so the loan ends.
+    const { first, entry } = this.#records.get(task.name) ?? {};
+    for (const loan of this.#all.filter(({ signal }) => signalsOf(task).includes(signal))) {
+      const isAdded = first?.signals?.includes(loan.signal) === false;
+      if (isNewTask || (isAdded && entry?.state === 'waiting')) loan.dueRound ??= round;
+      else if (!isAdded) this.forget([loan]);
+    }
   }
 
   /**

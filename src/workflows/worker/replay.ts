@@ -31,7 +31,7 @@ export class Replay implements Replayed {
   progress: StoredValue | undefined;
   /** Called when a running step has misused `flow`, or has called `flow.publish`. */
   onUpdate: (() => void) | undefined;
-  /** The function has got an outcome that has since left the history. */
+  /** An outcome has since left the history, or another worker has begun a step that was skipped. */
   #isOutdated = false;
   #hasTriedGuards = false;
   /** Absent in a trial, and for code that has removed nothing. */
@@ -48,7 +48,9 @@ export class Replay implements Replayed {
   /** Takes the next entry of the history. */
   addEntry(entry: HistoryEntry): void {
     const { kind, target = '' } = entry;
-    this.#isOutdated ||= kind === 'unread' && this.invocation.outcomeRounds.has(target);
+    const { outcomeRounds, guards } = this.invocation;
+    this.#isOutdated ||= kind === 'unread' && outcomeRounds.has(target);
+    this.#isOutdated ||= guards.answers.get(kind === 'reached' ? target : entry.name) === true;
     this.records.add(entry);
     this.invocation.expect(entry, this.records.stop !== undefined);
   }

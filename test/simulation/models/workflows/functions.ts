@@ -202,9 +202,12 @@ async function pay(scope: Scope, part: Omit<CallPart, 'kind'>): Promise<Receipt>
 async function runChild(scope: Scope, { name, hasUndo, lapCount }: ChildPart): Promise<Outcome[]> {
   const { flow, order, member, child } = scope;
   const parent = [member.path, name] as const;
-  // The input stays the same in a retry, as if the child looked these effects up by itself.
-  const given = order.bases.get(parent.join('')) ?? new Map<string, number>();
-  for (const [site, serial] of scope.basis) given.set(site, Math.max(serial, given.get(site) ?? 0));
+  // The input stays the same in a retry, as if the child looked these effects up by itself. A replay
+  // with other answers of its guards may get here later, so only what every call has got counts.
+  const given = order.bases.get(parent.join('')) ?? new Map(scope.basis);
+  for (const [site, serial] of given)
+    if (scope.basis.has(site)) given.set(site, Math.max(serial, scope.basis.get(site) ?? 0));
+    else given.delete(site);
   order.bases.set(parent.join(''), given);
   const result = await flow.child(name, child, { order: order.number, parent }, { undo: hasUndo });
   noteSeen(scope, name, result.path === pathOf({ parent, lap: lapCount - 1 }));

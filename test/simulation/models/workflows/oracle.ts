@@ -39,8 +39,8 @@ export interface Case {
   readonly history: readonly Line[];
   /** Oldest first, without those that earlier histories of the run have used up. */
   readonly signals: readonly Sent[];
-  /** The version of the worker that was asked before this timeout, if one was. */
-  versionAt(timeout: Line): number | undefined;
+  /** The version of the worker whose write has made this entry, if one has. */
+  readonly versionAt: (line: Line) => number | undefined;
 }
 
 export interface Breach {
@@ -145,6 +145,8 @@ class Interpreter {
   /** What has been asked for, and what happens at its outcome. */
   readonly #open = new Map<string, (outcome: Line) => void>();
   readonly #waits = new Map<WaitPart, Branch>();
+  /** The numbers of the signals that abandoned waits have got. */
+  readonly #borrowed = new Set<unknown>();
   /** How many entries have been read. */
   #length = 0;
 
@@ -305,6 +307,7 @@ class Interpreter {
       if (!branch.isAbandoned() && hasSignal) this.#take(wait, outcome);
       else if (!branch.isAbandoned()) this.#checkTimeout(wait, outcome);
       else if (hasSignal) this.#checkTaker(undefined, outcome);
+      if (branch.isAbandoned()) this.#borrowed.add(outcome.value);
       if (outcome.state === 'failed') branch.fail(wait.name);
       else this.#perform(hasSignal ? wait.onSignal : wait.onTimeout, branch);
     });
@@ -320,8 +323,17 @@ class Interpreter {
     return this.#case.signals.filter((it) => names.includes(it.name) && !taken.has(it.number));
   }
 
+  /** Rule 3: a borrowed signal is unread again only if code that lists it has come to the wait. */
+  #isWithinReach({ name, number }: Sent, wait: WaitPart): boolean {
+    const { history, versionAt } = this.#case;
+    const versions = history.filter((it) => it.name === wait.name).map((it) => versionAt(it) ?? 0);
+    return !this.#borrowed.has(number) || listedIn(wait, Math.max(...versions)).includes(name);
+  }
+
   #take(wait: WaitPart, line: Line): void {
-    const [oldest] = this.#unread([...wait.signals, line.target ?? '']);
+    const oldest = this.#unread([...wait.signals, line.target ?? '']).find((it) =>
+      this.#isWithinReach(it, wait),
+    );
     if (oldest?.number !== line.value) {
       const what = `${wait.name} has got ${String(line.value)}, and not ${oldest?.number}`;
       this.#verdict.breaches.push({ rule: rules.signal, what, line });
@@ -348,10 +360,13 @@ class Interpreter {
 
   #checkTimeout(wait: WaitPart, line: Line): void {
     const { dueMs = 0 } = this.#case.history.find(({ name }) => name === wait.name) ?? {};
-    const missed = this.#unread(listedIn(wait, Infinity)).find(
-      ({ name, atMs, version }) =>
-        atMs < dueMs && listedIn(wait, this.#case.versionAt(line) ?? version).includes(name),
-    );
+    const unread = this.#unread(listedIn(wait, Infinity));
+    const missed = unread
+      .filter((it) => this.#isWithinReach(it, wait))
+      .find(
+        ({ name, atMs, version }) =>
+          atMs < dueMs && listedIn(wait, this.#case.versionAt(line) ?? version).includes(name),
+      );
     if (missed === undefined) return;
     const what = `${wait.name} has timed out, although ${missed.name} ${missed.number} had come`;
     this.#verdict.breaches.push({ rule: rules.timeout, what, line });
