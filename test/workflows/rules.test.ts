@@ -178,6 +178,47 @@ test('a borrowed signal reaches the open wait to which a deployment adds it', as
   assert.equal((await story.reached('completed')).result, 'cancel');
 });
 
+test('a signal that a deployment adds to two waits skips the one that is abandoned', async () => {
+  const { flows, cluster } = stage;
+  const story = new Story();
+  const version =
+    (...added: string[]): Body =>
+    async (flow) => {
+      const confirm = async () => await flow.waitForAny('confirm', ['confirmed', ...added]);
+      await Promise.all([confirm(), refuse(flow, 'import')]).catch(() => {});
+      return (await flow.waitForAny('month', ['upgrade', ...added], { timeout: '1h' }))?.signal;
+    };
+  const older = await story.begin(version());
+  // This worker is too busy to claim the run.
+  const busy = defineWorkflow('busy', (flow) => flow.step('hang', () => new Promise(() => {})));
+  const busyId = await flows.start(busy);
+  const newer = story.define(version('cancel'));
+  flows.work([busy, newer], { concurrency: 1, onError() {} });
+  await cluster.advance(100);
+  await story.signal('cancel');
+  await cluster.advance(hourMs);
+  await flows.cancel(busy, busyId, { force: true });
+  await older.stop();
+  stage.work(newer);
+  assert.equal((await story.reached('completed')).result, 'cancel');
+});
+
+test('a run is undone although a deployment has lowered the concurrency of its failed map', async () => {
+  const story = new Story();
+  const version =
+    (concurrency: number): Body =>
+    (flow, work) => {
+      const items = [() => flow.waitFor('paid', { timeout: '1h' }), () => work('reserve')];
+      return flow.map(items, (each) => each(), { concurrency });
+    };
+  const older = await story.begin(version(2));
+  await older.stop();
+  await stage.cluster.advance(hourMs);
+  stage.work(story.define(version(1)));
+  await story.reached('failed');
+  assert.deepEqual(story.log, ['reserve', 'undo reserve']);
+});
+
 /** An invoice as release 0.4.0 taught it. */
 const invoice =
   (grace: (flow: Flow) => Promise<unknown>, turnCount = 1): Body =>

@@ -102,6 +102,14 @@ test('a yielding wait does not overtake an unread signal of another name', () =>
   assert.deepEqual(newsIn(listen(oldest, 'y2', [waitFor('y2')], 'y2')), ['y2 y2']);
 });
 
+test('a wait that only other code lists a signal for does not take it once it is abandoned', () => {
+  const flows = started();
+  listen(flows, 'x', [{ ...waitFor('x'), signals: ['x'] }]);
+  signal(flows, 'y1');
+  flows.send('relist', { run: 'a/1', stamp: flows.run('a').stamp, changed: [['x', ['x', 'y']]] });
+  assert.deepEqual([newsIn(listen(flows, 'x', [], 'x')), unread(flows)], [[], ['y1']]);
+});
+
 test('no signal is given while the function has an outcome that it has not seen', () => {
   const flows = started();
   const listening = { waits: ['x'] };

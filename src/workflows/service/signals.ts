@@ -159,14 +159,17 @@ function listeningWaitFor(
   // wait, whose deadline may be in the past.
   const isLate = (wait?: Entry): boolean =>
     wait?.signals !== undefined && (signal.atMs ?? 0) > (wait.dueMs ?? Infinity);
-  const listens = (wait: Entry) => isFor(wait, signal) && listening?.waits.includes(wait.name);
+  // A yielding `waitForAny` is abandoned, so it borrows nothing that only other code lists.
+  const listens = (wait: Entry) =>
+    listening?.waits.includes(wait.name) &&
+    isFor(wait, listening.yielding?.includes(wait.name) ? { name: signal.name } : signal);
   const wait = waits?.find((each) => listens(each) && !(skipsLate && isLate(each)));
   if (isLate(wait)) return undefined;
   // The worker marks a wait as `yielding` if it is to let older signals go first.
   return mayGoFirst || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
-function isFor(wait: Entry, { name, listedBy }: UnreadSignal): boolean {
+function isFor(wait: Entry, { name, listedBy }: Pick<UnreadSignal, 'name' | 'listedBy'>): boolean {
   return listedSignalsOf(wait).includes(name) || (wait.kind === 'signal' && wait.name === listedBy);
 }
 

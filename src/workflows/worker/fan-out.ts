@@ -36,10 +36,11 @@ export class FanOut<Item, Result> {
   /**
    * Begins one more item, whatever the limit. A replay needs that if a deployment has lowered the
    * concurrency, because the history then has items that the code has not begun yet.
+   * @param hasEnded the function has ended, so no step begins, even if another item has failed
    * @returns whether there was one
    */
-  tryBegin(): boolean {
-    if (!this.#hasNext()) return false;
+  tryBegin(hasEnded: boolean): boolean {
+    if (hasEnded ? this.#begunCount === this.#items.length : !this.#hasNext()) return false;
     void this.#work();
     return true;
   }

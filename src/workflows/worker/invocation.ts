@@ -209,11 +209,12 @@ export class Invocation {
     if (isFinal(entry) && !hasStopped) this.#undelivered.set(name, entry);
   }
 
-  /** Abandoned branches may have gone on while a step ran that the code has since removed. */
+  /** Other branches may have got further with earlier code: with a removed step, or a wider map. */
   #mayHaveEndedEarly(): boolean {
     const { workflow, usageError } = this.#replay;
     const hasOwnError = usageError !== undefined || (this.thrown && !this.thrown.target);
-    return this.unaskedNames.size > 0 && !!workflow.removed?.length && !hasOwnError;
+    const mayDiffer = !!workflow.removed?.length || this.#fanOuts.length > 0;
+    return this.unaskedNames.size > 0 && mayDiffer && !hasOwnError;
   }
 
   /** Fails the run if a branch of its function has thrown, and nothing awaits that branch. */
@@ -400,7 +401,7 @@ export class Invocation {
   async #tryBeginExtraItem(): Promise<boolean> {
     let hasBegun = false;
     await this.#tracer.runRound(() => {
-      hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin());
+      hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin(this.isFinished));
     });
     this.extraItemCount += Number(hasBegun);
     return hasBegun;

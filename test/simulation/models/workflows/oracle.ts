@@ -104,11 +104,8 @@ export function judgeRetry(given: Case, after: readonly Line[]): Breach[] {
   const undone = history.flatMap(({ name, kind, state, target = '' }) => {
     if (kind === 'lost') return [0];
     if (kind === 'child' && state !== 'done') return [asked.get(name) ?? 0];
-    return name.startsWith('undo:')
-      ? [asked.get(name.slice(5)) ?? 0]
-      : kind === 'late'
-        ? [asked.get(target) ?? 0]
-        : [];
+    if (name.startsWith('undo:')) return [asked.get(name.slice(5)) ?? 0];
+    return kind === 'late' ? [asked.get(target) ?? 0] : [];
   });
   const stop = history.find(isStop);
   const isKept = (name: string): boolean => after.some((it) => it.name === name && isOutcome(it));
@@ -243,7 +240,7 @@ class Interpreter {
       next !== undefined &&
       'name' in next
     )
-      this.#checkGuard(first.name, next.name);
+      this.#checkGuard(first, next.name);
     this.#perform(first, { ...branch, done: () => this.#sequence(rest, branch) });
   }
 
@@ -263,14 +260,21 @@ class Interpreter {
         whole.fail(culprit);
       },
     };
-    for (let count = Math.min(concurrency, parts.length); count > 0; count--) beginNext();
+    // Older code, which lacks an added item, begins the next one in its place.
+    const added = parts.filter(
+      (it) =>
+        it.kind === 'step' && it.addedIn && this.#forward.some(({ name }) => name === it.name),
+    );
+    const width = Math.min(concurrency + added.length, parts.length);
+    for (let count = 0; count < width; count++) beginNext();
   }
 
-  #step({ name, addedIn, removedIn, replaces }: StepPart, branch: Branch): void {
+  #step(step: StepPart, branch: Branch): void {
+    const { name, addedIn, removedIn, replaces } = step;
     const history = this.#forward;
     const first = history.find((line) => line.name === name);
     if (replaces !== undefined) this.#verdict.asked.set(replaces, this.#length);
-    if (replaces !== undefined && !first?.isOptional) this.#checkGuard(name, replaces);
+    if (replaces !== undefined && !first?.isOptional) this.#checkGuard(step, replaces);
     const isOfEither = (line: Line): boolean => [name, replaces].includes(line.name || line.target);
     if (replaces !== undefined && !history.some(isOfEither)) this.#verdict.missing.push(name);
     if (addedIn !== undefined && first === undefined)
@@ -285,11 +289,11 @@ class Interpreter {
   }
 
   /** @param passed a step or wait that lies behind the guard */
-  #checkGuard(name: string, passed: string): void {
+  #checkGuard({ name, replaces }: StepPart, passed: string): void {
     const history = this.#forward;
     const isAbout = (line: Line, subject: string): boolean =>
       line.name === subject ||
-      (line.kind === 'lost' && line.target === subject && /^old/.test(subject));
+      (line.kind === 'lost' && line.target === subject && subject === replaces);
     const begunAt = history.findIndex(
       (line) => line.name === name || (line.kind === 'reached' && line.target === name),
     );
@@ -327,7 +331,13 @@ class Interpreter {
   #isWithinReach({ name, number }: Sent, wait: WaitPart): boolean {
     const { history, versionAt } = this.#case;
     const versions = history.filter((it) => it.name === wait.name).map((it) => versionAt(it) ?? 0);
-    return !this.#borrowed.has(number) || listedIn(wait, Math.max(...versions)).includes(name);
+    // The note of a signal that has returned since does not say which one it was.
+    const before = history.slice(
+      0,
+      history.findLastIndex((it) => it.name === wait.name),
+    );
+    const mayBeBorrowed = this.#borrowed.has(number) || before.some((it) => it.kind === 'unread');
+    return !mayBeBorrowed || listedIn(wait, Math.max(...versions)).includes(name);
   }
 
   #take(wait: WaitPart, line: Line): void {

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defineWorkflow } from '../definition.ts';
-import { noteOf } from '../service/entries.ts';
-import { Replay } from './replay.ts';
+import { defineWorkflow } from '../../src/workflows/index.ts';
+import { noteOf } from '../../src/workflows/service/entries.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
 
 const onboarding = defineWorkflow('onboarding', async (flow) => {
   if (!flow.hasPassed('screen')) await flow.step('screen', () => 'clear');
