@@ -106,16 +106,22 @@ export class Replay implements Replayed {
   async #skipPassedGuards(): Promise<void> {
     const tried: string[] = [];
     const unaskedCount = (): number => this.invocation.unaskedNames.size;
+    const { usageError } = this;
+    const assume = (name: string, hasPassed: boolean): Promise<void> => {
+      // The mistake of one try would end all later ones at once.
+      this.usageError = usageError;
+      return this.#assume(name, hasPassed);
+    };
     while (unaskedCount() > 0 && tried.length < triedGuardsMax) {
       const name = this.invocation.guards.firstContested;
       if (name === undefined) break;
       tried.push(name);
-      await this.#assume(name, true);
+      await assume(name, true);
     }
     const bestCount = unaskedCount();
     for (const name of tried) {
-      await this.#assume(name, false);
-      if (unaskedCount() > bestCount) await this.#assume(name, true);
+      await assume(name, false);
+      if (unaskedCount() > bestCount) await assume(name, true);
     }
     this.#hasTriedGuards = tried.length > 0;
   }

@@ -154,8 +154,9 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
       `${effect.site} stands, and ${keyOf(member)} does not name ${name}`,
     );
     if (isCompleted || link !== effect || order.isForced) continue;
-    // A deployment may have put a new step before the one that a lost worker had begun.
-    const isOutOfReach = scene.features.has('changes') && !isListedAsDone(details, name);
+    // Other code may have a new step, or a bug, before the step that a lost worker had begun.
+    const mayDiffer = scene.features.has('changes') || /PLANTED bug/.test(details.error ?? '');
+    const isOutOfReach = mayDiffer && !isListedAsDone(details, name);
     // As after a timeout, the run may never get the result that the undo needs.
     const isAbandoned = order.abandoned.has(effect.key) && !hasResult(details, name);
     check(

@@ -340,9 +340,23 @@ class Interpreter {
     return !mayBeBorrowed || listedIn(wait, Math.max(...versions)).includes(name);
   }
 
+  /** The signals that are due to older waits, which may get them only later. */
+  #reservedBefore(taker: WaitPart): Set<Sent | undefined> {
+    const { history } = this.#case;
+    const beginOf = ({ name }: WaitPart): number => history.findIndex((it) => it.name === name);
+    const reserved = new Set<Sent | undefined>();
+    for (const [wait, branch] of this.#waits) {
+      const { dueMs = 0 } = history[beginOf(wait)] ?? {};
+      if (branch.isAbandoned() || beginOf(wait) > beginOf(taker)) continue;
+      reserved.add(this.#unread(wait.signals).find((it) => it.atMs < dueMs && !reserved.has(it)));
+    }
+    return reserved;
+  }
+
   #take(wait: WaitPart, line: Line): void {
-    const oldest = this.#unread([...wait.signals, line.target ?? '']).find((it) =>
-      this.#isWithinReach(it, wait),
+    const reserved = this.#reservedBefore(wait);
+    const oldest = this.#unread([...wait.signals, line.target ?? '']).find(
+      (it) => it.number === line.value || (this.#isWithinReach(it, wait) && !reserved.has(it)),
     );
     if (oldest?.number !== line.value) {
       const what = `${wait.name} has got ${String(line.value)}, and not ${oldest?.number}`;

@@ -1,0 +1,40 @@
+// Replays of a history to which workers with different code have added.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { defineWorkflow } from '../../src/workflows/index.ts';
+import { noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
+
+const script = { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] };
+
+const onboarding = defineWorkflow('onboarding', async (flow) => {
+  if (!flow.hasPassed('screen')) await flow.step('screen', () => 'clear');
+  await flow.waitFor('signed');
+});
+
+test('a kept function takes a guarded step that it had skipped, if another worker has run it', async () => {
+  const replay = new Replay(onboarding, script);
+  replay.addEntry({ name: 'signed', kind: 'signal', state: 'waiting', target: 'signed', size: 0 });
+  await replay.advance();
+  assert.deepEqual([...replay.invocation.names], ['signed']);
+  replay.addEntry(noteOf('reached', 'screen'));
+  replay.addEntry({ name: 'screen', kind: 'step', state: 'done', value: 'clear', size: 20 });
+  await replay.advance();
+  assert.equal(replay.invocation.stuckReason(), undefined);
+  assert.deepEqual([...replay.invocation.names], ['screen', 'signed']);
+});
+
+test('the search for the answers of guards forgets the mistakes of its earlier tries', async () => {
+  const order = defineWorkflow('order', async (flow) => {
+    if (!flow.hasPassed('screen')) await flow.step('screen', () => 'clear');
+    await flow.step('charge', () => new Response());
+  });
+  const replay = new Replay(order, script);
+  replay.addEntry(noteOf('reached', 'screen'));
+  // An older worker has gone on, and could not store this result.
+  replay.addEntry({ name: 'charge', kind: 'step', state: 'done', size: sizeOf('charge') });
+  await replay.advance();
+  assert.equal(replay.invocation.stuckReason(), undefined);
+  assert.equal(replay.invocation.failure?.target, 'charge');
+});
