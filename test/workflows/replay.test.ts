@@ -28,11 +28,13 @@ test('a kept function takes a guarded step that it had skipped, if another worke
 test('the search for the answers of guards forgets the mistakes of its earlier tries', async () => {
   const order = defineWorkflow('order', async (flow) => {
     if (!flow.hasPassed('screen')) await flow.step('screen', () => 'clear');
+    await flow.step('reserve', () => 1);
     await flow.step('charge', () => new Response());
   });
   const replay = new Replay(order, script);
   replay.addEntry(noteOf('reached', 'screen'));
-  // An older worker has gone on, and could not store this result.
+  // An older worker has gone on, and could not store the second result.
+  replay.addEntry({ name: 'reserve', kind: 'step', state: 'done', value: 1, size: 20 });
   replay.addEntry({ name: 'charge', kind: 'step', state: 'done', size: sizeOf('charge') });
   await replay.advance();
   assert.equal(replay.invocation.stuckReason(), undefined);
