@@ -40,3 +40,16 @@ test('the search for the answers of guards forgets the mistakes of its earlier t
   assert.equal(replay.invocation.stuckReason(), undefined);
   assert.equal(replay.invocation.failure?.target, 'charge');
 });
+
+test('a guard has no answer if the step that it replaces was lost before the wait for a permit', async () => {
+  const options = { name: 'order', concurrency: 1, removed: ['charge'] };
+  const order = defineWorkflow(options, async (flow) => {
+    if (!flow.hasPassed('collect')) await flow.step('collect', () => 1);
+  });
+  const replay = new Replay(order, script);
+  replay.addEntry(noteOf('lost', 'charge'));
+  replay.addEntry({ name: 'concurrency:', kind: 'place', state: 'waiting', size: 0 });
+  replay.addEntry({ name: 'concurrency:', kind: 'place', state: 'done', size: 0 });
+  await replay.advance();
+  assert.match(replay.invocation.stuckReason() ?? '', /no answer.* the removed "charge"/);
+});

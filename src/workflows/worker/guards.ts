@@ -95,16 +95,20 @@ export class Guards {
     const { records, names, unaskedNames } = this.#position;
     if (unaskedNames.size > 0 || records.reachedNames.size === 0) return unaskedNames.size > 0;
     return records.entries
-      .slice(this.#lengthUpTo(({ name }) => name !== concurrencyWaitName))
+      .slice(this.#lengthUpTo(() => true))
       .some(
         ({ name }) => name && !isUndo(name) && !names.has(name) && !this.#removed.includes(name),
       );
   }
 
-  /** The length of the history up to the last outcome of some kind that the function has got. */
+  /**
+   * The length of the history up to the last outcome of some kind that the function has got. The
+   * wait for a permit does not count, because it may come after steps that lie behind it.
+   */
   #lengthUpTo(counts: (entry: HistoryEntry) => boolean): number {
     const { records, outcomeRounds } = this.#position;
-    return records.entries.findLastIndex((it) => outcomeRounds.has(it.name) && counts(it)) + 1;
+    const hasGot = (name: string) => name !== concurrencyWaitName && outcomeRounds.has(name);
+    return records.entries.findLastIndex((it) => hasGot(it.name) && counts(it)) + 1;
   }
 
   /** Whether an entry shows that a removed step may have taken effect, or its wait a signal. */
