@@ -139,7 +139,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -155,7 +155,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 6,
+    seed: 5,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -238,7 +238,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out while its signal waits for the next write of the worker.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'timeOut', beside: 'takerOf', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -298,7 +298,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A retry is refused for an unread signal that no wait lists.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'followersIn', change: { replace: '<=', by: '>=' } }],
   },
   {
@@ -306,7 +306,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'After a retry, a wait takes a signal that came after a step which was undone.',
     profile: 'calm',
     model: 'workflows',
-    seed: 6,
+    seed: 10,
     places: [{ function: 'rewind', beside: 'droppedIn', change: { without: 'outdatedBy' } }],
   },
   {
