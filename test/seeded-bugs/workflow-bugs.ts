@@ -43,8 +43,8 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run begins its undos while its children are under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
-    places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 2 } }],
+    seed: 4,
+    places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 3 } }],
   },
   {
     id: 'child-is-not-undone',
@@ -115,7 +115,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 18,
+    seed: 46,
     places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set' } }],
   },
   {
