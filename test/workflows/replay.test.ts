@@ -53,3 +53,25 @@ test('a guard has no answer if the step that it replaces was lost before the wai
   await replay.advance();
   assert.match(replay.invocation.stuckReason() ?? '', /no answer.* the removed "charge"/);
 });
+
+for (const [before, isStuck] of [
+  ['repeated', true],
+  ['new', false],
+] as const)
+  test(`after a retry, a guard behind a ${before} step ${isStuck ? 'doubts' : 'ignores'} a removed one that was kept`, async () => {
+    const order = defineWorkflow({ name: 'order', removed: ['charge'] }, async (flow) => {
+      const pay = async () => {
+        await flow.step('reserve', () => 1);
+        if (!flow.hasPassed('collect')) await flow.step('collect', () => 1);
+      };
+      await Promise.all([pay(), flow.step('load', () => 1)]);
+    });
+    const done = { kind: 'step', state: 'done', value: 1, size: 20 } as const;
+    const replay = new Replay(order, script);
+    replay.addEntry({ ...done, name: 'charge', isOptional: true });
+    replay.addEntry({ ...done, name: 'load', isOptional: true });
+    if (before === 'repeated') replay.addEntry(noteOf('reached', 'reserve'));
+    replay.addEntry({ ...done, name: 'reserve' });
+    await replay.advance();
+    assert.equal(/the removed "charge"/.test(replay.invocation.stuckReason() ?? ''), isStuck);
+  });

@@ -57,11 +57,8 @@ export class Guards {
     const hasPassed = given ?? (!isReached && this.#hasLaterEntry());
     const isNew = !hasPassed && !this.answers.has(name) && name !== concurrencyWaitName;
     if (isNew && !isReached && v.is(stepName, name)) this.unnoted.push(name);
-    if (isNew && this.#removed.length > 0) {
-      // A guarded step, or one that a retry repeats, may end after steps that lie behind it.
-      const seenLength = this.#lengthUpTo((entry) => !records.reachedNames.has(entry.name));
-      this.#laterFrom.set(name, Math.max(seenLength, reachedAt ?? 0));
-    }
+    if (isNew && this.#removed.length > 0)
+      this.#laterFrom.set(name, Math.max(this.#lengthBeforeGuard(), reachedAt ?? 0));
     this.answers.set(name, hasPassed);
     return hasPassed;
   }
@@ -95,20 +92,33 @@ export class Guards {
     const { records, names, unaskedNames } = this.#position;
     if (unaskedNames.size > 0 || records.reachedNames.size === 0) return unaskedNames.size > 0;
     return records.entries
-      .slice(this.#lengthUpTo(() => true))
+      .slice(this.#lengthUpTo())
       .some(
         ({ name }) => name && !isUndo(name) && !names.has(name) && !this.#removed.includes(name),
       );
+  }
+
+  /** A guarded step, or one that a retry repeats, may end after steps that lie behind it. */
+  #lengthBeforeGuard(): number {
+    const { records, outcomeRounds } = this.#position;
+    const isInPlace = (name: string): boolean => !records.reachedNames.has(name);
+    // What a retry has kept of a parallel branch comes early, so only the last outcome tells.
+    const last = [...outcomeRounds.keys()].at(-1) ?? '';
+    const lastAt = isInPlace(last) ? (records.get(last)?.position ?? -1) : -1;
+    const keptAt = records.entries.findIndex(
+      ({ name, isOptional }, at) => at > lastAt && isOptional && this.#removed.includes(name),
+    );
+    return Math.min(this.#lengthUpTo(isInPlace), keptAt === -1 ? Infinity : keptAt);
   }
 
   /**
    * The length of the history up to the last outcome of some kind that the function has got. The
    * wait for a permit does not count, because it may come after steps that lie behind it.
    */
-  #lengthUpTo(counts: (entry: HistoryEntry) => boolean): number {
+  #lengthUpTo(counts: (name: string) => boolean = () => true): number {
     const { records, outcomeRounds } = this.#position;
     const hasGot = (name: string) => name !== concurrencyWaitName && outcomeRounds.has(name);
-    return records.entries.findLastIndex((it) => hasGot(it.name) && counts(it)) + 1;
+    return records.entries.findLastIndex((it) => hasGot(it.name) && counts(it.name)) + 1;
   }
 
   /** Whether an entry shows that a removed step may have taken effect, or its wait a signal. */
