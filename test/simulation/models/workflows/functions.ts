@@ -202,8 +202,8 @@ async function pay(scope: Scope, part: Omit<CallPart, 'kind'>): Promise<Receipt>
 async function runChild(scope: Scope, { name, hasUndo, lapCount }: ChildPart): Promise<Outcome[]> {
   const { flow, order, member, child } = scope;
   const parent = [member.path, name] as const;
-  // The input stays the same in a retry, as if the child looked these effects up by itself. A replay
-  // with other answers of its guards may get here later, so only what every call has got counts.
+  // The input stays the same in a retry, as if the child looked these effects up by itself. A
+  // replay with other answers of its guards may get here later, so only what all have got counts.
   const given = order.bases.get(parent.join('')) ?? new Map(scope.basis);
   for (const [site, serial] of given)
     if (scope.basis.has(site)) given.set(site, Math.max(serial, scope.basis.get(site) ?? 0));
