@@ -116,7 +116,12 @@ test(
       /not frozen, in \S*9\.sql.*shop has the tables.*2\.sql: UNIQUE constraint failed/s,
     );
     rmSync(old.path('sql/9.sql'));
-    assert.deepEqual((await a.node.explain()).findings, []);
+    // What takes long depends on the host.
+    const causes = (await a.node.explain()).findings.map(({ cause }) => cause);
+    assert.deepEqual(
+      causes.filter((cause) => !/^slow-|^event-loop-blocked$/.test(cause)),
+      [],
+    );
     await a.reached(1);
     await rows(a, "DELETE FROM users WHERE id = 'bob'");
     succeeded(await migrate(a, unique));
