@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { defineWorkflow } from '../../src/workflows/index.ts';
 import { noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
+import { presentStep } from '../../src/workflows/worker/tasks.ts';
 
 const script = { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] };
 
@@ -75,3 +76,29 @@ for (const [before, isStuck] of [
     await replay.advance();
     assert.equal(/the removed "charge"/.test(replay.invocation.stuckReason() ?? ''), isStuck);
   });
+
+test('a run keeps the mistake of a running step when its function is called again', async () => {
+  const replay = new Replay(onboarding, script);
+  replay.addEntry({ name: 'signed', kind: 'signal', state: 'waiting', target: 'signed', size: 0 });
+  await replay.advance();
+  const task = { name: 'mail', kind: 'step' } as const;
+  presentStep.run({ task, fail() {} }, () => replay.publish(new Response()));
+  replay.addEntry(noteOf('reached', 'screen'));
+  await replay.advance();
+  assert.match(replay.invocation.failure?.error.message ?? '', /the published value/);
+});
+
+test('a run does not fail for a mistake that its function made under a wrong answer of a guard', async () => {
+  const order = defineWorkflow({ name: 'order', removed: ['charge'] }, async (flow) => {
+    const pay = async () => {
+      if (flow.hasPassed('collect')) flow.publish(new Response());
+      else await flow.step('collect', () => 1);
+    };
+    await Promise.all([pay(), flow.step('load', () => 1)]);
+  });
+  const replay = new Replay(order, script);
+  replay.addEntry({ name: 'load', kind: 'step', state: 'done', value: 1, size: 20 });
+  await replay.advance();
+  const { failure, open } = replay.invocation;
+  assert.deepEqual([failure, [...open.keys()]], [undefined, ['collect']]);
+});

@@ -33,14 +33,9 @@ export class FanOut<Item, Result> {
     return this.#results;
   }
 
-  /**
-   * Begins one more item, whatever the limit. A replay needs that if a deployment has lowered the
-   * concurrency, because the history then has items that the code has not begun yet.
-   * @param hasEnded the function has ended, so no step begins, even if another item has failed
-   * @returns whether there was one
-   */
-  tryBegin(hasEnded: boolean): boolean {
-    if (hasEnded ? this.#begunCount === this.#items.length : !this.#hasNext()) return false;
+  /** Begins one more item, whatever the limit and also after an error (`extra-items.ts`). */
+  tryBegin(): boolean {
+    if (this.#begunCount === this.#items.length) return false;
     void this.#work();
     return true;
   }

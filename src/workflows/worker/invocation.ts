@@ -21,7 +21,7 @@ import {
 import { limits } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, type StoredValue, storableCopy } from '../values.ts';
-import type { FanOut } from './fan-out.ts';
+import { ExtraItems } from './extra-items.ts';
 import { Guards } from './guards.ts';
 import type { HistoryEntry, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
@@ -70,6 +70,7 @@ export interface Replayed {
 export class Invocation {
   readonly records: Records;
   readonly guards: Guards;
+  readonly extraItems: ExtraItems;
   readonly signalWaits: SignalWaits;
   /** All that has been asked for. */
   readonly names = new Set<string>();
@@ -91,13 +92,10 @@ export class Invocation {
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** The length of the history up to the last outcome that the function has received. */
   seenLength = 0;
-  /** How many items of a `flow.map` were begun beyond its limit, so that the history fits. */
-  extraItemCount = 0;
 
   readonly #replay: Replayed;
   /** Observes the function's promises, to tell which are awaited and which have lost a race. */
   readonly #tracer = new Tracer(() => this.#checkHandled());
-  readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   /** The outcomes in the history that the function has yet to get, in order. */
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
@@ -106,10 +104,11 @@ export class Invocation {
   readonly #unawaited: RequestedTask[] = [];
   #kindMismatch: string | undefined;
 
-  constructor(replay: Replayed) {
+  constructor(replay: Replayed, searched?: ExtraItems) {
     const { records } = replay;
     this.#replay = replay;
     this.records = records;
+    this.extraItems = new ExtraItems(searched);
     this.guards = new Guards(this, replay.workflow, replay.assumedGuards);
     this.signalWaits = new SignalWaits(records, this.open, this.#tracer);
     const stopAt = records.entries.findIndex(isStop);
@@ -141,7 +140,8 @@ export class Invocation {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
-        if (this.unaskedNames.size === 0 || !(await this.#tryBeginExtraItem())) break;
+        if (this.unaskedNames.size === 0 || this.extraItems.candidates.length === 0) break;
+        await tracer.runRound(() => this.extraItems.beginNext());
       } else if (entry.state === 'failed') await this.#deliverError(entry);
       else if (entry.error !== undefined)
         this.#replay.fail(`"${entry.name}": ${entry.error.message}`);
@@ -213,7 +213,7 @@ export class Invocation {
   #mayHaveEndedEarly(): boolean {
     const { workflow, usageError } = this.#replay;
     const hasOwnError = usageError !== undefined || (this.thrown && !this.thrown.target);
-    const mayDiffer = !!workflow.removed?.length || this.#fanOuts.length > 0;
+    const mayDiffer = !!workflow.removed?.length || this.extraItems.candidates.length > 0;
     return this.unaskedNames.size > 0 && mayDiffer && !hasOwnError;
   }
 
@@ -256,8 +256,9 @@ export class Invocation {
       map: (make) =>
         this.#runFlowMethod('flow.map', () => {
           const fanOut = make();
-          this.#fanOuts.push(fanOut);
-          return fanOut.run();
+          const results = fanOut.run();
+          this.extraItems.noteMap(fanOut);
+          return results;
         }),
       continueAsNew: (input) =>
         this.#runFlowMethod('flow.continueAsNew', () => this.#continueAsNew(input)),
@@ -309,7 +310,7 @@ export class Invocation {
     const task = make();
     if (!this.records.has(name)) this.#checkNew(task);
     this.names.add(name);
-    this.unaskedNames.delete(name);
+    this.extraItems.noteAsked(name, this.unaskedNames.delete(name));
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
     this.signalWaits.noteAsked(asked);
@@ -392,19 +393,6 @@ export class Invocation {
   #nextOutcome(): Change | undefined {
     for (const entry of this.#undelivered.values()) if (this.open.has(entry.name)) return entry;
     return undefined;
-  }
-
-  /**
-   * Begins one more item of a `flow.map`, beyond its limit. If a deployment has lowered the
-   * concurrency, the history has items that the code has not begun yet.
-   */
-  async #tryBeginExtraItem(): Promise<boolean> {
-    let hasBegun = false;
-    await this.#tracer.runRound(() => {
-      hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin(this.isFinished));
-    });
-    this.extraItemCount += Number(hasBegun);
-    return hasBegun;
   }
 
   #deliver(outcome: Change, error?: Error): Promise<void> {

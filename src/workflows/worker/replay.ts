@@ -7,10 +7,11 @@ import { problemOf } from '../problems.ts';
 import { type Listening, serviceVersion } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, type StoredValue, storableCopy } from '../values.ts';
+import type { ExtraItems } from './extra-items.ts';
 import { triedGuardsMax } from './guards.ts';
 import { type Failure, Invocation, type Replayed } from './invocation.ts';
 import { type HistoryEntry, Records } from './records.ts';
-import { concurrencyWaitName } from './tasks.ts';
+import { concurrencyWaitName, presentStep } from './tasks.ts';
 
 type GuardAnswer = readonly [name: string, hasPassed: boolean];
 
@@ -34,6 +35,8 @@ export class Replay implements Replayed {
   /** An outcome has since left the history, or another worker has begun a step that was skipped. */
   #isOutdated = false;
   #hasTriedGuards = false;
+  /** The mistake of a running step, which the next call of the function would not make again. */
+  #stepError: Failure | undefined;
   /** Absent in a trial, and for code that has removed nothing. */
   readonly #checkedGuards: Set<string> | undefined;
 
@@ -57,7 +60,7 @@ export class Replay implements Replayed {
 
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
-    await (this.#isOutdated ? this.#callAgain() : this.invocation.deliverOutcomes());
+    await (this.#isOutdated ? this.#callAgain() : this.#deliverOutcomes());
     if (this.invocation.unaskedNames.size > 0 && !this.#hasTriedGuards)
       await this.#skipPassedGuards();
     if (this.#checkedGuards && this.invocation.guards.answers.size > 0) await this.#checkGuards();
@@ -82,9 +85,10 @@ export class Replay implements Replayed {
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
-  fail(problem: unknown, target?: string): void {
+  fail(problem: unknown, target?: string, isOfStep = !!presentStep.getStore()?.task): void {
     const cause = typeof problem === 'string' ? invalid(problem) : problem;
     this.usageError ??= { error: problemOf(cause), target, cause };
+    if (isOfStep) this.#stepError = this.usageError;
     this.onUpdate?.();
   }
 
@@ -106,22 +110,16 @@ export class Replay implements Replayed {
   async #skipPassedGuards(): Promise<void> {
     const tried: string[] = [];
     const unaskedCount = (): number => this.invocation.unaskedNames.size;
-    const { usageError } = this;
-    const assume = (name: string, hasPassed: boolean): Promise<void> => {
-      // The mistake of one try would end all later ones at once.
-      this.usageError = usageError;
-      return this.#assume(name, hasPassed);
-    };
     while (unaskedCount() > 0 && tried.length < triedGuardsMax) {
       const name = this.invocation.guards.firstContested;
       if (name === undefined) break;
       tried.push(name);
-      await assume(name, true);
+      await this.#assume(name, true);
     }
     const bestCount = unaskedCount();
     for (const name of tried) {
-      await assume(name, false);
-      if (unaskedCount() > bestCount) await assume(name, true);
+      await this.#assume(name, false);
+      if (unaskedCount() > bestCount) await this.#assume(name, true);
     }
     this.#hasTriedGuards = tried.length > 0;
   }
@@ -136,9 +134,10 @@ export class Replay implements Replayed {
     const passed = records.stop ? [] : [...invocation.guards.answers].filter(isNew);
     for (const [name] of passed) this.#checkedGuards?.add(name);
     for (const [name] of passed.slice(-triedGuardsMax)) {
-      const { names, extraItemCount } = await this.trial(records.entries, [name, false]);
+      const { names, extraItems } = await this.trial(records.entries, [name, false]);
       const fits = [...this.invocation.names].every((it) => names.has(it) || !records.has(it));
-      if (fits && extraItemCount <= this.invocation.extraItemCount) await this.#assume(name, false);
+      const isWider = extraItems.begun.length > this.invocation.extraItems.begun.length;
+      if (fits && !isWider) await this.#assume(name, false);
     }
   }
 
@@ -147,13 +146,22 @@ export class Replay implements Replayed {
     return this.#callAgain();
   }
 
+  async #deliverOutcomes(): Promise<void> {
+    const { extraItems, unaskedNames } = this.invocation;
+    const count = extraItems.begun.length;
+    await this.invocation.deliverOutcomes();
+    const hasSurplus = extraItems.begun.slice(count).some(({ isNeeded }) => !isNeeded);
+    if (hasSurplus && unaskedNames.size === 0) await this.#callAgain(extraItems);
+  }
+
   /** The steps that the earlier invocation has begun must not begin again. */
-  async #callAgain(): Promise<void> {
+  async #callAgain(searched?: ExtraItems): Promise<void> {
     const earlier = this.invocation;
-    const later = new Invocation(this);
-    this.invocation = later;
+    this.invocation = new Invocation(this, searched);
     this.#isOutdated = false;
-    await later.deliverOutcomes();
+    this.usageError = this.#stepError;
+    await (searched ? this.invocation.deliverOutcomes() : this.#deliverOutcomes());
+    const later = this.invocation;
     for (const task of later.tasksToStart) {
       const asked = earlier.open.get(task.name);
       if (asked !== undefined && !earlier.tasksToStart.has(asked.task))

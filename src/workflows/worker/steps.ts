@@ -38,7 +38,7 @@ export class Steps {
       clock: hold.host.link.clock,
       onEnd: (attempt) => this.#onEnd(attempt),
       onLate: (task, value) => this.#onLate(task, value),
-      onMisuse: (task, error) => replay.fail(error, task.name),
+      onMisuse: (task, error) => replay.fail(error, task.name, true),
     };
   }
 
