@@ -280,6 +280,14 @@ export const workflowBugs: readonly SeededBug[] = [
     places: [{ function: 'mayBeRemoved', change: { returns: 'false' } }],
   },
   {
+    id: 'older-code-ignores-replacement',
+    says: 'Older code runs a step although a lost worker may have run its replacement.',
+    profile: 'calm',
+    model: 'workflows',
+    seed: 41,
+    places: [{ function: 'rivalOf', beside: 'doubtOf', change: { returns: 'undefined' } }],
+  },
+  {
     id: 'retry-blames-last-error',
     says: 'A retry drops the last caught error, whatever the function has thrown.',
     profile: 'calm',

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow } from '../../src/workflows/index.ts';
 import { noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
+import { notedRemovalsMax } from '../../src/workflows/worker/guards.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { presentStep } from '../../src/workflows/worker/tasks.ts';
 
@@ -101,4 +102,40 @@ test('a run does not fail for a mistake that its function made under a wrong ans
   await replay.advance();
   const { failure, open } = replay.invocation;
   assert.deepEqual([failure, [...open.keys()]], [undefined, ['collect']]);
+});
+
+test('a guard without a step of its own stays true in code that has removed a step', async () => {
+  const order = defineWorkflow({ name: 'order', removed: ['fax'] }, async (flow) => {
+    const price = flow.hasPassed('new prices') ? 10 : 12;
+    await flow.step('quote', () => price);
+    return price;
+  });
+  const replay = new Replay(order, script);
+  replay.addEntry({ name: 'quote', kind: 'step', state: 'done', value: 10, size: 20 });
+  await replay.advance();
+  assert.equal(replay.invocation.result?.value, 10);
+});
+
+test('a step in doubt does not pass a guard to which a repeated step has led the run', async () => {
+  const order = defineWorkflow('order', async (flow) => {
+    const isRisky = await flow.step('rate', () => true);
+    if (isRisky && !flow.hasPassed('screen')) await flow.step('screen', () => 1);
+    await flow.step('charge', () => 1);
+  });
+  const replay = new Replay(order, script);
+  for (const name of ['rate', 'charge']) replay.addEntry(noteOf('reached', name));
+  replay.addEntry(noteOf('lost', 'charge'));
+  replay.addEntry({ name: 'rate', kind: 'step', state: 'done', value: true, size: 20 });
+  replay.addEntry(noteOf('late', 'charge'));
+  await replay.advance();
+  assert.deepEqual([...replay.invocation.open.keys()], ['screen']);
+});
+
+test('a history notes the removed names once, up to a bound', async () => {
+  const removed = Array.from({ length: notedRemovalsMax + 1 }, (_, at) => `old ${at}`);
+  const replay = new Replay({ ...onboarding, removed }, script);
+  const first = replay.invocation.guards.noteOf('screen');
+  replay.addEntry(first);
+  const second = replay.invocation.guards.noteOf('file');
+  assert.deepEqual([first.value, second.value], [removed.slice(1), []]);
 });

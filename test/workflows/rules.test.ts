@@ -8,6 +8,7 @@ import {
   defineWorkflow,
   type Flow,
   type RunStatus,
+  type Worker,
   type Workflow,
   workflowMachine,
 } from '../../src/workflows/index.ts';
@@ -319,6 +320,75 @@ for (const end of ['has ended', 'was lost'])
     await story.reached('completed');
     if (end === 'has ended') assert.deepEqual(story.log, ['pack']);
   });
+
+/** The ways in which a step ends without a known outcome. Each stops the step's worker. */
+const doubts: Record<string, (story: Story, worker: Worker) => Promise<unknown>> = {
+  'was lost': (_, worker) => worker.stop({ timeoutMs: 0 }),
+  async 'has timed out before a retry'(story, worker) {
+    await stage.cluster.advance(60_000);
+    await worker.stop();
+    await story.retry();
+  },
+};
+
+const hang = (flow: Flow, name: string): Promise<unknown> =>
+  flow.step(name, () => new Promise(() => {}), { attempts: 1, timeout: '1m' });
+const eitherStep: Body = (flow, work) =>
+  work(flow.hasPassed('collect') ? 'charge' : 'collect').then(() => work('pack'));
+
+for (const [end, doubt] of Object.entries(doubts)) {
+  test(`older code does not begin a step whose replacement ${end}`, async () => {
+    const story = new Story();
+    const body: Body = async (flow) => flow.hasPassed('collect') || (await hang(flow, 'collect'));
+    await doubt(story, await story.begin(body, ['charge']));
+    const older = stage.work(story.define((_, work) => work('charge')));
+    await stage.cluster.advance(8_000);
+    assert.match((await story.reached('stuck')).error ?? '', /"collect" in place of "charge"/);
+    await older.stop();
+    stage.work(story.define(replaced, ['charge']));
+    const { remaining } = await story.reached('completed');
+    assert.deepEqual([story.log, remaining], [['collect', 'pack'], []]);
+  });
+
+  for (const wasStuck of [false, true])
+    test(`a guard is true if the step behind it ${end}${wasStuck ? ', and is put back' : ''}`, async () => {
+      const story = new Story();
+      const older = await story.begin((flow) => hang(flow, 'charge'));
+      await stage.cluster.advance(1_000);
+      await doubt(story, older);
+      if (wasStuck) {
+        const stuck = stage.work(story.define(replaced, ['charge']));
+        await story.reached('stuck');
+        await stuck.stop();
+      }
+      stage.work(story.define(eitherStep));
+      const { isUnsettled } = await story.reached('completed');
+      assert.deepEqual([story.log, isUnsettled], [['charge', 'pack'], undefined]);
+    });
+}
+
+test('after a rollback, a retry runs the old step if its replacement has failed for sure', async () => {
+  const story = new Story();
+  const body: Body = async (flow) => flow.hasPassed('collect') || (await refuse(flow, 'collect'));
+  await (await story.begin(body, ['charge'])).stop();
+  await story.retry();
+  stage.work(story.define((_, work) => work('charge')));
+  await story.reached('completed');
+});
+
+test('only the earlier code continues a run that has lost an unknown step at a guard', async () => {
+  const story = new Story();
+  await (await story.begin((flow) => hang(flow, 'charge'))).stop({ timeoutMs: 0 });
+  for (const workflow of [story.define(replaced, ['charge']), story.define(eitherStep)]) {
+    const worker = stage.work(workflow);
+    await stage.cluster.advance(8_000);
+    assert.match((await story.reached('stuck')).error ?? '', /not known.* the earlier code/);
+    await worker.stop();
+  }
+  stage.work(story.define((_, work) => work('charge')));
+  await story.reached('completed');
+  assert.deepEqual(story.log, ['charge']);
+});
 
 test('a replacing step runs if only a parallel branch has gone on', async () => {
   const story = new Story();

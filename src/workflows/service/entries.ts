@@ -44,7 +44,7 @@ export interface Change {
   /**
    * Depends on the entry: a result, the input of a call or child, the details of a refusal, the
    * limit of a place, or the problem with which a child has failed. In a `failure`, it lists the
-   * effects that a retry might forget.
+   * effects that a retry might forget. For notes, see docs/internals/workflows.md.
    */
   readonly value?: unknown;
   readonly error?: Problem | undefined;

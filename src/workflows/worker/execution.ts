@@ -136,6 +136,8 @@ export class Execution implements Hold {
     this.confirmedMs = sentMs;
     // A lease lists the run's running steps, and a new lease starts with an empty list.
     this.steps.forgetShown();
+    for (const name of claim.losses?.steps ?? [])
+      this.replay.records.begunSteps.set(name, claim.length);
     try {
       await this.#catchUp(claim);
       if (claim.wasLost) await this.#recordInterruptedSteps();
@@ -259,17 +261,14 @@ export class Execution implements Hold {
     const { replay } = this;
     const { losses } = this.claim;
     if (replay.invocation.stuckReason() !== undefined) return;
-    for (const { name, undo } of await lostStepsOf(replay)) {
-      // Its guard may have no answer, and then nothing may run it, not even for an undo. If it had
-      // begun, it would have a note `reached`, or the lease would list it.
-      const isInQuestion = this.version > 2 && replay.invocation.guards.isInQuestion(name);
-      if (isInQuestion && !losses?.steps.includes(name)) continue;
+    for (const { name, undo } of await lostStepsOf(replay, losses?.steps)) {
+      const isSure = replay.invocation.open.has(name) || replay.records.begunSteps.has(name);
       if (this.version === 1) replay.records.interruptedSteps.add(name);
-      else this.#unsaved.record(noteOf('lost', name, undo !== undefined));
+      else this.#unsaved.record({ ...noteOf('lost', name, undo !== undefined), value: isSure });
     }
     // `losses` has the steps that the expired leases listed, which this code may not reach.
-    if (losses === undefined) return;
-    for (const name of otherLostStepsOf(replay, losses)) this.#unsaved.record(noteOf('lost', name));
+    for (const name of losses ? otherLostStepsOf(replay, losses) : [])
+      this.#unsaved.record({ ...noteOf('lost', name), value: true });
   }
 
   /** @returns whether the worker still holds the run */

@@ -4,7 +4,14 @@
 import * as v from 'valibot';
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
-import { hasEffect, isEffectNote, isUndo } from '../service/entries.ts';
+import {
+  type Change,
+  hasEffect,
+  isEffectNote,
+  isUndo,
+  noteOf,
+  sizeOf,
+} from '../service/entries.ts';
 import { stepName } from '../service/inputs.ts';
 import type { HistoryEntry, Records } from './records.ts';
 import { concurrencyWaitName, type Task } from './tasks.ts';
@@ -15,6 +22,9 @@ import { concurrencyWaitName, type Task } from './tasks.ts';
  * false to true, and as many from true to false.
  */
 export const triedGuardsMax = 16;
+
+/** How many of the last names of the option `removed` a history notes. */
+export const notedRemovalsMax = 1_000;
 
 /** How far the function has come. See `Invocation`. */
 interface Position {
@@ -57,31 +67,56 @@ export class Guards {
     const hasPassed = given ?? (!isReached && this.#hasLaterEntry());
     const isNew = !hasPassed && !this.answers.has(name) && name !== concurrencyWaitName;
     if (isNew && !isReached && v.is(stepName, name)) this.unnoted.push(name);
-    if (isNew && this.#removed.length > 0)
+    if (isNew && (this.#removed.length > 0 || records.begunSteps.has('')))
       this.#laterFrom.set(name, Math.max(this.#lengthBeforeGuard(), reachedAt ?? 0));
     this.answers.set(name, hasPassed);
     return hasPassed;
   }
 
-  /** Whether an answer false is not on record yet, and a removed step could put it in doubt. */
-  isInQuestion(name: string): boolean {
-    return this.#laterFrom.has(name) && this.unnoted.includes(name);
+  /** The note of an answer false. It tells older code which steps may have been replaced. */
+  noteOf(name: string): Change {
+    if (this.#removed.length === 0) return noteOf('reached', name);
+    const { removedSteps } = this.#position.records;
+    const value = this.#removed.slice(-notedRemovalsMax).filter((it) => !removedSteps.has(it));
+    return { ...noteOf('reached', name), value, size: sizeOf(name, value.join().length) };
   }
 
-  /** Why the function must not act on an answer false, which it is about to do. */
+  /** The steps in doubt, from a position of the history on, that this call has not asked for. */
+  foreignSteps(from = 0): string[] {
+    const { records, names } = this.#position;
+    const begun = [...records.begunSteps].flatMap(([name, at]) => (at < from ? [] : name));
+    return begun.filter((it) => it && !names.has(it) && !records.has(it));
+  }
+
+  /** Why the function must not go on: it might do both a step and its replacement. */
   stuckReason(): string | undefined {
-    if (this.#laterFrom.size === 0) return undefined;
     const { records, tasksToStart } = this.#position;
-    for (const name of [...this.unnoted, ...Array.from(tasksToStart, (task) => task.name)]) {
-      const from = records.has(name) ? undefined : this.#laterFrom.get(name);
-      const later = from === undefined ? [] : records.entries.slice(from);
-      const entry = later.find((each) => this.#mayBeRemoved(each));
-      if (entry === undefined) continue;
-      const subject = entry.name || entry.target;
-      const what = subject ? `the removed "${subject}"` : 'a step of other code that is not known';
-      this.#stuckReason ??= `flow.hasPassed("${name}") has no answer, because the run may have done ${what}, which may lie before or behind that guard. Until such runs have ended, take the old steps out of the option removed, and keep them in their places, if need be without any work`;
-    }
+    if (this.#laterFrom.size + records.replacingSteps.size === 0) return undefined;
+    for (const name of [...this.unnoted, ...Array.from(tasksToStart, (task) => task.name)])
+      if (!records.has(name)) this.#stuckReason ??= this.#doubtOf(name) ?? this.#rivalOf(name);
     return this.#stuckReason;
+  }
+
+  #doubtOf(guard: string): string | undefined {
+    const { entries } = this.#position.records;
+    const later = entries.slice(this.#laterFrom.get(guard) ?? Infinity);
+    const entry = later.find((each) => this.#mayBeRemoved(each));
+    if (entry === undefined) return undefined;
+    const subject = entry.name || entry.target;
+    const what = subject ? `the removed "${subject}"` : 'a step of other code that is not known';
+    const wouldPass = subject && entries.includes(entry, this.#lengthUpTo());
+    const remedy = wouldPass
+      ? 'Until such runs have ended, take that step out of the option removed, and keep it in its place; if it was replaced, run it when the guard is true'
+      : 'Let a worker with the earlier code continue the run, or cancel it';
+    return `flow.hasPassed("${guard}") has no answer, because the run may have done ${what}, which may lie before or behind that guard. ${remedy}`;
+  }
+
+  #rivalOf(name: string): string | undefined {
+    const { removedSteps, replacingSteps } = this.#position.records;
+    if (!removedSteps.has(name) || this.#removed.includes(name)) return undefined;
+    const rival = this.foreignSteps().find((step) => replacingSteps.has(step));
+    if (rival === undefined) return undefined;
+    return `newer code may have done "${rival}" in place of "${name}", which it has removed. Let a worker with that code continue the run, or cancel it`;
   }
 
   /**

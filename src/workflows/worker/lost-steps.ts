@@ -15,13 +15,20 @@ import type { Invocation } from './invocation.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
-/** @param replay has had the whole history */
-export async function lostStepsOf(replay: Replay): Promise<Task[]> {
-  const { invocation, records } = replay;
-  const tasks = [...invocation.tasksToStart];
+/** Call it after `replay.advance()`. @param listed the steps of the expired leases */
+export async function lostStepsOf(replay: Replay, listed: readonly string[] = []): Promise<Task[]> {
+  const { invocation, records, workflow, version } = replay;
+  // A guarded step that had begun has a note `reached`, or is listed. Any other must not run, not
+  // even for an undo, if the run may have done the step that it replaces.
+  const mayReplace = version > 2 && (!!workflow.removed?.length || records.begunSteps.size > 0);
+  const dueIn = ({ tasksToStart, guards }: Invocation): Task[] =>
+    [...tasksToStart].filter(
+      ({ name }) => !mayReplace || !guards.unnoted.includes(name) || listed.includes(name),
+    );
+  const tasks = dueIn(invocation);
   const replayWithGuards = async (...assumed: [string, boolean][]): Promise<Invocation> => {
     const trial = await replay.trial(records.entries, ...assumed);
-    if (trial.historyMismatch() === undefined) tasks.push(...trial.tasksToStart);
+    if (trial.historyMismatch() === undefined) tasks.push(...dueIn(trial));
     return trial;
   };
   // The previous worker may have run a step that now looks passed: try each such guard with false.

@@ -109,7 +109,7 @@ export class Planner {
     // A run that has stopped goes on without an answer, which a retry must not take for one.
     if (hold.version <= 2 || guards.stuckReason() !== undefined) return;
     while (guards.unnoted.length > 0 && unsaved.hasCapacity)
-      unsaved.record(noteOf('reached', guards.unnoted.pop()));
+      unsaved.record(guards.noteOf(guards.unnoted.pop() as string));
   }
 
   #recordFailure(): void {

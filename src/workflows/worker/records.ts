@@ -25,6 +25,11 @@ export class Records {
   stop: Change | undefined;
   /** The steps whose last attempt has left no outcome. */
   readonly interruptedSteps = new LazySet<string>();
+  /** The steps in doubt to which some worker has surely come, and where. `''` is an unknown one. */
+  readonly begunSteps = new LazyMap<string, number>();
+  /** The guards that were false in code with the option `removed`, and what that has listed. */
+  readonly replacingSteps = new LazySet<string>();
+  readonly removedSteps = new LazySet<string>();
   /** The results that came too late, as the entries that they would have had in time. */
   readonly lateResults = new LazyMap<string, Pick<NameRecord, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos (compensations). */
@@ -68,11 +73,18 @@ export class Records {
 
   #addNote(note: HistoryEntry, position: number): void {
     const { kind, target: name, value, hasUndo, size } = note;
+    const isSure = value === true || (name !== undefined && this.reachedNames.has(name));
+    if (kind === 'lost' && isSure) this.begunSteps.set(name ?? '', position);
     if (name === undefined) return;
     if (kind === 'lost') this.interruptedSteps.add(name);
     if (kind === 'reached') this.reachedNames.set(name, position);
+    if (kind === 'reached' && Array.isArray(value)) {
+      this.replacingSteps.add(name);
+      for (const each of value) this.removedSteps.add(String(each));
+    }
     if (kind === 'unread') this.#reopen(name, note);
     if (kind !== 'late') return;
+    if (!this.begunSteps.has(name)) this.begunSteps.set(name, position);
     const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
     this.lateResults.set(name, { entry, position });
     this.successCount += 1;

@@ -2,6 +2,7 @@
 // (`invocation.ts`) if it has got a signal that has since returned to the queue, or if a guard (a
 // call of `flow.hasPassed`) must answer otherwise.
 
+import { LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
 import { problemOf } from '../problems.ts';
 import { type Listening, serviceVersion } from '../service/state.ts';
@@ -37,15 +38,15 @@ export class Replay implements Replayed {
   #hasTriedGuards = false;
   /** The mistake of a running step, which the next call of the function would not make again. */
   #stepError: Failure | undefined;
-  /** Absent in a trial, and for code that has removed nothing. */
-  readonly #checkedGuards: Set<string> | undefined;
+  readonly #isTrial: boolean;
+  readonly #checkedGuards = new LazySet<string>();
 
   constructor(workflow: Workflow, script: Script, assumed?: readonly GuardAnswer[]) {
     this.workflow = workflow;
     this.script = script;
     this.assumedGuards = new Map(assumed);
     this.invocation = new Invocation(this);
-    if (!assumed && workflow.removed?.length) this.#checkedGuards = new Set([concurrencyWaitName]);
+    this.#isTrial = assumed !== undefined;
   }
 
   /** Takes the next entry of the history. */
@@ -63,7 +64,9 @@ export class Replay implements Replayed {
     await (this.#isOutdated ? this.#callAgain() : this.#deliverOutcomes());
     if (this.invocation.unaskedNames.size > 0 && !this.#hasTriedGuards)
       await this.#skipPassedGuards();
-    if (this.#checkedGuards && this.invocation.guards.answers.size > 0) await this.#checkGuards();
+    if (this.#isTrial || this.invocation.guards.answers.size === 0) return;
+    if (this.workflow.removed?.length) await this.#checkGuards();
+    if (this.records.begunSteps.size > 0) await this.#passBegunSteps();
   }
 
   /** What the function would do with another history, or with other answers of its guards. */
@@ -130,14 +133,30 @@ export class Replay implements Replayed {
    */
   async #checkGuards(): Promise<void> {
     const { records, invocation } = this;
-    const isNew = ([name, hasPassed]: GuardAnswer) => hasPassed && !this.#checkedGuards?.has(name);
+    const isNew = ([name, hasPassed]: GuardAnswer) =>
+      hasPassed && name !== concurrencyWaitName && !this.#checkedGuards.has(name);
     const passed = records.stop ? [] : [...invocation.guards.answers].filter(isNew);
-    for (const [name] of passed) this.#checkedGuards?.add(name);
+    for (const [name] of passed) this.#checkedGuards.add(name);
     for (const [name] of passed.slice(-triedGuardsMax)) {
       const { names, extraItems } = await this.trial(records.entries, [name, false]);
       const fits = [...this.invocation.names].every((it) => names.has(it) || !records.has(it));
       const isWider = extraItems.begun.length > this.invocation.extraItems.begun.length;
-      if (fits && !isWider) await this.#assume(name, false);
+      const guardsWork = [...names].some((it) => !this.invocation.names.has(it));
+      if (fits && guardsWork && !isWider) await this.#assume(name, false);
+    }
+  }
+
+  /** A step whose outcome is unknown has no entry, but the run has passed the guard before it. */
+  async #passBegunSteps(): Promise<void> {
+    for (const name of this.invocation.guards.unnoted.slice(0, triedGuardsMax)) {
+      const { guards, open, seenLength } = this.invocation;
+      // A later outcome may have led the run here for the first time.
+      const foreign = guards.foreignSteps(open.get(name)?.historyLength ?? seenLength);
+      if (foreign.length === 0 || this.records.begunSteps.has(name)) continue;
+      const { names } = await this.trial(this.records.entries, [name, true]);
+      if (!foreign.some((step) => names.has(step))) continue;
+      this.#checkedGuards.add(name);
+      await this.#assume(name, true);
     }
   }
 

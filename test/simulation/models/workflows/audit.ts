@@ -17,7 +17,7 @@ import {
   type Result,
   type Scene,
 } from './orders.ts';
-import { lastVersion, removedUpTo } from './programs.ts';
+import { lastVersion, partsIn, removedUpTo } from './programs.ts';
 import { planted } from './steps.ts';
 
 /** The runs of one order, by `WORKFLOW/ID`. */
@@ -35,6 +35,7 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
   const effects = standing(order);
   for (const [site, same] of Map.groupBy(effects, (effect) => effect.site))
     check('No effect happens twice', same.length === 1, `${site} stands ${same.length} times`);
+  checkReplacements(order, check);
   for (const effect of effects) checkAccounted({ scene, order, runs, check }, effect);
   for (const { member, name, site, hasUndo, isDenied } of order.isForced ? [] : effects) {
     if (!hasUndo || isDenied || !member.leftOver?.has(name)) continue;
@@ -57,6 +58,18 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
   if (!order.isForced) for (const effect of order.effects) checkNotNamed(runs, effect, check);
   if (root?.status === 'completed')
     checkResult({ scene, order, runs, check }, root.result as Result);
+}
+
+function checkReplacements(order: Order, check: Expect): void {
+  // Nobody can know of an effect that its step has denied.
+  const sites = new Set(standing(order).flatMap(({ site, isDenied }) => (isDenied ? [] : site)));
+  for (const part of partsIn(order.program)) {
+    if (part.kind !== 'step' || part.replaces === undefined) continue;
+    for (const path of order.members.keys()) {
+      const both = [path + part.name, path + part.replaces];
+      check(rules.replacedOnce, !both.every((site) => sites.has(site)), both.join(' and '));
+    }
+  }
 }
 
 /** The text is all that a run keeps of its error. */

@@ -33,7 +33,8 @@ interface Sight {
 }
 
 /** What the errors of runs say whose history is ahead of their worker's code. */
-export const awaitsDeployment = /Either a deployment has changed the workflow/;
+export const awaitsDeployment =
+  /Either a deployment has changed the workflow|newer code may have done/;
 
 /** The commands `signal`, `save` and `retry`, observed. */
 export function observedCommands(scene: Scene): object {

@@ -72,6 +72,7 @@ export const rules = {
   flag: 'A run does not go on without a signal that is held back from its flag',
   guard: 'A guarded step runs only in a run that has not passed it',
   replaced: 'A run that returns has done a replaced step or its replacement',
+  replacedOnce: 'No run has the effects of both a replaced step and its replacement',
   effects: 'A run has only the effects that its program and its history permit',
   retry: 'A retry drops an outcome only for its own error, or for an undone step',
   refusal: 'A stray unread signal does not make a retry unsafe',
@@ -322,6 +323,10 @@ class Interpreter {
     this.#verdict.mayBeStuck ||= branch.isAbandoned() && this.#case.signals.some(isListed);
   }
 
+  #beginOf(name: string): number {
+    return this.#case.history.findIndex((line) => line.name === name);
+  }
+
   #unread(names: readonly string[]): Sent[] {
     const { taken } = this.#verdict;
     return this.#case.signals.filter((it) => names.includes(it.name) && !taken.has(it.number));
@@ -343,11 +348,10 @@ class Interpreter {
   /** The signals that are due to older waits, which may get them only later. */
   #reservedBefore(taker: WaitPart): Set<Sent | undefined> {
     const { history } = this.#case;
-    const beginOf = ({ name }: WaitPart): number => history.findIndex((it) => it.name === name);
     const reserved = new Set<Sent | undefined>();
     for (const [wait, branch] of this.#waits) {
-      const { dueMs = 0 } = history[beginOf(wait)] ?? {};
-      if (branch.isAbandoned() || beginOf(wait) > beginOf(taker)) continue;
+      const { dueMs = 0 } = history[this.#beginOf(wait.name)] ?? {};
+      if (branch.isAbandoned() || this.#beginOf(wait.name) > this.#beginOf(taker.name)) continue;
       reserved.add(this.#unread(wait.signals).find((it) => it.atMs < dueMs && !reserved.has(it)));
     }
     return reserved;
@@ -370,10 +374,9 @@ class Interpreter {
   #checkTaker(taker: WaitPart | undefined, line: Line): void {
     const { history, signals } = this.#case;
     const signal = signals.find(({ number }) => number === line.value);
-    const beginOf = (name: string): number => history.findIndex((it) => it.name === name);
-    const limit = taker === undefined ? history.indexOf(line) : beginOf(taker.name);
+    const limit = taker === undefined ? history.indexOf(line) : this.#beginOf(taker.name);
     for (const [{ name, signals: listed }, branch] of this.#waits) {
-      const at = beginOf(name);
+      const at = this.#beginOf(name);
       const isInTime = (signal?.atMs ?? 0) < (history[at]?.dueMs ?? 0);
       if (at === -1 || at > limit || branch.isAbandoned() || !isInTime) continue;
       if (!listed.includes(signal?.name ?? '')) continue;

@@ -164,6 +164,9 @@ export function drawProgram(random: Random, features: Features): Program {
   const insert = (part: Part): unknown => parts.splice(random.below(parts.length + 1), 0, part);
   if (features.has('wait') && random.below(4) === 0) insert(drawWaits(drawing));
   if (features.has('timeouts') && random.below(8) === 0) insert(drawDunning(drawing));
+  // The step loses its lease, so that a worker with other code may take the run over.
+  if (features.has('changes') && features.has('blocks') && random.below(16) === 0)
+    insert(changed(drawing, { ...drawStep(drawing), manner: 'blocks' }, 'replace'));
   if (features.has('inbox') && random.below(4) === 0) insert(drawInbox(random));
   else if (features.has('flag') && random.below(8) === 0)
     insert({ kind: 'flag', name: 'invoice', collect: drawStep(drawing) });
@@ -328,11 +331,15 @@ function drawStep(drawing: Drawing): StepPart {
 }
 
 /** Lets a deployment add, remove or replace some steps. */
-function withChange({ random, features, nameCount }: Drawing, step: StepPart): Part {
+function withChange(drawing: Drawing, step: StepPart): Part {
+  const { random, features } = drawing;
   if (!features.has('changes') || random.below(4) > 0) return step;
+  return changed(drawing, step, oneOf(random, ['add', 'remove', 'replace']));
+}
+
+function changed({ random, nameCount }: Drawing, step: StepPart, change: string): Part {
   const version = 1 + random.below(lastVersion);
   const name = removedUpTo(version).slice(-removableCount)[nameCount];
-  const change = oneOf(random, ['add', 'remove', 'replace']);
   if (name === undefined || change === 'add') return { ...step, addedIn: version };
   // Code that lacks a step cannot follow the way that its failure has led a run.
   const manner = step.manner === 'slow' || random.below(2) === 0 ? 'slow' : 'sound';
