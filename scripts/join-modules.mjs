@@ -122,8 +122,8 @@ function filesOf(modules) {
       for (const each of modules.get(name)?.imports ?? []) reached.add(each);
     return reached;
   };
-  // Pages without a bundler load the client's files as they are, and bundlers leave out whole
-  // files.
+  // A page should get only the parts of the client that it uses, and bundlers leave out whole
+  // files. The recipes come all together.
   const ofClient = reachOf(['client/index.js', 'client/with-recipes.js']);
   // Every node loads these, so it does not matter what else needs them later.
   const ofNode = reachOf(['index.js']);
@@ -133,7 +133,7 @@ function filesOf(modules) {
   /** @type {Map<string, string[]>} */
   const groups = new Map();
   for (const [name, { keepsPath }] of modules) {
-    if (keepsPath || ofClient.has(name)) continue;
+    if (keepsPath || (ofClient.has(name) && !name.startsWith('recipes/'))) continue;
     const users = roots.map(
       (root) => root.reached.has(name) && (root.keepsPath || !ofNode.has(name)),
     );
@@ -173,9 +173,7 @@ function commonFolderOf(names) {
 
 /**
  * Replaces the comment at the head of a module by the name of its source, which the reader of a
- * joined file needs, and leaves the documentation to the types. V8 keeps the text of every module
- * in the heap. The compiler's `removeComments` would also remove the hints for bundlers, and the
- * types' documentation.
+ * joined file needs.
  *
  * @param {string} text
  * @param {string} name
@@ -185,8 +183,26 @@ function withSourceName(text, name) {
   if (name.includes('/devalue/') || name.includes('generated')) return text;
   const source = name.startsWith(packagesFolder) ? name : `src/${name.replace(/\.js$/, '.ts')}`;
   const head = /^(#!.*\n)?(?:\/\/.*\n)*((?:import .*;\n)*)/;
-  const documentation = /^ *\/\*\*[\s\S]*?\*\/\n/gm;
-  return text.replace(head, `$1$2// ${source}\n`).replaceAll(documentation, '');
+  return compacted(text).replace(head, `$1$2// ${source}\n`);
+}
+
+/**
+ * V8 keeps the text of every module in the heap, with two bytes for each character if one needs
+ * them. So this removes the comments, indents by tabs, and escapes what is not ASCII. The compiler's
+ * `removeComments` would also remove the hints for bundlers, and the types' documentation.
+ *
+ * @param {string} text
+ */
+export function compacted(text) {
+  const undocumented = text.replaceAll(/^ *\/\*\*[\s\S]*?\*\/\n/gm, '');
+  const code = undocumented.replaceAll(/^ *\/\/.*\n/gm, '');
+  // The lines within a template must stay as they are.
+  const hasLongTemplate = code.split('\n').some((line) => line.split('`').length % 2 === 0);
+  const lines = hasLongTemplate
+    ? undocumented
+    : code.replaceAll(/^(?: {4})+/gm, ({ length }) => '\t'.repeat(length / 4));
+  const hexOf = (/** @type {string} */ unit) => unit.charCodeAt(0).toString(16).padStart(4, '0');
+  return lines.replaceAll(/[\x80-\uffff]/g, (unit) => `\\u${hexOf(unit)}`);
 }
 
 /**

@@ -5,6 +5,7 @@
 
 import { pathToFileURL } from 'node:url';
 import { releaseVersion } from '../base/release.ts';
+import { importOwn } from './own-modules.ts';
 import { takeSignals, yieldSignals } from './serve/signals.ts';
 
 const nodeVersionMin = [22, 18] as const;
@@ -23,7 +24,7 @@ function isSupported(version: string): boolean {
  */
 async function tryHandOver(): Promise<boolean> {
   if (!process.argv.some((word) => withModules.includes(word))) return false;
-  const { copyToRun } = await import('./project-copy.ts');
+  const { copyToRun } = await importOwn(() => import('./project-copy.ts'));
   const copy = copyToRun(process.argv.slice(2), process.env);
   if (copy === undefined) return false;
   if (copy.command === 'serve' && copy.release !== releaseVersion) {
@@ -45,7 +46,6 @@ if (!isSupported(process.versions.node)) {
   );
   process.exitCode = 1;
 } else if (!(await tryHandOver())) {
-  const { importOwn } = await import('./own-modules.ts');
   const { runCommandLine } = await importOwn(() => import('../cli/command-line.ts'));
   await runCommandLine(process.argv, import.meta.filename);
   // After `freeze` or `serve --check`, timers of the application would keep the process alive.

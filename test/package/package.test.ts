@@ -6,11 +6,13 @@
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
+import { transform } from 'esbuild';
+import { compacted } from '../../scripts/join-modules.mjs';
 import {
   packageJson,
   packedFiles,
@@ -80,6 +82,25 @@ test('no module is in two files, and a function keeps its name in a joined one',
   for (const text of texts)
     for (const [, renamed, name] of text.matchAll(/^(?:async )?function ((\w+)\$\d+)\(/gm))
       assert.ok(text.includes(`(${renamed}, 'name', { value: '${name}' })`), renamed);
+});
+
+test('the build changes only the comments and the layout of a module', async () => {
+  const folders = ['dist/.modules', 'node_modules/{@bufbuild/protobuf,@connectrpc/*}/dist/esm'];
+  const modules = globSync(
+    folders.map((folder) => `${folder}/**/*.js`),
+    { cwd: root },
+  );
+  assert.ok(modules.includes('dist/.modules/raft/replication.js'));
+  const codeOf = async (text: string): Promise<string> => {
+    const { code } = await transform(text, { minifyWhitespace: true, legalComments: 'none' });
+    // esbuild keeps the escapes of a regular expression. They matter only in a raw string.
+    if (code.includes('String.raw')) return code;
+    return code.replaceAll(/\\u[\da-f]{4}/gi, (each) => JSON.parse(`"${each}"`) as string);
+  };
+  const changed: string[] = [];
+  for (const file of modules.filter((each) => !/devalue|generated|\/dashboard\//.test(each)))
+    if ((await codeOf(compacted(read(file)))) !== (await codeOf(read(file)))) changed.push(file);
+  assert.deepEqual(changed, []);
 });
 
 test('a node with a service loads few files, and not all of fetch', async () => {

@@ -1,28 +1,28 @@
 // Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The
 // Prometheus client is loaded with the server: loading it at the first scrape would block a running
-// node.
+// node. Its entry loads 90 modules, a tenth of a server's start, so only these are imported.
 
-import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
+/// <reference path="./client-modules.d.ts" />
+
+import gc from '@prometheus-io/client/lib/metrics/gc.js';
+import heap from '@prometheus-io/client/lib/metrics/heapSizeAndUsed.js';
+import memory from '@prometheus-io/client/lib/metrics/osMemoryHeap.js';
+import filesMax from '@prometheus-io/client/lib/metrics/processMaxFileDescriptors.js';
+import openFiles from '@prometheus-io/client/lib/metrics/processOpenFileDescriptors.js';
+import startTime from '@prometheus-io/client/lib/metrics/processStartTime.js';
+import version from '@prometheus-io/client/lib/metrics/version.js';
+import Registry from '@prometheus-io/client/lib/registry.js';
 import { utf8Bytes } from '../../../base/bytes.ts';
 import type { WholeAnswer } from '../../../net/index.ts';
 import type { Metric, MetricPoint } from '../../../node/shared/api/metrics.ts';
 import { prometheusName, underscored } from './names.ts';
 
 const processRegistry = new Registry();
-// The client's two timers for the event loop cannot be turned off, only slowed.
-// `kommander.timer.delay` needs none.
-const dayMs = 86_400_000;
-collectDefaultMetrics({
-  register: processRegistry,
-  eventLoopMonitoringPrecision: dayMs,
-  eventLoopUtilizationTimeout: dayMs,
-});
-for (const { name } of processRegistry.getMetricsAsArray())
-  if (!/^(?:process|nodejs_(?:heap_size|external|gc|version))_/.test(name))
-    processRegistry.removeSingleMetric(name);
+for (const addTo of [startTime, memory, openFiles, filesMax, heap, version, gc])
+  addTo(processRegistry);
 
 export async function metricsAnswer(metrics: readonly Metric[]): Promise<WholeAnswer> {
-  const families = metrics.map((metric) => {
+  const families = [...metrics, ...cpuMetrics()].map((metric) => {
     const name = prometheusName(metric);
     const values = metric.points.flatMap((point) => samplesOf(name, point));
     return { name, help: metric.description, type: metric.kind, values };
@@ -31,6 +31,23 @@ export async function metricsAnswer(metrics: readonly Metric[]): Promise<WholeAn
   const registry = Registry.merge([Registry.aggregate([families]), processRegistry]);
   const headers = { 'content-type': registry.contentType };
   return { status: 200, headers, body: utf8Bytes(await registry.metrics()) };
+}
+
+/** The client's own module for these would load OpenTelemetry. */
+function cpuMetrics(): Metric[] {
+  const { user, system } = process.cpuUsage();
+  const counter = (name: string, part: string, microseconds: number): Metric => ({
+    name,
+    kind: 'counter',
+    unit: 's',
+    description: `Total ${part} CPU time spent in seconds.`,
+    points: [{ attributes: {}, value: microseconds / 1e6 }],
+  });
+  return [
+    counter('process.cpu.user', 'user', user),
+    counter('process.cpu.system', 'system', system),
+    counter('process.cpu', 'user and system', user + system),
+  ];
 }
 
 function samplesOf(name: string, { attributes, value, buckets }: MetricPoint): object[] {
