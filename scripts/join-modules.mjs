@@ -188,8 +188,8 @@ function withSourceName(text, name) {
 
 /**
  * V8 keeps the text of every module in the heap, with two bytes for each character if one needs
- * them. So this removes the comments, indents by tabs, and escapes what is not ASCII. The compiler's
- * `removeComments` would also remove the hints for bundlers, and the types' documentation.
+ * them. So this removes the comments, indents by tabs, and escapes what is not ASCII. The
+ * compiler's `removeComments` would also remove the hints for bundlers, and the types' comments.
  *
  * @param {string} text
  */

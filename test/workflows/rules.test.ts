@@ -4,65 +4,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  defineWorkflow,
-  type Flow,
-  type RunStatus,
-  type Worker,
-  type Workflow,
-  workflowMachine,
-} from '../../src/workflows/index.ts';
-import { reached, sharedStage, until, withoutHooks } from './support.ts';
+import { defineWorkflow, type Flow, workflowMachine } from '../../src/workflows/index.ts';
+import { type Body, refuse, Story } from './story.ts';
+import { sharedStage, until, withoutHooks } from './support.ts';
 
 const stage = sharedStage();
 const hourMs = 3_600_000;
-let count = 0;
-
-/** A step that only logs its name, and its undo. */
-type Work = (name: string) => Promise<unknown>;
-type Body = (flow: Flow, work: Work, input: never) => Promise<unknown>;
-
-/** One run of a workflow, with short ways to drive it. */
-class Story {
-  readonly name = `story-${++count}`;
-  readonly log: string[] = [];
-
-  define(body: Body, removed: string[] = []): Workflow<unknown, unknown> {
-    return defineWorkflow({ name: this.name, removed }, (flow, input: unknown) => {
-      const work: Work = (name) =>
-        flow.step(name, () => this.log.push(name), { undo: () => this.log.push(`undo ${name}`) });
-      return body(flow, work, input as never);
-    });
-  }
-
-  async begin(body: Body, removed?: string[]) {
-    const worker = stage.work(this.define(body, removed));
-    await stage.flows.start(this.name, undefined, { id: 'one' });
-    await stage.cluster.advance(100);
-    return worker;
-  }
-
-  async signal(...names: string[]): Promise<void> {
-    for (const name of names) await stage.flows.signal(this.name, 'one', name, name);
-    await stage.cluster.advance(100);
-  }
-
-  reached(status: RunStatus) {
-    return reached(stage, [this.name, 'one'], status);
-  }
-
-  retry(force = false): Promise<boolean> {
-    return stage.flows.retry(this.name, 'one', { force });
-  }
-
-  async listedBy(workflow: Workflow): Promise<string> {
-    const misfits = await stage.flows.check([workflow]);
-    return misfits.find((run) => run.workflow === this.name)?.error ?? '';
-  }
-}
-
-const refuse = (flow: Flow, name: string): Promise<never> =>
-  flow.step(name, () => Promise.reject(new Error('no')), { attempts: 1 });
 
 const abandonments: Record<string, (flow: Flow, wait: () => Promise<unknown>) => Promise<unknown>> =
   {
@@ -73,7 +20,7 @@ const abandonments: Record<string, (flow: Flow, wait: () => Promise<unknown>) =>
 for (const [way, abandon] of Object.entries(abandonments))
   for (const next of ['waits', 'continues as new'])
     test(`a wait that ${way} has abandoned leaves its signal to a function that ${next}`, async () => {
-      const story = new Story();
+      const story = new Story(stage);
       await story.begin(async (flow, _, isSecond: boolean) => {
         if (!isSecond) {
           const confirm = async () => await flow.waitForAny('confirm', ['confirmed', 'cancel']);
@@ -90,7 +37,7 @@ for (const [way, abandon] of Object.entries(abandonments))
 for (const hasHooks of [true, false])
   test(`waits that share a signal get it oldest first, ${hasHooks ? 'with' : 'or are stuck without'} the hooks`, async (t) => {
     if (!hasHooks) withoutHooks(t);
-    const story = new Story();
+    const story = new Story(stage);
     await story.begin((flow, work) =>
       Promise.all([
         flow.waitFor('first', { signal: 'recall' }),
@@ -104,7 +51,7 @@ for (const hasHooks of [true, false])
   });
 
 test('a wait that lets older signals go first takes its own before it would time out', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(async (flow) => {
     const busy = flow.waitFor('go').then(() => flow.step('long', () => new Promise(() => {})));
     return await Promise.race([busy, flow.waitFor('paid', { timeout: '1m' })]);
@@ -121,7 +68,7 @@ const month =
 
 test('a signal that a deployment adds to a wait reaches it while older workers take the run', async () => {
   const { flows, cluster } = stage;
-  const story = new Story();
+  const story = new Story(stage);
   const older = stage.work(story.define(month('upgrade')));
   const ids = await Promise.all(Array.from({ length: 12 }, () => flows.start(story.name)));
   await cluster.advance(100);
@@ -140,7 +87,7 @@ test('a signal that a deployment adds to a wait reaches it while older workers t
 });
 
 test('a worker whose code does not fit a run lets another claim it first', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(month('upgrade'));
   stage.work(story.define(month('upgrade', 'cancel')));
   await story.signal('cancel');
@@ -149,7 +96,7 @@ test('a worker whose code does not fit a run lets another claim it first', async
 
 test('a signal that came before the code which lists it is found by the new worker', async () => {
   const { flows, cluster } = stage;
-  const story = new Story();
+  const story = new Story(stage);
   const older = stage.work(story.define(month('upgrade')));
   // A new worker wakes one such run of each shard at its start, so there must be more.
   const ids = await Promise.all(Array.from({ length: 33 }, () => flows.start(story.name)));
@@ -162,7 +109,7 @@ test('a signal that came before the code which lists it is found by the new work
 });
 
 test('a borrowed signal reaches the open wait to which a deployment adds it', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   const version =
     (...signals: string[]): Body =>
     async (flow) => {
@@ -181,7 +128,7 @@ test('a borrowed signal reaches the open wait to which a deployment adds it', as
 
 test('a signal that a deployment adds to two waits skips the one that is abandoned', async () => {
   const { flows, cluster } = stage;
-  const story = new Story();
+  const story = new Story(stage);
   const version =
     (...added: string[]): Body =>
     async (flow) => {
@@ -205,7 +152,7 @@ test('a signal that a deployment adds to two waits skips the one that is abandon
 });
 
 test('a run is undone although a deployment has lowered the concurrency of its failed map', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   const version =
     (concurrency: number): Body =>
     (flow, work) => {
@@ -243,7 +190,7 @@ const graces: Record<string, (flow: Flow) => Promise<unknown>> = {
 
 for (const [name, grace] of Object.entries(graces))
   test(`a run whose flag is held back by an older signal is stuck after ${name}`, async () => {
-    const story = new Story();
+    const story = new Story(stage);
     await story.begin(invoice(grace));
     await story.signal('viewed', 'paid', 'reviewed');
     await stage.cluster.advance(hourMs);
@@ -254,7 +201,7 @@ for (const [name, grace] of Object.entries(graces))
   });
 
 test('a held signal that came after the decision stops no run', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   const body = invoice((flow) => flow.sleep('grace', '1h'));
   await (await story.begin(body)).stop();
   await stage.cluster.advance(hourMs);
@@ -264,7 +211,7 @@ test('a held signal that came after the decision stops no run', async () => {
 });
 
 test('a flag is set after a loop of waits', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(invoice((flow) => flow.sleep('grace', '1h'), 3));
   await story.signal('paid');
   await stage.cluster.advance(hourMs);
@@ -273,7 +220,7 @@ test('a flag is set after a loop of waits', async () => {
 });
 
 test('a busy loop does not go on without the flag that would end it', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   const busy = story.define(async (flow, work) => {
     const state = { isStopped: false };
     void flow.waitFor('stop').then(() => Object.assign(state, { isStopped: true }));
@@ -286,221 +233,8 @@ test('a busy loop does not go on without the flag that would end it', async () =
   assert.deepEqual(story.log, ['turn 0']);
 });
 
-const replaced: Body = async (flow, work) => {
-  if (!flow.hasPassed('collect')) await work('collect');
-  await work('pack');
-};
-
-for (const end of ['has ended', 'was lost'])
-  test(`a guard has no answer if the removed step behind it ${end}, and check says so`, async () => {
-    const story = new Story();
-    const charged = Promise.withResolvers<void>();
-    const charge = (flow: Flow) => flow.step('charge', () => charged.promise);
-    const older = await story.begin(async (flow, work) => [await charge(flow), await work('pack')]);
-    await stage.cluster.advance(1_000);
-    const newer = story.define(replaced, ['charge']);
-    const reason = /hasPassed\("collect"\) has no answer.* the removed "charge"/;
-    assert.match(await story.listedBy(newer), reason);
-    const stopped = older.stop(end === 'was lost' ? { timeoutMs: 0 } : {});
-    if (end === 'has ended') charged.resolve();
-    await stopped;
-    const stuck = stage.work(newer);
-    await stage.cluster.advance(end === 'was lost' ? 8_000 : 0);
-    assert.match((await story.reached('stuck')).error ?? '', reason);
-    assert.deepEqual(story.log, []);
-    await stuck.stop();
-
-    stage.work(
-      story.define(async (flow, work) => {
-        if (!flow.hasPassed('collect')) await work('collect');
-        await flow.step('charge', () => {});
-        await work('pack');
-      }),
-    );
-    await story.reached('completed');
-    if (end === 'has ended') assert.deepEqual(story.log, ['pack']);
-  });
-
-/** The ways in which a step ends without a known outcome. Each stops the step's worker. */
-const doubts: Record<string, (story: Story, worker: Worker) => Promise<unknown>> = {
-  'was lost': (_, worker) => worker.stop({ timeoutMs: 0 }),
-  async 'has timed out before a retry'(story, worker) {
-    await stage.cluster.advance(60_000);
-    await worker.stop();
-    await story.retry();
-  },
-};
-
-const hang = (flow: Flow, name: string): Promise<unknown> =>
-  flow.step(name, () => new Promise(() => {}), { attempts: 1, timeout: '1m' });
-const eitherStep: Body = (flow, work) =>
-  work(flow.hasPassed('collect') ? 'charge' : 'collect').then(() => work('pack'));
-
-for (const [end, doubt] of Object.entries(doubts)) {
-  test(`older code does not begin a step whose replacement ${end}`, async () => {
-    const story = new Story();
-    const body: Body = async (flow) => flow.hasPassed('collect') || (await hang(flow, 'collect'));
-    await doubt(story, await story.begin(body, ['charge']));
-    const older = stage.work(story.define((_, work) => work('charge')));
-    await stage.cluster.advance(8_000);
-    assert.match((await story.reached('stuck')).error ?? '', /"collect" in place of "charge"/);
-    await older.stop();
-    stage.work(story.define(replaced, ['charge']));
-    const { remaining } = await story.reached('completed');
-    assert.deepEqual([story.log, remaining], [['collect', 'pack'], []]);
-  });
-
-  for (const wasStuck of [false, true])
-    test(`a guard is true if the step behind it ${end}${wasStuck ? ', and is put back' : ''}`, async () => {
-      const story = new Story();
-      const older = await story.begin((flow) => hang(flow, 'charge'));
-      await stage.cluster.advance(1_000);
-      await doubt(story, older);
-      if (wasStuck) {
-        const stuck = stage.work(story.define(replaced, ['charge']));
-        await story.reached('stuck');
-        await stuck.stop();
-      }
-      stage.work(story.define(eitherStep));
-      const { isUnsettled } = await story.reached('completed');
-      assert.deepEqual([story.log, isUnsettled], [['charge', 'pack'], undefined]);
-    });
-}
-
-test('after a rollback, a retry runs the old step if its replacement has failed for sure', async () => {
-  const story = new Story();
-  const body: Body = async (flow) => flow.hasPassed('collect') || (await refuse(flow, 'collect'));
-  await (await story.begin(body, ['charge'])).stop();
-  await story.retry();
-  stage.work(story.define((_, work) => work('charge')));
-  await story.reached('completed');
-});
-
-test('only the earlier code continues a run that has lost an unknown step at a guard', async () => {
-  const story = new Story();
-  await (await story.begin((flow) => hang(flow, 'charge'))).stop({ timeoutMs: 0 });
-  for (const workflow of [story.define(replaced, ['charge']), story.define(eitherStep)]) {
-    const worker = stage.work(workflow);
-    await stage.cluster.advance(8_000);
-    assert.match((await story.reached('stuck')).error ?? '', /not known.* the earlier code/);
-    await worker.stop();
-  }
-  stage.work(story.define((_, work) => work('charge')));
-  await story.reached('completed');
-  assert.deepEqual(story.log, ['charge']);
-});
-
-test('a replacing step runs if only a parallel branch has gone on', async () => {
-  const story = new Story();
-  const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const version =
-    (pay: Body): Body =>
-    (flow, work, input) =>
-      Promise.all([
-        flow.step('reserve', () => first.promise).then(() => pay(flow, work, input)),
-        flow.step('load', () => second.promise).then(() => flow.sleep('rest', 10)),
-      ]);
-  const older = await story.begin(version((_, work) => work('charge').then(() => work('pack'))));
-  const stopped = older.stop();
-  first.resolve();
-  await stage.cluster.advance(10);
-  second.resolve();
-  await stopped;
-  stage.work(story.define(version(replaced), ['charge']));
-  await story.reached('completed');
-  assert.deepEqual(story.log, ['collect', 'pack']);
-});
-
-test('a cancellation does not run the step of a guard that has no answer', async () => {
-  const story = new Story();
-  const older = await story.begin((flow) => flow.step('charge', () => new Promise(() => {})));
-  await older.stop({ timeoutMs: 0 });
-  stage.work(story.define(replaced, ['charge']));
-  await stage.cluster.advance(8_000);
-  await story.reached('stuck');
-  await stage.flows.cancel(story.name, 'one');
-  await story.reached('cancelled');
-  assert.deepEqual(story.log, []);
-});
-
-test('a guard has no answer if a retry has kept the removed step behind a repeated one', async () => {
-  const story = new Story();
-  const older = await story.begin(async (flow, work) => {
-    await work('reserve');
-    await flow.step('charge', () => {});
-    await refuse(flow, 'pack');
-  });
-  await story.reached('failed');
-  await older.stop();
-  await story.retry(true);
-  const body: Body = (flow, work) => work('reserve').then(() => replaced(flow, work, 0 as never));
-  stage.work(story.define(body, ['charge']));
-  assert.match((await story.reached('stuck')).error ?? '', /the removed "charge"/);
-});
-
-test('a guard is true for a step that a retry has kept behind it', async () => {
-  const story = new Story();
-  const beside = (flow: Flow) => flow.sleep('pause', 10).then(() => flow.step('mail', () => {}));
-  const older = await story.begin(async (flow) => {
-    const failing = refuse(flow, 'book');
-    await Promise.allSettled([failing, beside(flow)]);
-    await failing;
-  });
-  await story.reached('failed');
-  await older.stop();
-  await story.retry(true);
-  stage.work(
-    story.define((flow, work) =>
-      Promise.all([work('book'), flow.hasPassed('screen') ? beside(flow) : work('screen')]),
-    ),
-  );
-  await story.reached('completed');
-  assert.deepEqual(story.log, ['book']);
-});
-
-test('a guard is true for a step that ended after the failure, and that a retry has kept', async () => {
-  const story = new Story();
-  const mailed = Promise.withResolvers<void>();
-  const mail = (flow: Flow) => flow.step('mail', () => mailed.promise);
-  const pause = (flow: Flow) => flow.sleep('pause', 10);
-  const older = await story.begin((flow) =>
-    Promise.all([mail(flow), pause(flow).then(() => assert.fail('a bug'))]),
-  );
-  mailed.resolve();
-  await story.reached('failed');
-  await older.stop();
-  await story.retry();
-  const body: Body = async (flow, work) => {
-    await pause(flow);
-    if (!flow.hasPassed('screen')) await work('screen');
-    await mail(flow);
-  };
-  stage.work(story.define(body));
-  await story.reached('completed');
-  assert.deepEqual(story.log, []);
-});
-
-test('a guard that is asked twice gives one answer', async () => {
-  const story = new Story();
-  const older = await story.begin(async (flow, work) => {
-    await flow.waitFor('signed');
-    await work('welcome');
-  });
-  await older.stop();
-  const newer = story.define(async (flow, work) => {
-    if (!flow.hasPassed('screen')) await work('screen');
-    await flow.waitFor('signed');
-    if (!flow.hasPassed('screen')) await work('file the screening');
-    await work('welcome');
-  });
-  stage.work(newer);
-  await story.signal('signed');
-  await story.reached('completed');
-  assert.deepEqual(story.log, ['welcome']);
-});
-
 test('a retry repeats a step whose error is the cause of a cause', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   let isDown = true;
   const wrap = (cause: unknown): Promise<never> => Promise.reject(new Error('no room', { cause }));
   await story.begin((flow) =>
@@ -516,7 +250,7 @@ test('a retry repeats a step whose error is the cause of a cause', async () => {
 });
 
 test('an error that is its own cause fails the run', async () => {
-  const story = new Story();
+  const story = new Story(stage);
   const error = new Error('no room');
   error.cause = error;
   await story.begin(() => Promise.reject(error));
@@ -530,7 +264,7 @@ const bygones: Record<string, (flow: Flow) => Promise<unknown>> = {
 
 for (const [name, bygone] of Object.entries(bygones))
   test(`a retry after a bug keeps ${name} that came just before it`, async () => {
-    const story = new Story();
+    const story = new Story(stage);
     const older = await story.begin((flow) => bygone(flow).then(() => assert.fail('a bug')));
     await stage.cluster.advance(hourMs);
     await story.reached('failed');
@@ -542,7 +276,7 @@ for (const [name, bygone] of Object.entries(bygones))
 
 /** Fails once after its step `pay`, and then waits for `paid`. */
 async function failedAfter(early: string[], late: string[]): Promise<Story> {
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(async (flow, work) => {
     await flow.sleep('first', 1_000);
     await work('pay');
@@ -579,7 +313,7 @@ test('a wait takes a signal from after an undone step only if the run is retried
 
 test('a charge that timed out before continueAsNew keeps the run unsettled until it is settled', async () => {
   const { flows, cluster } = stage;
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(async (flow, _, lap: number | undefined) => {
     const options = { attempts: 1, timeout: 10, undo() {} };
     if (lap === undefined)
@@ -600,7 +334,7 @@ test('a charge that timed out before continueAsNew keeps the run unsettled until
 test('a child that has lost a race before continueAsNew leaves its parent settled', async () => {
   const slow = defineWorkflow('slow-child', (flow) => flow.sleep('long', '1h'));
   stage.work(slow);
-  const story = new Story();
+  const story = new Story(stage);
   await story.begin(async (flow, _, isSecond: boolean) => {
     if (isSecond) return await flow.waitFor('end');
     await Promise.race([
@@ -613,7 +347,7 @@ test('a child that has lost a race before continueAsNew leaves its parent settle
 });
 
 test('one run signals another by a call, which fails if that run has ended', async () => {
-  const [order, parcel] = [new Story(), new Story()];
+  const [order, parcel] = [new Story(stage), new Story(stage)];
   await order.begin((flow) => flow.waitFor('delivered'));
   await parcel.begin(async (flow) => {
     const signal = { workflow: order.name, id: 'one', name: 'delivered', data: 7 };
