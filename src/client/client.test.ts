@@ -196,7 +196,7 @@ test('a listing asks for each page when it is needed', async () => {
   );
 });
 
-test('writes share a key one after the other, never at once, and bursts need no new ones', async (t) => {
+test('writes share a key one after the other, never at once, and bursts need no new ones (slow)', async (t) => {
   virtualTime(t);
   const answer = { ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response;
   const { client, sent } = scripted([() => answer]);

@@ -124,7 +124,7 @@ test('every plan ends, keeps the voters that are needed, and uses only nodes tha
   }
 });
 
-test('in the end, partitions have their factor, their labels and as many zones as there are', () => {
+test('in the end, partitions have their factor, their labels and as many zones as there are (slow)', () => {
   const zoneCount = (nodes: readonly PlacedNode[]): number =>
     new Set(nodes.map(({ zone, nodeId }) => zone ?? nodeId)).size;
   for (const seed of seedsOf(100, 20_000)) {
@@ -143,7 +143,7 @@ test('in the end, partitions have their factor, their labels and as many zones a
   }
 });
 
-test('two new nodes get their share of 64 partitions with the fewest copies, busy or not', () => {
+test('two new nodes get their share of 64 partitions with the fewest copies, busy or not (slow)', () => {
   for (const loadLevel of [0, 1]) {
     const end = settle(layoutOf('abcde', 64, () => ({ loadLevel })));
     assert.equal(end.moves.filter(({ kind }) => kind === 'replica').length, 2 * 38);
@@ -255,7 +255,7 @@ test('no move, and no step of a move, puts a voter beside another one on a host 
   }
 });
 
-test('plans end with one voter on each host, unless that would leave too few copies', () => {
+test('plans end with one voter on each host, unless that would leave too few copies (slow)', () => {
   for (const seed of seedsOf(150, 50_000)) {
     const first = layoutWithHosts(seed, false);
     const { nodes, partitions } = settle(first);

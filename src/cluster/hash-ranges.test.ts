@@ -69,7 +69,7 @@ test('a single changed bit changes half of the hash on average', () => {
   assert.ok(Math.abs(average - 16) < 0.25, `${average} of 32 bits`);
 });
 
-test('even ranges cover every hash exactly once and differ in size by one at most', () => {
+test('even ranges cover every hash exactly once and differ in size by one at most (slow)', () => {
   fc.assert(
     fc.property(counts, (partitionCount) => {
       const ranges = evenRanges(partitionCount);

@@ -128,7 +128,7 @@ function settled(first: VoterSurvey): VoterSurvey {
   return assert.fail('the changes come to an end');
 }
 
-test('every change of the voters keeps the rules, and at their end no standby is of use', () => {
+test('every change of the voters keeps the rules, and at their end no standby is of use (slow)', () => {
   forSurveys((first) => {
     const survey = settled(first);
     const voters = votersIn(survey);
@@ -147,7 +147,7 @@ test('every change of the voters keeps the rules, and at their end no standby is
   });
 });
 
-test('a healthy cluster ends with the wanted number of voters, in as many zones as it can', () => {
+test('a healthy cluster ends with the wanted number of voters, in as many zones as it can (slow)', () => {
   forSurveys((drawn) => {
     const nodes = drawn.nodes.map((node): SurveyedNode => {
       const role = drawn.voters.includes(node.nodeId) ? 'voter' : 'learner';

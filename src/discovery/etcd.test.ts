@@ -133,7 +133,7 @@ test('etcd: renewing a lease writes nothing that wakes the others (slow)', {
   assert.deepEqual(await etcd.entries(), { a: endpointOf('a') });
 });
 
-test('etcd: a change is heard of by the watch, without asking again', {
+test('etcd: a change is heard of by the watch, without asking again (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -147,7 +147,10 @@ test('etcd: a change is heard of by the watch, without asking again', {
   }
 });
 
-test('etcd: no more entries are read than are believed', { skip, timeout: 60_000 }, async () => {
+test('etcd: no more entries are read than are believed (slow)', {
+  skip,
+  timeout: 60_000,
+}, async () => {
   await using etcd = await startEtcd();
   for (let at = 0; at <= entriesMax; at += 100) {
     const success = Array.from({ length: 100 }, (_, offset) => ({

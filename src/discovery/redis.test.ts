@@ -142,7 +142,7 @@ test('redis: no more entries are read than are believed (slow)', {
   assert.deepEqual(a.reports, []);
 });
 
-test('redis: a wrong password is a failure that says so, without the password', {
+test('redis: a wrong password is a failure that says so, without the password (slow)', {
   skip,
   timeout: 60_000,
 }, async () => {
@@ -222,7 +222,7 @@ test('redis: a refusal says what is missing (slow)', { skip, timeout: 60_000 }, 
   await until(async () => (await redis.entries()).a === endpointOf('a'));
 });
 
-test('redis: what answers and is no Redis is said to be none, without the password', async () => {
+test('redis: what answers and is no Redis is said to be none, without the password (slow)', async () => {
   const said: string[] = [];
   for (const text of [
     'HTTP/1.1 400 Bad Request\r\n\r\n',
@@ -295,7 +295,7 @@ test('redis: in a cluster the keys are written where they belong, also when they
   assert.deepEqual(await two.entries(), { a: endpointOf('a'), b: endpointOf('b') });
 });
 
-test('redis: over TLS the server is told which name is meant, unless that is an address', async () => {
+test('redis: over TLS the server is told which name is meant, unless that is an address (slow)', async () => {
   const names: string[] = [];
   let refusedCount = 0;
   const server = createTlsServer({

@@ -286,7 +286,7 @@ const entryLists: fc.Arbitrary<Entry[]> = fc
     return log;
   });
 
-test('runs of any log, decoded, are the log again', () => {
+test('runs of any log, decoded, are the log again (slow)', () => {
   fc.assert(
     fc.property(entryLists, (log) => {
       const before = texts(log);

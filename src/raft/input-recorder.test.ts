@@ -293,7 +293,7 @@ describe('a recording is bounded', () => {
     assert.ok(Math.max(...counts) <= 1_000_002);
   });
 
-  it('by the entries in memory: while they are many, segments are long and copies rare', () => {
+  it('by the entries in memory: while they are many, segments are long and copies rare (slow)', () => {
     const many = 100_000;
     const state = open(bytesMax);
     const entries = Array.from({ length: many }, (_, i) => ({

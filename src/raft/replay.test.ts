@@ -29,7 +29,7 @@ const stepsBetweenChecks = 200;
 describe('a replay reports what the recorded core reported, and ends in its state', () => {
   inBothModes((mode, { asyncStorageWrites }) => {
     for (const recordingBytesMax of [1_000, 20_000]) {
-      it(`over random schedules with ${mode} and ${recordingBytesMax} bytes`, () => {
+      it(`over random schedules with ${mode} and ${recordingBytesMax} bytes (slow)`, () => {
         let wrappedCount = 0;
         for (const seed of seeds) {
           let stepCount = 0;

@@ -136,7 +136,7 @@ test('a callback that throws stops the move where it stands, and the rest can st
   assert.equal(later, 1);
 });
 
-test('code that never comes to rest is found instead of hanging the test', () => {
+test('code that never comes to rest is found instead of hanging the test (slow)', () => {
   const clock = virtualClock();
   const forever = () => clock.defer(forever);
   clock.defer(forever);

@@ -360,7 +360,7 @@ function askHttp2(url: string, route: string, certificate: object): Promise<numb
   });
 }
 
-test('a node does not start with the certificate of another node', async (t) => {
+test('a node does not start with the certificate of another node (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['c'], hosts: [] });
   const transport = grpcTransport({
@@ -527,7 +527,7 @@ test('nodes that send over gRPC and nodes that send over REST work together', {
   }
 });
 
-test('with a shared secret a call that is not signed is refused, over HTTP/1.1 and HTTP/2', {
+test('with a shared secret a call that is not signed is refused, over HTTP/1.1 and HTTP/2 (slow)', {
   timeout,
 }, async () => {
   const transport = grpcTransport({ ...quick, security: withSecrets(firstSecret) });

@@ -547,7 +547,7 @@ test('a store without the file CURRENT is not replaced with a new one (slow)', a
   });
 });
 
-test('a store whose log is missing is refused', async () => {
+test('a store whose log is missing is refused (slow)', async () => {
   await inDirectory(async (path) => {
     await writeSingles(path, { synced: 10, last: 10 });
     // In its second session as in its first one, in which nothing is in tables.

@@ -295,7 +295,7 @@ describe('the disk of a segment store', () => {
     assert.equal(await readAll(files, model), undefined);
   });
 
-  test('does not bring replaced entries back: a log that is compacted past them keeps its end', async () => {
+  test('does not bring replaced entries back: a log that is compacted past them keeps its end (slow)', async () => {
     let movedCount = 0;
     for (let between = 0; between < 60; between += sized(4, 1)) {
       const files = simulatedFiles(seededRandom(1));

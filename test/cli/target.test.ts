@@ -189,7 +189,7 @@ test("a change goes on after a refusal that is the node's own, but not after tha
   }
 });
 
-test('the port for nodes is named as such, and passed over', async (t) => {
+test('the port for nodes is named as such, and passed over (slow)', async (t) => {
   await using node = await openNode({
     nodeId: 'a',
     listen: '127.0.0.1:0',

@@ -193,7 +193,7 @@ test('a client may ask any node for a change of members (slow)', waiting, async 
   assert.equal(refused.facts.code, 'INVALID_ARGUMENT');
 });
 
-test('a machine without accepts and query takes no calls of clients', waiting, async () => {
+test('a machine without accepts and query takes no calls of clients (slow)', waiting, async () => {
   await using cluster = await openCluster(['a'], { machine: () => ({ apply: () => {} }) });
   const client = cluster.client();
   const propose = client.call('Propose', { partition_id: 1, type: 'any' });

@@ -35,6 +35,8 @@ test('every mark of a fence in the guides is one that is understood', () => {
   assert.deepEqual(strange, []);
 });
 
+const anchorsByPage = new Map<string, Set<string>>();
+
 test('every relative link of the documentation leads to a file and a heading that exist', () => {
   const pages = [
     'README.md',
@@ -249,7 +251,10 @@ function isAlive(page: string, link: string): boolean {
   const [file = '', anchor] = link.split('#');
   const target = file === '' ? page : path.posix.join(path.posix.dirname(page), file);
   if (!existsSync(path.join(root, target))) return false;
-  return anchor === undefined || anchorsOf(read(target)).has(anchor);
+  if (anchor === undefined) return true;
+  const anchors = anchorsByPage.get(target) ?? anchorsOf(read(target));
+  anchorsByPage.set(target, anchors);
+  return anchors.has(anchor);
 }
 
 /** Headings as GitHub names them in links. */

@@ -39,7 +39,7 @@ const authorization = `Bearer ${fullToken}`;
 const markUrl = `${base}/v1/services/marks/mark`;
 const codeOf = async (response: Response) => ((await response.json()) as { code: string }).code;
 
-test('a client calls and follows a service through the handler, with the keys of its token', async (t) => {
+test('a client calls and follows a service through the handler, with the keys of its token (slow)', async (t) => {
   const token = await createToken({
     signWith: fullToken,
     service: 'marks',

@@ -64,7 +64,7 @@ import { joined, varintOf } from './mutate.ts';
 const deepJson = `${'['.repeat(30_000)}${']'.repeat(30_000)}`;
 const system = genesisState(new Map([['a', '127.0.0.1:8001']]), 1);
 
-test('a frame lists no more than its bytes allow', () => {
+test('a frame lists no more than its bytes allow (slow)', () => {
   const decoder = new FrameDecoder();
   const field = (number: number, value: Uint8Array): Uint8Array =>
     joined(varintOf(number * 8 + 2), varintOf(value.byteLength), value);
@@ -319,7 +319,7 @@ test('slashes at the end of a URL are left out, and those before them are not', 
   ]);
 });
 
-test('a peer that answers with something else than the status of a node is said not to be one', async () => {
+test('a peer that answers with something else than the status of a node is said not to be one (slow)', async () => {
   await using server = await stranger(200);
   await assert.rejects(httpPeers([], {}).describe(server.url), {
     code: 'TRANSPORT_FAILED',

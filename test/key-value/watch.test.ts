@@ -174,7 +174,7 @@ test('a reader that falls out of the history is told, and one of a quiet prefix 
   await assert.rejects(cluster.watch('a', { from: quiet.events[0]?.id }), gone);
 });
 
-test('a node that is behind a revision catches up, and an impossible revision is refused', async () => {
+test('a node that is behind a revision catches up, and an impossible revision is refused (slow)', async () => {
   await using cluster = await watchCluster();
   await cluster.makeLeader('a');
   const first = (await cluster.watch('a')).flow();
@@ -206,7 +206,7 @@ test('a watch ends when its node is cut off, or its credentials are withdrawn (s
   ]);
 });
 
-test('watchers are limited, share their queries, and leave nothing running', async (t) => {
+test('watchers are limited, share their queries, and leave nothing running (slow)', async (t) => {
   await using cluster = await watchCluster({ nodes: 1 });
   const readers = [];
   while (readers.length < watchesMax) readers.push((await cluster.watch('a')).flow());
@@ -222,7 +222,7 @@ test('watchers are limited, share their queries, and leave nothing running', asy
   assert.equal(queries.mock.callCount(), 1);
 });
 
-test('at the limit, the address with the most watches loses its newest to another address', async () => {
+test('at the limit, the address with the most watches loses its newest to another address (slow)', async () => {
   await using cluster = await watchCluster({ nodes: 1 });
   const readers = [];
   while (readers.length < watchesMax) readers.push((await cluster.watch('a')).flow());
@@ -263,7 +263,7 @@ test('a watch says so when it depends on a server without watches', async () => 
   await assert.rejects(cluster.watch('b'), { code: 'UPGRADE_NEEDED' });
 });
 
-test('a revision is gone in a cluster that was emptied and formed again with the same members', async () => {
+test('a revision is gone in a cluster that was emptied and formed again with the same members (slow)', async () => {
   await using former = await watchCluster({ seed: 1 });
   const { events } = (await former.watch('a')).flow();
   await former.writeAll(['key-0'], 'old');

@@ -404,7 +404,7 @@ test('convert makes a new store that a node opens, and leaves the old one alone 
   assert.deepEqual((await readdir(directory)).sort(), ['from', 'new']);
 });
 
-test('a wrong command line exits with 2 and says what would be right', async () => {
+test('a wrong command line exits with 2 and says what would be right (slow)', async () => {
   const cases: [string[], RegExp][] = [
     [['inspect'], /missing required argument 'DIR'[\s\S]*see: kommander wal inspect --help/],
     [['inspect', 'x', '--from', '3'], /--from and --count need --partition/],

@@ -233,7 +233,7 @@ test('a torn end is no damage (slow)', async (t) => {
   assert.deepEqual([damages, partitions[0]?.lastIndex], [[], 45]);
 });
 
-test('records that were written over what is left of a footer are found', async (t) => {
+test('records that were written over what is left of a footer are found (slow)', async (t) => {
   const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();

@@ -143,9 +143,8 @@ test('every error code is named in a test', () => {
   const proofs = files
     .filter((file) => isTest(file) && file.path !== 'test/repository/tidy.test.ts')
     .flatMap((file) => file.lines);
-  const missing = Object.keys(errorCatalogue).filter(
-    (errorCode) => !proofs.some((line) => new RegExp(`['"]${errorCode}['"]`).test(line)),
-  );
+  const named = new Set(proofs.flatMap((line) => line.match(/(?<=['"])[A-Z\d_]+(?=['"])/g) ?? []));
+  const missing = Object.keys(errorCatalogue).filter((errorCode) => !named.has(errorCode));
   expectNone(missing, 'codes without a test');
 });
 

@@ -62,7 +62,7 @@ test('what fails before the first piece of a backup is an answer; afterwards it 
   assert.equal(wrongQuery.status, 400);
 });
 
-test('a client that goes away ends the backup, and one that is slow does not fill the memory', async (t) => {
+test('a client that goes away ends the backup, and one that is slow does not fill the memory (slow)', async (t) => {
   const { url, service } = await openFake(t);
   const ended = Promise.withResolvers<void>();
   let pieces = 0;
@@ -91,7 +91,7 @@ test('a client that goes away ends the backup, and one that is slow does not fil
   await ended.promise;
 });
 
-test('a client that takes nothing any more does not hold a backup for ever; a source that is slow is waited for', async (t) => {
+test('a client that takes nothing any more does not hold a backup for ever; a source that is slow is waited for (slow)', async (t) => {
   const { url, service } = await openFake(t, { stalledAnswerMs: 100 });
   service.backupPieces = (async function* () {
     yield Uint8Array.of(1);

@@ -112,7 +112,7 @@ test('a query refuses as a command does, on any node (slow)', async () => {
   assert.deepEqual([attempt, logged('query-bug')], [{ refusal: undefined, result: 'text' }, []]);
 });
 
-test('a bug that a package has thrown is placed in the code that has called it', async () => {
+test('a bug that a package has thrown is placed in the code that has called it (slow)', async () => {
   await using nodes = await opened();
   await nodes.cluster.driveFailure(nodes.a.service(blog).inPackage());
   const [finding] = await nodes.findings('query-bug');

@@ -44,7 +44,7 @@ async function reportOf(begin: Model['begin'], weights: FaultProfile['weights'] 
   return (await simulate(modelProof(model, 1, 'calm', size))).report;
 }
 
-test('a model is told of each write of its clients once, through splits', async () => {
+test('a model is told of each write of its clients once, through splits (slow)', async () => {
   const acknowledged: number[] = [];
   const applied: number[] = [];
   const begin: Model['begin'] = () => ({
@@ -64,7 +64,7 @@ test('a model is told of each write of its clients once, through splits', async 
   );
 });
 
-test('a pause holds an actor, and a crash ends it', async () => {
+test('a pause holds an actor, and a crash ends it (slow)', async () => {
   let unfinishedCount = 0;
   let longestMs = 0;
   const begin: Model['begin'] = (run) => ({
@@ -86,7 +86,7 @@ test('a pause holds an actor, and a crash ends it', async () => {
   assert.ok(unfinishedCount > 0);
 });
 
-test('a failed check, an error and an actor that never returns are violations', async () => {
+test('a failed check, an error and an actor that never returns are violations (slow)', async () => {
   const fail = () => Promise.reject(new Error('planted'));
   const cases: [Model['begin'], RegExp][] = [
     [(run) => ({ finish: () => run.check(false, 'A rule', () => 'planted') }), /A rule\s+planted/],

@@ -158,7 +158,7 @@ test('a mistake of the user is told as one (slow)', async () => {
   });
 });
 
-test('a machine whose own invariant breaks is found, with the entry at which it did', async () => {
+test('a machine whose own invariant breaks is found, with the entry at which it did (slow)', async () => {
   const { violation } = await firstViolation((seed) =>
     simulate(
       counterRun(seed, () => counter((total, entry) => total + numberIn(entry)), {

@@ -81,7 +81,7 @@ test('replicas fail the same statements, whatever they have cached or staged (sl
   assert.deepEqual(await historyOf(true), usual);
 });
 
-test('the limit holds for each statement, survives a restart, and ends with its term', async (t) => {
+test('the limit holds for each statement, survives a restart, and ends with its term (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   const first = await replicaOf(t, directory);
   assert.equal(await first.write(running(dates(500))), 500);

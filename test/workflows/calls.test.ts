@@ -39,7 +39,7 @@ beforeEach(() => {
 afterEach(() => flows.close({ timeoutMs: 0 }));
 after(() => cluster.close());
 
-test('while runs sleep, a worker makes no call and no entry is written', async () => {
+test('while runs sleep, a worker makes no call and no entry is written (slow)', async () => {
   const sleeper = defineWorkflow('sleeper', (flow) => flow.sleep('night', '14d'));
   flows.work([sleeper]);
   await reached({ cluster, flows }, [sleeper, await flows.start(sleeper)], 'waiting');
@@ -58,7 +58,7 @@ test('while runs sleep, a worker makes no call and no entry is written', async (
   assert.deepEqual(lastIndexes(), atFirst);
 });
 
-test('the thousandth step writes about as many bytes as the first', async () => {
+test('the thousandth step writes about as many bytes as the first (slow)', async () => {
   const long = defineWorkflow('long', async (flow) => {
     const step = (at: number) => flow.step(`${at}`, () => at);
     await step(1);
@@ -79,7 +79,7 @@ function refuse(command: string, code: string): void {
 }
 
 for (const code of ['STATE_FULL', 'MEMORY_FULL', 'DISK_FULL'])
-  test(`a step does not run again because its result is refused with ${code}`, async () => {
+  test(`a step does not run again because its result is refused with ${code} (slow)`, async () => {
     let count = 0;
     const paying = defineWorkflow(code, (flow) => flow.step('pay', () => ++count));
     const errors: unknown[] = [];

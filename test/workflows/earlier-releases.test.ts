@@ -92,7 +92,7 @@ test('a signal that lost code would answer stops a run, although its node does n
   assert.match(run.replay.invocation.stuckReason() ?? '', /"p" has come .* goes on to "second"/);
 });
 
-test('a review reports a bounded number of runs with unlisted signals, from version 4 on', () => {
+test('a review reports a bounded number of runs with unlisted signals, from version 4 on (slow)', () => {
   const reportedBy = (version: number): number => {
     const flows = new WorkflowService({ version });
     for (const name of neighbours(65)) {

@@ -102,7 +102,7 @@ for (const [size, count] of [
   [0, taskLimits.countMax],
   [1_048_576, 17],
 ] as const)
-  test(`an endless loop fails after ${count} steps of ${size} bytes`, async () => {
+  test(`an endless loop fails after ${count} steps of ${size} bytes (slow)`, async () => {
     const endless = defineWorkflow('w', async (flow) => {
       for (let at = 0; ; at++) await flow.step(`${at}`, () => {});
     });

@@ -39,7 +39,7 @@ const fail = (message: string) => (): never => {
   throw Object.assign(new Error(message), { code: 'DECLINED' });
 };
 
-test('a run of three steps costs four writes, and its id prevents a second start', async () => {
+test('a run of three steps costs four writes, and its id prevents a second start (slow)', async () => {
   const ran: string[] = [];
   const sum = defineWorkflow('sum', async (flow, first: number) => {
     let total = first;
@@ -70,7 +70,7 @@ test('a run of three steps costs four writes, and its id prevents a second start
   await assert.rejects(flows.result(sum, 'one'), { details: { refusal: 'NO_SUCH_RUN' } });
 });
 
-test('fourteen days of sleeps pass in one advance, without a replay', async () => {
+test('fourteen days of sleeps pass in one advance, without a replay (slow)', async () => {
   let startCount = 0;
   const workflow = working(async (flow) => {
     startCount += 1;
@@ -94,7 +94,7 @@ test('fourteen days of sleeps pass in one advance, without a replay', async () =
   assert.equal(startCount, 1);
 });
 
-test('attempts back off, keep their idempotency key, and end at their timeout', async () => {
+test('attempts back off, keep their idempotency key, and end at their timeout (slow)', async () => {
   const seen: [number, string][] = [];
   const workflow = working(async (flow) => {
     const options = { attempts: 3, backoff: '1h', timeout: 50 } as const;
@@ -124,7 +124,7 @@ test('attempts back off, keep their idempotency key, and end at their timeout', 
   );
 });
 
-test('signals are kept until they are awaited, and a wait times out', async () => {
+test('signals are kept until they are awaited, and a wait times out (slow)', async () => {
   const workflow = working(async (flow) => {
     await flow.waitFor('go');
     const early = [
@@ -339,7 +339,7 @@ test('a worker keeps the functions of a bounded number of waiting runs (slow)', 
   assert.equal(startCount, parkedLimits.countMax + 2);
 });
 
-test('a worker keeps to its concurrency, and runs are listed in pages', async () => {
+test('a worker keeps to its concurrency, and runs are listed in pages (slow)', async () => {
   let [count, most] = [0, 0];
   const limited = defineWorkflow('limited', (flow) =>
     flow.step('a', async () => {
@@ -360,7 +360,7 @@ test('a worker keeps to its concurrency, and runs are listed in pages', async ()
   );
 });
 
-test('failed runs, and runs that no worker takes, are findings and metrics', async () => {
+test('failed runs, and runs that no worker takes, are findings and metrics (slow)', async () => {
   const node = cluster.node();
   const id = await flows.start('gone');
   await cluster.advance(61_000);

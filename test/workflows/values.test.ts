@@ -44,7 +44,7 @@ test('a Buffer and a Uint8Array stay what they are, also in a replay through the
   assert.deepEqual(await result, [bytes, bytes, bytes, bytes]);
 });
 
-test('the error of a step keeps its class and plain properties, up to its parent and caller', async () => {
+test('the error of a step keeps its class and plain properties, up to its parent and caller (slow)', async () => {
   const properties = { code: 11_000, status: 409, isFinal: true };
   const insert = (): never => {
     throw Object.assign(new RangeError('duplicate key'), properties, {

@@ -54,7 +54,7 @@ for (const way of ['as written', 'compiled', 'without hooks'])
       );
     });
 
-test('a wait that has timed out takes nothing, and the next history gets the signal', async () => {
+test('a wait that has timed out takes nothing, and the next history gets the signal (slow)', async () => {
   const { flows, cluster } = stage;
   const charging = Promise.withResolvers<void>();
   const monthly = defineWorkflow('monthly', async (flow, month: number) => {
@@ -73,7 +73,7 @@ test('a wait that has timed out takes nothing, and the next history gets the sig
   assert.equal(await flows.result(monthly, id), '2 too dear');
 });
 
-test('the signals that came before a Date are read, however late the worker is', async () => {
+test('the signals that came before a Date are read, however late the worker is (slow)', async () => {
   const { flows, cluster } = stage;
   const auction = defineWorkflow('auction', async (flow, end: Date) => {
     const bids: unknown[] = [];

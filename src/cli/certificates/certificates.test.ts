@@ -51,7 +51,7 @@ test('every node gets a certificate of the CA with its id, its hosts and a key o
   );
 });
 
-test('what is there is kept, and its CA signs what is missing', async (t) => {
+test('what is there is kept, and its CA signs what is missing (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a'], hosts });
   const before = ['ca.pem', 'ca.key', 'a.pem', 'a.key', 'client.pem', 'client.key'].map((file) => [

@@ -130,7 +130,7 @@ test('an earlier release or a proxy that refuses a batch gets single requests fo
   }
 });
 
-test('the failure of a batch is that of each of its calls', async (t) => {
+test('the failure of a batch is that of each of its calls (slow)', async (t) => {
   virtualTime(t);
   const unknown = { code: 'OUTCOME_UNKNOWN', mayHaveCommitted: true };
   for (const [step, expected] of [

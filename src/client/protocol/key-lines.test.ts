@@ -36,7 +36,7 @@ test('a file means the same in every encoding, with any line ends, and in pieces
   assert.deepEqual(await read(''), []);
 });
 
-test('a bad line is named by its number, with what to do', async () => {
+test('a bad line is named by its number, with what to do (slow)', async () => {
   const { keyBytesMax, valueBytesMax } = keyValueLimits;
   const cases: [string | Uint8Array, RegExp][] = [
     ['{"key":"a","value":"cut', /not a JSON object/],

@@ -37,7 +37,7 @@ test('version 1 keeps its bytes', () => {
   assert.equal(hex(goodbye), `${before}01${behind}${signature}`);
 });
 
-test('what one side says the other side reads, signed or not', () => {
+test('what one side says the other side reads, signed or not (slow)', () => {
   const name = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
   fc.assert(
     fc.property(

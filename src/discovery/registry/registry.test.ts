@@ -337,7 +337,7 @@ test('entries that are malformed are left out, and said to be there once', async
   await closed(made);
 });
 
-test('an answer with too many entries is not believed at all', async () => {
+test('an answer with too many entries is not believed at all (slow)', async () => {
   const made = await opened();
   const flood = Array.from({ length: entriesMax - 1 }, (_, at) => ({
     nodeId: `n${at}`,
@@ -355,7 +355,7 @@ test('an answer with too many entries is not believed at all', async () => {
   await closed(made);
 });
 
-test('entries that are others in every answer do not pile up', async () => {
+test('entries that are others in every answer do not pile up (slow)', async () => {
   const made = await opened();
   const half = entriesMax / 2;
   for (let count = 0; count < 10; count++) {

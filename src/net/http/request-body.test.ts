@@ -32,7 +32,7 @@ test('a body in pieces of one byte takes memory in proportion to its bytes (slow
   assert.deepEqual((await whole).subarray(-2), Uint8Array.of(bytes - 2, bytes - 1));
 });
 
-test('a message that was only announced takes little memory', () => {
+test('a message that was only announced takes little memory (slow)', () => {
   const announced = 67_108_864;
   const before = heldBytes();
   const splitters = Array.from({ length: 20 }, () => {

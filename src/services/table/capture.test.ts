@@ -55,7 +55,7 @@ function assertCaptured(value: object): Capture {
   return capture;
 }
 
-test('a capture gives the bytes and the digest of any data, with sharing, cycles and locks', () => {
+test('a capture gives the bytes and the digest of any data, with sharing, cycles and locks (slow)', () => {
   const anything = fc.anything({
     withBigInt: true,
     withMap: true,
@@ -100,7 +100,7 @@ test('a record does not get a key that somebody has added to Object.prototype', 
   assert.deepEqual(outcomeOf(capturedTableOf(capture)), outcomeOf(tableOf(value)));
 });
 
-test('cycles and shared parts make a capture only a few times as large as its value', () => {
+test('cycles and shared parts make a capture only a few times as large as its value (slow)', () => {
   const ring = list(5_000, (at) => ({ at, previous: {}, next: {} }));
   for (const [at, link] of ring.entries())
     Object.assign(link, { previous: ring.at(at - 1), next: ring[(at + 1) % ring.length] });

@@ -88,7 +88,7 @@ test('a large value is written in lines', () => {
   assert.deepEqual(around(value), value);
 });
 
-test('a ring longer than the stack keeps its references', () => {
+test('a ring longer than the stack keeps its references (slow)', () => {
   const last: { next?: object } = {};
   let first = last;
   for (let count = 0; count < 20_000; count++) first = { next: first };

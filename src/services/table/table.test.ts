@@ -78,7 +78,7 @@ const shapes: readonly (readonly [name: string, golden: string, make: () => unkn
 ];
 
 for (const [name, golden, make] of shapes) {
-  test(`${name} is written in small pieces as ever, and read from any pieces`, async () => {
+  test(`${name} is written in small pieces as ever, and read from any pieces (slow)`, async () => {
     const value = make();
     const pieces = [...tableOf(value)];
     assert.ok(pieces.length > 2);

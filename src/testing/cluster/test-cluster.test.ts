@@ -28,7 +28,7 @@ test('nodes keep their data through crashes and restarts, and new ones join (slo
   assert.equal(await add(await cluster.start('d'), 1), 7);
 });
 
-test('the leader of a machine is found, also while only one node has this definition', async () => {
+test('the leader of a machine is found, also while only one node has this definition (slow)', async () => {
   const [other, newer] = [defineMachine(counter.definition), defineMachine(counter.definition)];
   await using cluster = await testCluster({ machines: { counter, other } });
   await cluster.restart('c', { machines: { counter, other: newer } });
@@ -56,7 +56,7 @@ test('a restart replaces options, and the next one keeps them', async () => {
   assert.ok(events.length > 0);
 });
 
-test('an isolated leader commits nothing, and catches up once it is healed', async () => {
+test('an isolated leader commits nothing, and catches up once it is healed (slow)', async () => {
   await using cluster = await testCluster({ stateMachine: counter });
   const leader = await cluster.leaderOf();
   cluster.isolate(leader);
@@ -72,7 +72,7 @@ test('an isolated leader commits nothing, and catches up once it is healed', asy
   assert.equal(await isolated.read(({ total }) => total), 1);
 });
 
-test('a day passes without a change of leader', async () => {
+test('a day passes without a change of leader (slow)', async () => {
   await using cluster = await testCluster({ stateMachine: counter });
   const term = (): unknown => cluster.node().status().partitions[1]?.term;
   const [termBefore, startMs] = [term(), cluster.timeMs];
@@ -97,7 +97,7 @@ test('a steady load does not hold up time or elections (slow)', async () => {
   assert.equal(await add(writer, 0), load.count);
 });
 
-test('mistakes and waits in vain end with an error', async () => {
+test('mistakes and waits in vain end with an error (slow)', async () => {
   await assert.rejects(testCluster({ nodes: 0 }), { details: { option: 'nodes' } });
   await assert.rejects(testCluster({ worker: true } as object), { details: { option: 'worker' } });
   await assert.rejects(testCluster({ tickMs: 0 }), { details: { option: 'tickMs' } });

@@ -196,7 +196,7 @@ const small = { clientCount: 4, operationCount: 60, keyCount: 2 };
 for (const unknownShare of [0, 0.1]) {
   for (const eventsPerTime of [1, 4]) {
     const how = `${100 * unknownShare} % of unknown outcome, ${eventsPerTime} events at a time`;
-    test(`every history of a right machine is linearizable (${how})`, () => {
+    test(`every history of a right machine is linearizable (${how}) (slow)`, () => {
       for (let seed = 1; seed <= 60; seed++) {
         const shape = { seed, ...small, unknownShare, eventsPerTime };
         const inKeys = check(keyValueModel(), keyValueHistory(shape));
@@ -213,7 +213,7 @@ const faults: readonly Fault[] = ['staleRead', 'lostUpdate', 'duplicateApply', '
 const caughtMin = 45;
 
 for (const fault of faults) {
-  test(`a machine with the fault ${fault} is caught in most seeds, at the right place`, () => {
+  test(`a machine with the fault ${fault} is caught in most seeds, at the right place (slow)`, () => {
     const wrong = { ...small, fault, faultShare: 0.25, unknownShare: 0.05 };
     const shapes = Array.from({ length: 60 }, (_, at) => ({ seed: at + 1, ...wrong }));
     const caught = {

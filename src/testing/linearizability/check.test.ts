@@ -230,7 +230,7 @@ suite('unknown outcomes', () => {
     assert.equal(checkLinearizability(counter, [...adds, get(41)]).verdict, 'illegal');
   });
 
-  test('more different ones than are told apart are judged as rightly', () => {
+  test('more different ones than are told apart are judged as rightly (slow)', () => {
     const lost = Array.from({ length: 600 }, (_, at) => write('a', at, [at]));
     const again = write('a', 599, [700]);
     const reads = [read('b', 599, [800, 801]), write('b', 'x', [802, 803])];

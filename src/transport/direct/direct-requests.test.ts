@@ -131,7 +131,7 @@ test('a request between nodes with different security fails with advice, and doe
   }
 });
 
-test('a node whose pins list only the others can ask itself', async (t) => {
+test('a node whose pins list only the others can ask itself (slow)', async (t) => {
   const { certificateFile, keyFile } = (await testCertificates(t, ['a']))('a');
   const pins = { b: `sha256/${Buffer.alloc(32).toString('base64')}` };
   const a = await open(t, {

@@ -98,7 +98,7 @@ for (const [type, message] of Object.entries(messages)) {
 }
 
 for (const [kind, arbitrary] of Object.entries(items)) {
-  test(`an item of kind ${kind} arrives as it was sent`, () => {
+  test(`an item of kind ${kind} arrives as it was sent (slow)`, () => {
     fc.assert(
       fc.property(arbitrary, (sent) => {
         const { frame: received } = new FrameDecoder().decode(
@@ -149,7 +149,7 @@ test('the other items of a frame are kept when one is damaged', () => {
   assert.match(decoded.firstProblem ?? '', /replica id 0/);
 });
 
-test('a damaged run is skipped', () => {
+test('a damaged run is skipped (slow)', () => {
   fc.assert(
     fc.property(entries, fc.nat(), (log, at) => {
       fc.pre(log.entries.length > 0);

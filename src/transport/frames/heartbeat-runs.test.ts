@@ -83,7 +83,7 @@ const items: fc.Arbitrary<FrameItem[]> = fc
     ),
   );
 
-test('every mixture of heartbeats arrives as it was sent, in order, in either version', () => {
+test('every mixture of heartbeats arrives as it was sent, in order, in either version (slow)', () => {
   fc.assert(
     fc.property(items, fc.constantFrom(1, 2), (sent, version) => {
       const bytes = encodedWhole(sent, version);

@@ -86,7 +86,7 @@ test('a frame with many items arrives, however small the limit of a frame is', {
   assert.equal(b.items().length, items.length);
 });
 
-test('a server that accepts one request at a time gets all of them in order', {
+test('a server that accepts one request at a time gets all of them in order (slow)', {
   timeout,
 }, async (t) => {
   const bench = openBench(t);

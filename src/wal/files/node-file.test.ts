@@ -36,7 +36,9 @@ test('a direct write keeps what precedes it, and fills its last block', { skip }
   assert.deepEqual(await readFile(path), expected);
 });
 
-test('appends of every size are read back, also through the page cache', { skip }, async (t) => {
+test('appends of every size are read back, also through the page cache (slow)', {
+  skip,
+}, async (t) => {
   const random = seededRandom(1);
   const edges = [blockBytes, 1, blockBytes - 1, directBytesMax, 7, directBytesMax + blockBytes];
   const sizes = [...edges, ...Array.from({ length: 100 }, () => 1 + random.below(9_000))];

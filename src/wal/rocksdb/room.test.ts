@@ -282,7 +282,7 @@ test('if a synced batch is missing after the store is opened again, the store fa
   });
 });
 
-test('if the store has another end after it is opened again, waiting reads fail and it can be closed', async () => {
+test('if the store has another end after it is opened again, waiting reads fail and it can be closed (slow)', async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();

@@ -234,7 +234,7 @@ test('after a power loss at any moment a snapshot is complete, or can be resumed
   assert.ok(resumedCount > seeds.length / 2, `${resumedCount} times a part of it was there`);
 });
 
-test('a snapshot is synced as it grows, so that no sync has much to do', async () => {
+test('a snapshot is synced as it grows, so that no sync has much to do (slow)', async () => {
   const inner = memoryFiles();
   let unsyncedBytes = 0;
   let unsyncedBytesMax = 0;

@@ -85,7 +85,7 @@ test('a leader that lags because its application is blocked is left to the watch
   take();
 });
 
-test('lines of the log and events beyond their limits are dropped and counted', async (t) => {
+test('lines of the log and events beyond their limits are dropped and counted (slow)', async (t) => {
   const { layers } = await ledPair(t);
   const { channel, told, wake } = blockedApplication();
   const notices = new Notices(channel);

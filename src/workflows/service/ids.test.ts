@@ -54,7 +54,7 @@ test('the form of a line stays', () => {
   assert.deepEqual([...ids.pages], [[653, '\ngkP6klo3RyLa7S7Upd/NBo000000ac7']]);
 });
 
-test('ids with a short life leave from behind those with a long one', () => {
+test('ids with a short life leave from behind those with a long one (slow)', () => {
   const ids = noIds();
   for (let at = 0; at < 6_000; at++)
     rememberId(ids, runOf(`w/${at}`, { untilMs: at < 3_000 ? 90_000 : 10_000 }), 0);

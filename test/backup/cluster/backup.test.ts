@@ -84,7 +84,7 @@ test('a leader without room for a snapshot takes the copy of a follower that has
   assert.deepEqual(await textsIn(t, await piecesOf(cluster, 'a')), ['x']);
 });
 
-test('one backup at a time; whoever stops taking pieces ends it', async () => {
+test('one backup at a time; whoever stops taking pieces ends it (slow)', async () => {
   await using cluster = await opened({ nodes: 1 });
   await write(cluster, 'x');
   const first = cluster.node('a').backup()[Symbol.asyncIterator]();
@@ -144,7 +144,7 @@ test('a backup outlives snapshots that are taken meanwhile', async (t) => {
   assert.equal((await snapshotFiles(cluster)).length, 1, 'nobody needs the other one any more');
 });
 
-test('a log that a snapshot of the leader has replaced is copied once it begins behind that', async () => {
+test('a log that a snapshot of the leader has replaced is copied once it begins behind that (slow)', async () => {
   await using cluster = await opened({
     machine: undefined,
     settings: { trailingEntries: 0, logOnlyCompaction: 'checkpoint' },

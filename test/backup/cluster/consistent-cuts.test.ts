@@ -96,7 +96,7 @@ test('beside a member of 0.3.0, a backup is made as before, and says that it is 
   assert.deepEqual(textsOf(fresh, 'a'), ['x']);
 });
 
-test('a backup sends no message to a sleeping partition', async () => {
+test('a backup sends no message to a sleeping partition (slow)', async () => {
   await using cluster = await opened({ partitions: 2 });
   await cluster.run(5 * electionMs);
   const addressed = new Set<number>();

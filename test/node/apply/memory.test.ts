@@ -84,7 +84,7 @@ async function opened(settings: Partial<NodeOptions> = {}, partitions = 1) {
   });
 }
 
-test('while one replica is full, every node refuses writes that add data, and all else goes on', async () => {
+test('while one replica is full, every node refuses writes that add data, and all else goes on (slow)', async () => {
   await using cluster = await opened();
   await cluster.set('c', { heapBytes: 80 * mib });
   const lastIndex = (): unknown => cluster.node('a').status().partitions[1]?.lastIndex;
@@ -167,7 +167,7 @@ test('a finding warns before the refusal, which ends by itself a little below wh
   );
 });
 
-test('the container counts, and so does the heap that a snapshot needs', async () => {
+test('the container counts, and so does the heap that a snapshot needs (slow)', async () => {
   await using cluster = await opened();
   await cluster.set('b', { residentBytes: 850 * mib });
   assert.match((await cluster.driveFailure(cluster.add('a'))).message, /b.*memory of 1000 MiB/);
@@ -178,7 +178,7 @@ test('the container counts, and so does the heap that a snapshot needs', async (
   assert.equal(await cluster.outcome(cluster.add('a')), 'MEMORY_FULL');
 });
 
-test('a full node stops no partition of which it has no replica, and a move ends the refusal', async () => {
+test('a full node stops no partition of which it has no replica, and a move ends the refusal (slow)', async () => {
   await using cluster = await opened({}, 2);
   await cluster.set('c', { heapBytes: 90 * mib });
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [2] }));

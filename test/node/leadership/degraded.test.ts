@@ -85,7 +85,7 @@ test('a leader with a slow disk stays if no quorum without it is quicker', async
   for (const nodeId of 'abc') assert.equal((await write(cluster, nodeId)).term, term);
 });
 
-test('a leader with a quick disk waits for slow followers', async () => {
+test('a leader with a quick disk waits for slow followers (slow)', async () => {
   await using cluster = await ledByA();
   setLatency(cluster, 'bc', 3.5);
   for (let count = 0; count < 3; count++) await write(cluster, 'a');
@@ -101,7 +101,7 @@ test('a leader that lags because its disk is a little slower than slow ones stay
   assert.deepEqual(givenAway(cluster, 'a'), []);
 });
 
-test('a leader whose disk hangs gives way to slow disks', async () => {
+test('a leader whose disk hangs gives way to slow disks (slow)', async () => {
   await using cluster = await ledByA();
   setLatency(cluster, 'bc', 2);
   cluster.seat('a').disk.hold();
@@ -130,7 +130,7 @@ test('a pre-vote is granted without waiting for the disk, so that slow disks spl
   assert.equal(termOf(cluster), term + 1);
 });
 
-test('a retried write on slow disks takes no longer than another', async () => {
+test('a retried write on slow disks takes no longer than another (slow)', async () => {
   await using cluster = await ledByA();
   setLatency(cluster, 'abc', 3);
   await write(cluster, 'a');
@@ -238,7 +238,7 @@ for (const history of ['a pause', 'slow disks'])
     await cluster.until(() => givenAway(cluster, 'a').length > 0, 'a gives way', 2 * electionMs);
   });
 
-test('a leader whose entries do not arrive gives way as quickly after slow disks as before', async () => {
+test('a leader whose entries do not arrive gives way as quickly after slow disks as before (slow)', async () => {
   await using cluster = await ledByA();
   setLatency(cluster, 'abc', 9);
   await write(cluster, 'a');
@@ -368,7 +368,7 @@ test('a candidate that hears nobody does not hold its voters back', async () => 
   );
 });
 
-test('a leader keeps its term while the voter that it needs is blocked again and again', async () => {
+test('a leader keeps its term while the voter that it needs is blocked again and again (slow)', async () => {
   await using cluster = await ledByA();
   await cluster.crash('c');
   // As a log store does whose syncs block the event loop.
@@ -525,7 +525,7 @@ test('it is not blamed for followers whose disks were full or hung (slow)', asyn
   }
 });
 
-test('a follower that is slow to answer a probe gets its entries once', async () => {
+test('a follower that is slow to answer a probe gets its entries once (slow)', async () => {
   await using cluster = await ledByA();
   cluster.isolate(['c'], 'cut');
   await write(cluster, 'a');

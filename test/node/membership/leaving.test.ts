@@ -139,7 +139,7 @@ test('a leaving node gets no role from a leader, until a caller takes its remova
   assert.deepEqual(membersOf(cluster), ['ab/c', 'ab/c']);
 });
 
-test('a removal that would leave no majority is refused before anything is changed', async () => {
+test('a removal that would leave no majority is refused before anything is changed (slow)', async () => {
   await using cluster = await running();
   await cluster.crash('c');
   const node = cluster.node('a');

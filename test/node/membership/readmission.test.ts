@@ -254,7 +254,7 @@ test('the readmission goes on when the node that was asked, or a leader, is gone
   await untilDone(cluster, 'e');
 });
 
-test('two callers at once readmit a member once', async () => {
+test('two callers at once readmit a member once (slow)', async () => {
   await using cluster = await withWipedC();
   const calls = ['a', 'b', 'a'].map((nodeId) => cluster.node(nodeId).readmit('c'));
   for (const { replicaId } of await cluster.drive(Promise.all(calls))) {

@@ -363,7 +363,7 @@ test('without the option, explain recommends it when absent voters pile up', asy
   assert.match(`${(await findingAbout(cluster, 'a'))?.nextStep}`, /1 of 4.*--voters 3/);
 });
 
-test('an absent member is critical only while it has a vote', async () => {
+test('an absent member is critical only while it has a vote (slow)', async () => {
   await using cluster = await standbyCluster();
   await cluster.crash('a');
   await cluster.run(3 * electionMs);

@@ -57,7 +57,7 @@ test('a burst of writes needs one request for each group, and keeps its order am
   assert.equal(requestCount(), 4);
 });
 
-test('large writes make smaller groups', async () => {
+test('large writes make smaller groups (slow)', async () => {
   await using cluster = await ledCluster();
   const requestCount = await countRequests(cluster);
   const value = 'x'.repeat(groupLimits.bytesMax / 3);
@@ -75,7 +75,7 @@ test('writes go alone while a member runs an earlier release', async () => {
   assert.deepEqual(await endsOf(cluster, [pinned]), ['UPGRADE_NEEDED']);
 });
 
-test('callers that give up while their group is queued leave it, and the others keep their place', async () => {
+test('callers that give up while their group is queued leave it, and the others keep their place (slow)', async () => {
   await using cluster = await ledCluster();
   cluster.isolate(['b']);
   await cluster.until(() => cluster.node('b').leaderOf(1) === undefined, 'b has no leader');

@@ -126,7 +126,7 @@ test('keys outlast a split and a merge (slow)', async () => {
   await countAll(3);
 });
 
-test('a write without a key gets its result although its partition was split before the answer came', async () => {
+test('a write without a key gets its result although its partition was split before the answer came (slow)', async () => {
   await using cluster = await counterCluster();
   for (const partitionId of [0, 1]) await cluster.makeLeader('a', partitionId);
   cluster.network.setLink('a', 'c', 'drop');
@@ -153,7 +153,7 @@ test('a key refuses other data and lower sequences', async () => {
   assert.deepEqual(textsOf(cluster, 'b'), ['x', 'z']);
 });
 
-test('a full table refuses new keys until old ones have had their time, and still takes retries', async () => {
+test('a full table refuses new keys until old ones have had their time, and still takes retries (slow)', async () => {
   await using cluster = await ledCluster({ sessionsMax: 1, sessionMs: 1_000, queuedEntriesMax: 2 });
   const other = { idempotencyKey: 'order-2' };
   await cluster.drive(put(cluster, 'a', keyed));
@@ -203,7 +203,7 @@ test('clients get half of the keys, and bursts of a node take neither keys nor n
   assert.deepEqual(codes, ['ok', 'ok', 'ok', 'ok', full, full]);
 });
 
-test('JSON in another order repeats a write once all members can tell, and the same bytes always do', async () => {
+test('JSON in another order repeats a write once all members can tell, and the same bytes always do (slow)', async () => {
   const [first, reordered] = ['{"a":1,"b":[2]}', '{"b":[2],"a":1}'];
   await using cluster = await ledCluster({ holdGeneration: 5 });
   await cluster.drive(put(cluster, 'a', keyed, first));

@@ -355,7 +355,7 @@ test('writes that waited on a replica which then gets a snapshot are answered', 
   assert.deepEqual(cluster.journal('a').entries, cluster.journal('b').entries);
 });
 
-test('a snapshot that a state machine takes its time for does not overwrite a newer one that arrives meanwhile', async () => {
+test('a snapshot that a state machine takes its time for does not overwrite a newer one that arrives meanwhile (slow)', async () => {
   // Node c takes very long for its own checkpoint, and meanwhile falls so far behind that it is
   // sent a newer one.
   let isSlow = false;

@@ -68,7 +68,7 @@ test('what trails a checkpoint is bounded in bytes as well, also after a restart
   }
 });
 
-test('what a hold kept is compacted as soon as it is released or moved', async () => {
+test('what a hold kept is compacted as soon as it is released or moved (slow)', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 5 } });
   await cluster.openAll();
   await write(cluster, 40);

@@ -109,7 +109,7 @@ test('what JavaScript passes in place of arguments is taken as nothing, or refus
   }
 });
 
-test('data that cannot be read fails its own write, and is not counted any more', async () => {
+test('data that cannot be read fails its own write, and is not counted any more (slow)', async () => {
   await using cluster = nodeCluster({ settings: { appendBytesMax: 1_024 } });
   await cluster.openAll();
   await cluster.makeLeader('a');

@@ -187,7 +187,7 @@ test('a node that joins with a clock that is behind does not take a single node 
   assert.equal(await leadOfLog(cluster), 0);
 });
 
-test('timers go on in a partition without writes when the clock has been set back', async () => {
+test('timers go on in a partition without writes when the clock has been set back (slow)', async () => {
   let ringCount = 0;
   const ring = (_state: object, _input: void, { setTimer }: CommandContext): void => {
     ringCount += 1;

@@ -58,7 +58,7 @@ test('a request that waits for a lock keeps its place past its lease (slow)', as
   assert.equal(next.token, first.token + 1);
 });
 
-test('a request whose place in the line has ended is not told that it holds the lock', async (t) => {
+test('a request whose place in the line has ended is not told that it holds the lock (slow)', async (t) => {
   await using stage = await openStage(t);
   const { service, pass, finish } = stage;
   const { token } = await finish(acquire(service, {}));

@@ -91,7 +91,7 @@ test('with mutual TLS a certificate of the CA is asked for, but for health check
   assert.match((await ask(`${url}/v1/status`, stranger))[1], /"reason":"wrong-certificate"/);
 });
 
-test('where tokens are asked for too, a certificate is not enough', async (t) => {
+test('where tokens are asked for too, a certificate is not enough (slow)', async (t) => {
   const directory = await certificates(t);
   const caFile = path.join(directory, 'ca.pem');
   const files = { ...filesIn(directory), caFile };

@@ -64,7 +64,7 @@ test('a key begins with its query, and outlasts the dropped events of other keys
     });
 });
 
-test('the reads after a write do not grow with the number of subscribers', async () => {
+test('the reads after a write do not grow with the number of subscribers (slow)', async () => {
   let readCount = 0;
   const counting = () => {
     const machine = counters();

@@ -153,7 +153,7 @@ const author = defineMachine({
   queries: { refusals: (state) => state.refusals },
 });
 
-test('a message passes the schema of another service, and one that fails is answered or kept', async () => {
+test('a message passes the schema of another service, and one that fails is answered or kept (slow)', async () => {
   await using cluster = await testCluster({ nodes: 1, machines: { author, board: first } });
   const node = cluster.node();
   const [{ write, refusals }, { notes }] = [node.service(author), node.service(first)];

@@ -101,7 +101,7 @@ test('a state machine that throws causes no crash report', async (t) => {
   assert.deepEqual(readdirSync(directory), []);
 });
 
-test('without a directory no report is written, and the replica still stops', async () => {
+test('without a directory no report is written, and the replica still stops (slow)', async () => {
   await using cluster = nodeCluster();
   const error = await breakRule(cluster);
   assert.deepEqual(error.details, { partitionId: 1 });

@@ -73,7 +73,7 @@ test('a session table is decoded a slice at a time, and holds few bytes that it 
   }
 });
 
-test('a session table comes back equal wherever its pieces end', () => {
+test('a session table comes back equal wherever its pieces end (slow)', () => {
   const original = sessionTableWith(3, 40);
   const bytes = bytesOf(original);
   for (let pieceBytes = 1; pieceBytes <= bytes.length; pieceBytes++) {

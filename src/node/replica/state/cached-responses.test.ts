@@ -28,7 +28,7 @@ function byIndex(receipts: Iterable<Receipt>): Receipt[] {
   return [...receipts].sort((a, b) => a.place.index - b.place.index);
 }
 
-test('the table agrees with a Map while it grows and shrinks', () => {
+test('the table agrees with a Map while it grows and shrinks (slow)', () => {
   const random = seededRandom(1);
   const [table, model] = [new CachedResponses(), new Map<string, Receipt>()];
   let index = 0;

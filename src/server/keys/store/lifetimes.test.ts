@@ -181,7 +181,7 @@ test('a renewal gives a lease its whole time again, unless it comes too late', a
   }
 });
 
-test('a release deletes a bounded number of the keys that still have its lease', () => {
+test('a release deletes a bounded number of the keys that still have its lease (slow)', () => {
   const [log, machine] = [new Log(), new KeyValueMachine()];
   const other = `${lease.slice(0, -1)}e`;
   for (let count = 0; count < entryChangesMax + 3; count++)

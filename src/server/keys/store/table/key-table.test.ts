@@ -25,7 +25,7 @@ function nameOf(number: number): string {
   return `key-${String(number).padStart(9, '0')}`;
 }
 
-test('after any changes the keys come in ascending order from any start', () => {
+test('after any changes the keys come in ascending order from any start (slow)', () => {
   const seed = 20_260_101;
   const random = seededRandom(seed);
   const table = new KeyTable();

@@ -77,7 +77,7 @@ const changes: Record<string, () => Promise<KeyValueMachine>> = {
 };
 
 for (const [name, change] of Object.entries(changes)) {
-  test(`${name} serves before its keys have moved`, async () => {
+  test(`${name} serves before its keys have moved (slow)`, async () => {
     const moved = await change();
     await moved.query(sizeRequest);
     const moving = await change();
