@@ -12,7 +12,6 @@ import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { transform } from 'esbuild';
-import { compacted } from '../../scripts/join-modules.mjs';
 import {
   packageJson,
   packedFiles,
@@ -85,6 +84,8 @@ test('no module is in two files, and a function keeps its name in a joined one',
 });
 
 test('the build changes only the comments and the layout of a module', async () => {
+  const script = new URL('../../scripts/join-modules.mjs', import.meta.url).href;
+  const { compacted } = (await import(script)) as { compacted: (text: string) => string };
   const folders = ['dist/.modules', 'node_modules/{@bufbuild/protobuf,@connectrpc/*}/dist/esm'];
   const modules = globSync(
     folders.map((folder) => `${folder}/**/*.js`),

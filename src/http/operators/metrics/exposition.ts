@@ -2,6 +2,7 @@
 // Prometheus client is loaded with the server: loading it at the first scrape would block a running
 // node. Its entry loads 90 modules, a tenth of a server's start, so only these are imported.
 
+// oxlint-disable-next-line triple-slash-reference -- Declarations of modules cannot be imported.
 /// <reference path="./client-modules.d.ts" />
 
 import gc from '@prometheus-io/client/lib/metrics/gc.js';
