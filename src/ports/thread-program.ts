@@ -1,6 +1,7 @@
 // Locates the entry files of worker threads. These files exist in the sources and in the installed
 // package, but not in a bundle.
 
+import { existsSync } from 'node:fs';
 import { KommanderError } from '../base/errors.ts';
 
 export interface ThreadProgram {
@@ -22,7 +23,9 @@ export function threadProgram(request: ThreadProgram): URL {
   const { callerUrl = '', caller, program, feature, alternative } = request;
   const [, folder, ending] =
     new RegExp(`^(.*)/${caller}(\\.[jt]s)(?:[?#].*)?$`).exec(callerUrl) ?? [];
-  if (folder !== undefined) return new URL(`${folder}/${program}${ending}`);
+  const url = folder === undefined ? undefined : new URL(`${folder}/${program}${ending}`);
+  // webpack keeps the path that the caller had on the host of the build.
+  if (url !== undefined && existsSync(url)) return url;
   throw new KommanderError(
     `${feature} runs files of the package, which a bundle does not have: keep kommander out of the bundle ` +
       `(esbuild: --external:kommander), or ${alternative}`,
