@@ -159,7 +159,7 @@ test('a guard has no answer if a retry has kept the removed step behind a repeat
   await story.retry(true);
   const body: Body = (flow, work) => work('reserve').then(() => replaced(flow, work, 0 as never));
   stage.work(story.define(body, ['charge']));
-  assert.match((await story.reached('stuck')).error ?? '', /the removed "charge"/);
+  assert.match((await story.reached('stuck')).error ?? '', /removed "charge".* earlier code/);
 });
 
 test('a guard is true for a step that a retry has kept behind it', async () => {

@@ -104,3 +104,14 @@ test('a takeover notes no item as lost that a long map beside a failed one has y
     ['reserve 0', ['charge 0']],
   );
 });
+
+test('the inner maps of a lowered one do not use up the steps that a run may have open', async () => {
+  const numbers = Array.from({ length: 100 }, (_, at) => at);
+  const oneByOne = (flow: Flow, each: (at: number) => unknown) =>
+    flow.map(numbers, each, { concurrency: 1 });
+  const { invocation } = await replayOf(
+    (flow) => oneByOne(flow, (row) => oneByOne(flow, (at) => flow.step(`${row} ${at}`, () => {}))),
+    numbers.map((row) => done(`${row} 0`)),
+  );
+  assert.deepEqual([invocation.stuckReason(), invocation.open.size], [undefined, 100]);
+});

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defineWorkflow } from '../../src/workflows/index.ts';
-import { noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
+import { defineWorkflow, type Workflow } from '../../src/workflows/index.ts';
+import { type Change, noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
 import { notedRemovalsMax } from '../../src/workflows/worker/guards.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { presentStep } from '../../src/workflows/worker/tasks.ts';
@@ -138,4 +138,34 @@ test('a history notes the removed names once, up to a bound', async () => {
   replay.addEntry(first);
   const second = replay.invocation.guards.noteOf('file');
   assert.deepEqual([first.value, second.value], [removed.slice(1), []]);
+});
+
+async function replayOf(workflow: Workflow, ...history: Change[]) {
+  const replay = new Replay(workflow, script);
+  for (const entry of history) replay.addEntry(entry);
+  await replay.advance();
+  return replay.invocation;
+}
+
+const lost = (name: string, isSure = true): Change => ({ ...noteOf('lost', name), value: isSure });
+
+test('a lost step passes a guard only if a worker has surely come to it, and not to the guarded one', async () => {
+  const order = defineWorkflow('order', async (flow) => {
+    if (!flow.hasPassed('screen')) await flow.step('screen', () => 1);
+    await flow.step('charge', () => 1);
+  });
+  const nextAfter = async (...history: Change[]) => [...(await replayOf(order, ...history)).names];
+  assert.deepEqual(await nextAfter(lost('charge')), ['charge']);
+  assert.deepEqual(await nextAfter(lost('charge', false)), ['screen']);
+  assert.deepEqual(await nextAfter(lost('charge'), lost('screen')), ['screen']);
+});
+
+test('a removed step is held back only for a guarded step in doubt, and only in older code', async () => {
+  const older = defineWorkflow('order', (flow) => flow.step('charge', () => 1));
+  const guard = { ...noteOf('reached', 'collect'), value: ['charge'] };
+  const isStuck = async (workflow: Workflow, step: string) =>
+    (await replayOf(workflow, guard, lost(step))).stuckReason() !== undefined;
+  assert.equal(await isStuck(older, 'collect'), true);
+  assert.equal(await isStuck(older, 'pack'), false);
+  assert.equal(await isStuck({ ...older, removed: ['charge'] }, 'collect'), false);
 });
