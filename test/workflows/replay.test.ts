@@ -169,3 +169,12 @@ test('a removed step is held back only for a guarded step in doubt, and only in 
   assert.equal(await isStuck(older, 'pack'), false);
   assert.equal(await isStuck({ ...older, removed: ['charge'] }, 'collect'), false);
 });
+
+test('a kept function fits every history that a new call of it would fit', async () => {
+  const replay = new Replay(onboarding, script);
+  await replay.advance();
+  replay.addEntry({ name: 'signed', kind: 'signal', state: 'waiting', target: 'signed', size: 0 });
+  await replay.advance();
+  assert.equal(replay.invocation.stuckReason(), undefined);
+  assert.deepEqual([...replay.invocation.names], ['signed']);
+});

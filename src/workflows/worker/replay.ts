@@ -35,7 +35,6 @@ export class Replay implements Replayed {
   onUpdate: (() => void) | undefined;
   /** An outcome has since left the history, or another worker has begun a step that was skipped. */
   #isOutdated = false;
-  #hasTriedGuards = false;
   /** The mistake of a running step, which the next call of the function would not make again. */
   #stepError: Failure | undefined;
   readonly #isTrial: boolean;
@@ -61,9 +60,15 @@ export class Replay implements Replayed {
 
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
+    const hadAnswers = this.invocation.guards.answers.size > 0;
     await (this.#isOutdated ? this.#callAgain() : this.#deliverOutcomes());
-    if (this.invocation.unaskedNames.size > 0 && !this.#hasTriedGuards)
-      await this.#skipPassedGuards();
+    // The guards have answered for a shorter history, and another worker has since gone on.
+    if (hadAnswers && this.invocation.unaskedNames.size > 0) {
+      this.assumedGuards.clear();
+      this.#checkedGuards.clear();
+      await this.#callAgain();
+    }
+    if (this.invocation.unaskedNames.size > 0) await this.#skipPassedGuards();
     if (this.#isTrial || this.invocation.guards.answers.size === 0) return;
     if (this.workflow.removed?.length) await this.#checkGuards();
     if (this.records.begunSteps.size > 0) await this.#passBegunSteps();
@@ -124,7 +129,6 @@ export class Replay implements Replayed {
       await this.#assume(name, false);
       if (unaskedCount() > bestCount) await this.#assume(name, true);
     }
-    this.#hasTriedGuards = tried.length > 0;
   }
 
   /**
