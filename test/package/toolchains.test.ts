@@ -100,12 +100,18 @@ test('in a bundle, what needs a thread is refused with advice before anything is
   }));
 
 test('the program of a thread is looked for only from the own file of its caller', () => {
-  const wanted = { caller: 'wal/sqlite', program: 'wal/worker', feature: 'it', alternative: 'not' };
-  const found = threadProgram({ ...wanted, callerUrl: 'file:///app/dist/wal/sqlite.js?tsx=1' });
-  assert.equal(found.href, 'file:///app/dist/wal/worker.js');
-  assert.throws(() => threadProgram({ ...wanted, callerUrl: 'file:///app/wal/bundle.js' }), {
-    code: 'MISSING_DEPENDENCY',
-  });
+  const wanted = {
+    caller: 'wal/sqlite',
+    program: 'wal/sqlite/worker',
+    feature: 'it',
+    alternative: 'not',
+  };
+  const dist = new URL('../../dist', import.meta.url).href;
+  const found = threadProgram({ ...wanted, callerUrl: `${dist}/wal/sqlite.js?tsx=1` });
+  assert.equal(found.href, `${dist}/wal/sqlite/worker.js`);
+  // The second is a path of the host on which webpack has made a bundle.
+  for (const callerUrl of [`${dist}/wal/bundle.js`, `${dist}/gone/wal/sqlite.js`])
+    assert.throws(() => threadProgram({ ...wanted, callerUrl }), { code: 'MISSING_DEPENDENCY' });
 });
 
 test('an error of SQLite that has only its text, as in Deno, has its code', () => {

@@ -362,6 +362,9 @@ test('a worker keeps to its concurrency, and runs are listed in pages (slow)', a
 
 test('failed runs, and runs that no worker takes, are findings and metrics (slow)', async () => {
   const node = cluster.node();
+  const failing = defineWorkflow('failing', () => Promise.reject(new Error('no')));
+  flows.work([failing], { onError() {} });
+  await assert.rejects(flows.run(failing), { code: 'WORKFLOW_FAILED' });
   const id = await flows.start('gone');
   await cluster.advance(61_000);
   const { findings } = await node.explain();
