@@ -80,8 +80,15 @@ export function sqliteReplica(
     async read(work) {
       const inputs = [{ at: works.push(work) - 1 }];
       const call = { name: 'read', key: '', firstVersion: 1, lastVersion: 9, inputs };
-      const answer = await machine.query(encodeRequest(call, replicaTimeMs + 1_000));
-      return (dataCodec.decode(answer) as unknown[])[1];
+      // On a busy host any query may count as slow, and then pauses on timers that do not keep the
+      // process alive. A node would do that itself.
+      const alive = systemClock.keepAlive?.();
+      try {
+        const answer = await machine.query(encodeRequest(call, replicaTimeMs + 1_000));
+        return (dataCodec.decode(answer) as unknown[])[1];
+      } finally {
+        alive?.cancel();
+      }
     },
     switchTo: (version) =>
       apply(
