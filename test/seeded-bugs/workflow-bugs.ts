@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 56,
+    seed: 36,
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -43,7 +43,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run begins its undos while its children are under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 3 } }],
   },
   {
@@ -246,7 +246,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out by the list of the code that has begun it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 16,
     places: [
       { function: 'timeOut', beside: 'takerOf', change: { condition: 'never' } },
       { function: 'relist', beside: 'takerOf', change: { returns: 'undefined' } },
@@ -292,7 +292,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A retry drops the last caught error, whatever the function has thrown.',
     profile: 'calm',
     model: 'workflows',
-    seed: 14,
+    seed: 4,
     places: [
       {
         function: 'sourceOf',
@@ -314,7 +314,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'After a retry, a wait takes a signal that came after a step which was undone.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    seed: 1,
     places: [{ function: 'rewind', beside: 'droppedIn', change: { without: 'outdatedBy' } }],
   },
   {
