@@ -49,7 +49,7 @@ test('commands under a lease (slow)', { skip }, async (t) => {
   await t.test('the program gets the token, gives its exit code, and leaves nothing', async () => {
     const file = join(folder, 'token');
     const script = 'sleep 600 & echo $KOMMANDER_FENCING_TOKEN $! > "$0"; exit 7';
-    assert.equal((await run('lock l --lease 2s -- sh -c', script, file)).code, 7);
+    assert.equal((await run('lock l -- sh -c', script, file)).code, 7);
     const [token, left = 0] = readFileSync(file, 'utf8').split(' ').map(Number);
     assert.equal(token, 1);
     await endOf(left);
@@ -73,7 +73,7 @@ test('commands under a lease (slow)', { skip }, async (t) => {
 
   await t.test('the whole process group is stopped when the lock is lost', async () => {
     const file = join(folder, 'lost');
-    const running = run('lock lost --lease 2s --', ...stubborn(file));
+    const running = run('lock lost --', ...stubborn(file));
     const child = await idIn(file);
     const holder = await client.lock('lost').holder();
     await fetch(`${url}/v1/locks/lost/release?token=${holder?.token}`, { method: 'POST' });
@@ -111,4 +111,31 @@ test('a program is stopped when its lease runs out without news (slow)', { skip 
   const lease = { signal: new AbortController().signal, restMs };
   const ending = await runUnderLease(lease, { words: stubborn(file), variables: {}, graceMs: 20 });
   assert.deepEqual(ending, { exitCode: 137, wasStopped: true });
+});
+
+test('a renewal counts while the supervisor is starting (slow)', { skip }, async () => {
+  const lease = { signal: new AbortController().signal, restMs: () => 1 };
+  const ending = runUnderLease(lease, {
+    words: ['sh', '-c', 'exit 7'],
+    variables: {},
+    graceMs: 20,
+  });
+  lease.restMs = () => 60_000;
+  assert.deepEqual(await ending, { exitCode: 7, wasStopped: false });
+});
+
+test('no program begins after a loss during that start (slow)', { skip }, async () => {
+  const loss = new AbortController();
+  const lease = { signal: loss.signal, restMs: () => 60_000 };
+  // An attempt to start this program would end with 127.
+  const ending = runUnderLease(lease, { words: ['no-such-program'], variables: {}, graceMs: 20 });
+  loss.abort();
+  assert.deepEqual(await ending, { exitCode: 1, wasStopped: true });
+});
+
+test('a signal during that start reaches the program (slow)', { skip }, async () => {
+  const lease = { signal: new AbortController().signal, restMs: () => 60_000 };
+  const ending = runUnderLease(lease, { words: ['sleep', '30'], variables: {}, graceMs: 20 });
+  process.emit('SIGHUP', 'SIGHUP');
+  assert.deepEqual(await ending, { exitCode: 129, wasStopped: false });
 });

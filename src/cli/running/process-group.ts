@@ -31,7 +31,10 @@ export type SupervisorOrder =
   | { readonly kind: 'signal'; readonly signal: NodeJS.Signals }
   | { readonly kind: 'stop' };
 
-/** From the supervisor: the program's process group at its start, and later how it has ended. */
+/**
+ * From the supervisor: an empty report when it is ready, the program's process group at its start,
+ * and later how it has ended.
+ */
 export interface Report {
   readonly groupId?: number | undefined;
   readonly ending?: ProcessExit;

@@ -37,9 +37,10 @@ process.on('message', (order: SupervisorOrder) => {
   else stop();
 });
 if (!process.connected) process.exit();
+report({});
 
 function start({ words, variables, input, ...program }: Program, endMs: number): void {
-  // If the lease has run out while this process was starting, the program must not begin.
+  // If the lease has run out before this order has arrived, the program must not begin.
   if (sharedTimeMs() >= endMs) return end({ exitCode: 1, wasStopped: true });
   const [file = '', ...rest] = words;
   graceMs = program.graceMs;

@@ -4,6 +4,7 @@
 import { fork } from 'node:child_process';
 import { constants } from 'node:os';
 import path from 'node:path';
+import type { Timer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import {
   type ProcessExit,
@@ -34,15 +35,21 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
   const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
   // The supervisor may have ended already, which its `close` event reports.
   const sendOrder = (order: SupervisorOrder): void => void supervisor.send(order, () => {});
-  const endMs = (): number => sharedTimeMs() + lease.restMs();
+  const endMs = (): number => sharedTimeMs() + (lease.signal.aborted ? 0 : lease.restMs());
+  let timer: Timer | undefined;
   const extend = (): void => {
     sendOrder({ kind: 'extend', endMs: endMs() });
     timer = systemClock.setTimer(extendEveryMs, extend);
   };
-  const stop = (): void => sendOrder({ kind: 'stop' });
-  const forwardSignal = (signal: NodeJS.Signals): void => sendOrder({ kind: 'signal', signal });
-  sendOrder({ kind: 'start', ...program, endMs: endMs() });
-  let timer = systemClock.setTimer(extendEveryMs, extend);
+  // On a busy host the supervisor may need longer to start than the lease lasts without a renewal.
+  // So it is told the end of the lease only when it has reported that it is ready.
+  const started = new Promise((resolve) => supervisor.once('message', resolve)).then(() => {
+    sendOrder({ kind: 'start', ...program, endMs: endMs() });
+    timer = systemClock.setTimer(extendEveryMs, extend);
+  });
+  const stop = (): void => void started.then(() => sendOrder({ kind: 'stop' }));
+  const forwardSignal = (signal: NodeJS.Signals): void =>
+    void started.then(() => sendOrder({ kind: 'signal', signal }));
   lease.signal.addEventListener('abort', stop);
   const signals =
     process.platform === 'win32' ? passedSignals.slice(0, 2) : [...passedSignals, ...otherSignals];
@@ -61,7 +68,7 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
       resolve(report.ending ?? { exitCode: 128 + constants.signals.SIGKILL, wasStopped: false });
     });
   }).finally(() => {
-    timer.cancel();
+    timer?.cancel();
     lease.signal.removeEventListener('abort', stop);
     for (const signal of signals) process.off(signal, forwardSignal);
   });
