@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Workflow } from '../../src/workflows/index.ts';
 import { type Change, noteOf, sizeOf } from '../../src/workflows/service/entries.ts';
-import { notedRemovalsMax } from '../../src/workflows/worker/guards.ts';
+import { notedRemovalsMax, triedGuardsMax } from '../../src/workflows/worker/guards.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { presentStep } from '../../src/workflows/worker/tasks.ts';
 
@@ -158,6 +158,21 @@ test('a lost step passes a guard only if a worker has surely come to it, and not
   assert.deepEqual(await nextAfter(lost('charge')), ['charge']);
   assert.deepEqual(await nextAfter(lost('charge', false)), ['screen']);
   assert.deepEqual(await nextAfter(lost('charge'), lost('screen')), ['screen']);
+});
+
+test('lost steps pass a bounded number of parallel guards', async () => {
+  const items = Array.from({ length: triedGuardsMax + 1 }, (_, at) => at);
+  const order = defineWorkflow('order', (flow) =>
+    Promise.all(
+      items.map(async (item) => {
+        if (!flow.hasPassed(`screen ${item}`)) await flow.step(`screen ${item}`, () => 1);
+        await flow.step(`charge ${item}`, () => 1);
+      }),
+    ),
+  );
+  const charges = items.map((item) => `charge ${item}`);
+  const { names } = await replayOf(order, ...charges.map((name) => lost(name)));
+  assert.deepEqual([...names], charges.with(-1, `screen ${triedGuardsMax}`));
 });
 
 test('a removed step is held back only for a guarded step in doubt, and only in older code', async () => {

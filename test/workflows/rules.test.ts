@@ -200,6 +200,21 @@ for (const [name, grace] of Object.entries(graces))
     assert.deepEqual(story.log, ['invoice']);
   });
 
+test('a run that is stuck for a held signal goes to the worker whose code reads it', async () => {
+  const story = new Story(stage);
+  await story.begin(invoice((flow) => flow.waitFor('reviewed')));
+  await story.signal('viewed', 'paid', 'reviewed');
+  await story.reached('stuck');
+  const readingAgain = invoice(async (flow) => {
+    await flow.waitFor('reviewed');
+    await flow.waitForAny('late', ['paid'], { timeout: 0 });
+    await flow.waitFor('closed');
+  });
+  stage.work(story.define(readingAgain));
+  await stage.cluster.advance(50);
+  assert.equal((await stage.flows.inspect(story.name, 'one'))?.waitsFor, 'closed');
+});
+
 test('a held signal that came after the decision stops no run', async () => {
   const story = new Story(stage);
   const body = invoice((flow) => flow.sleep('grace', '1h'));

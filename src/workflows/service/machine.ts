@@ -26,16 +26,13 @@ import {
   shardOf,
   type Turn,
 } from './state.ts';
+import { byName, byRun, byShard } from './v1/keys.ts';
 import { firstDefinition } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
 import { answer, onTimerDue, reply } from './waits.ts';
 import { check, late, renew, review, save, take } from './worker-commands.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
-
-const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
-const byRun = { key: ({ run }: { readonly run: string }): string => shardOf(run) };
-const byShard = { key: ({ shard }: { readonly shard: string }): string => shard };
 
 /**
  * The versions of this service come with releases, so the option `holdGeneration` must also keep it
@@ -92,17 +89,17 @@ function commandsOf(version: number) {
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
     sweep: command({ key: (shard: string) => shard }, inShard(sweep)),
-    due: command(byRun, inShard(onTimerDue)),
-    startChild: command(byName, inShard(startChild)),
-    undoChild: command(byName, inShard(undoChild)),
-    abandon: command(byName, inShard(abandon)),
-    release: command(byShard, inShard(release)),
-    answer: command(byRun, inShard(answer)),
-    reply: command(byRun, inShard(reply)),
+    due: command({ key: byRun }, inShard(onTimerDue)),
+    startChild: command({ key: byName }, inShard(startChild)),
+    undoChild: command({ key: byName }, inShard(undoChild)),
+    abandon: command({ key: byName }, inShard(abandon)),
+    release: command({ key: byShard }, inShard(release)),
+    answer: command({ key: byRun }, inShard(answer)),
+    reply: command({ key: byRun }, inShard(reply)),
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(requestPlace)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(releasePlace)),
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
-    confirmPlace: command(byRun, inShard(confirmPlace)),
+    confirmPlace: command({ key: byRun }, inShard(confirmPlace)),
   };
 }
 

@@ -53,10 +53,8 @@ function progressOf(state: Shards, key: string, timeMs: number): Progress | unde
 
 /** The query `timeline`, which tells whether this version of the service would refuse a retry. */
 export function timelineQuery(version: number) {
-  return query(
-    { key: (name: RunName) => shardOf(keyOf(name)) },
-    (state: Shards, question: TimelineRequest) =>
-      viewOf(state, keyOf(question), (run, shard) => timelineOf(run, { shard, version }, question)),
+  return query({ key: inputs.named.key }, (state: Shards, question: TimelineRequest) =>
+    viewOf(state, keyOf(question), (run, shard) => timelineOf(run, { shard, version }, question)),
   );
 }
 

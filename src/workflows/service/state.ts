@@ -9,15 +9,10 @@ import type { Problem } from '../problems.ts';
 import type { Entry, RemainingEffect } from './entries.ts';
 import type { Ids } from './ids.ts';
 import { keyOf, nameOf, type RunName, serviceName } from './v1/keys.ts';
+import type { Address, EndStatus, Places, RunStatus } from './v1/state.ts';
 
-export {
-  keyOf,
-  nameOf,
-  type RunName,
-  serviceName,
-  shardKeys,
-  shardOf,
-} from './v1/keys.ts';
+export { keyOf, nameOf, type RunName, serviceName, shardKeys, shardOf } from './v1/keys.ts';
+export { type Address, type EndStatus, isEnd, type RunStatus, runStatuses } from './v1/state.ts';
 
 /**
  * The present version of the service. It shares its code with versions 2 and 3, which must keep
@@ -65,29 +60,6 @@ export const limits = {
   /** Bytes after which a write or an answer takes no further value. */
   batchSize: 262_144,
 } as const;
-
-/** In the order in which they are shown. */
-export const runStatuses = [
-  'ready',
-  'running',
-  'waiting',
-  'stuck',
-  'completed',
-  'failed',
-  'cancelled',
-] as const;
-
-/** A `ready` run waits for a worker, and a `stuck` one for other code or for an administrator. */
-export type RunStatus = (typeof runStatuses)[number];
-/** The statuses of a run that has ended. */
-export type EndStatus = 'completed' | 'failed' | 'cancelled';
-
-/** Where the answer to a wait goes. */
-export interface Address {
-  readonly run: string;
-  readonly stamp: string;
-  readonly name: string;
-}
 
 /** A signal that no wait has taken. Version 1 has not stored its time. */
 export interface UnreadSignal {
@@ -285,17 +257,7 @@ export interface RetainedRuns {
   size: number;
 }
 
-/**
- * One limit of concurrency, as a semaphore whose permits are called places. It lies in the shard of
- * its name, while its runs may lie in any shard.
- */
-export interface Places {
-  limit: number;
-  readonly holders: Set<string>;
-  readonly queue: Map<string, Address>;
-}
-
-/** The runs of one key of the service. `invariants.ts` checks how its indexes relate to them. */
+/** The runs of one key of the service, and their indexes. */
 export interface Shard {
   /** Reach them through `shard-runs.ts`. */
   readonly runs: Map<string, Run | PackedRun>;
@@ -385,9 +347,4 @@ export function shardIn(state: State, key: string): Shard {
 /** The key that an access token needs to read what one run publishes. No shard has such a key. */
 export function tokenKeyOf(name: RunName): string {
   return `${serviceName}:${keyOf(name)}`;
-}
-
-/** Whether a run with this status has ended. */
-export function isEnd(status: string): status is EndStatus {
-  return status === 'completed' || status === 'failed' || status === 'cancelled';
 }

@@ -136,8 +136,7 @@ export class Execution implements Hold {
     this.confirmedMs = sentMs;
     // A lease lists the run's running steps, and a new lease starts with an empty list.
     this.steps.forgetShown();
-    for (const name of claim.losses?.steps ?? [])
-      this.replay.records.begunSteps.set(name, claim.length);
+    if (claim.losses) this.replay.records.noteBegun(claim.losses.steps, claim.length);
     try {
       await this.#catchUp(claim);
       if (claim.wasLost) await this.#recordInterruptedSteps();

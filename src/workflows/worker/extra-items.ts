@@ -16,13 +16,13 @@ export class ExtraItems {
   readonly begun: Item[] = [];
   /** The next item of each map, in the order of their turns. */
   readonly candidates: Item[] = [];
-  /** What an earlier call has needed. */
-  readonly #plan: readonly Item[];
+  /** The keys of the items that an earlier call has needed. */
+  readonly #plan: readonly string[];
   /** A map has no name, so it is known by the last name that its first items have asked for. */
   #key = '';
 
   constructor(earlier?: ExtraItems) {
-    this.#plan = earlier?.begun.filter(({ isNeeded }) => isNeeded) ?? [];
+    this.#plan = earlier?.begun.filter(({ isNeeded }) => isNeeded).map(({ key }) => key) ?? [];
   }
 
   noteAsked(name: string, isInHistory: boolean): void {
@@ -42,8 +42,8 @@ export class ExtraItems {
   beginNext(): void {
     const { begun, candidates } = this;
     const last = begun.at(-1);
-    const preferred = this.#plan[begun.length] ?? (last?.isNeeded && last);
-    const at = candidates.findIndex(({ key }) => key === preferred?.key);
+    const preferred = this.#plan[begun.length] ?? (last?.isNeeded && last.key);
+    const at = candidates.findIndex(({ key }) => key === preferred);
     const [item] = candidates.splice(Math.max(at, 0), 1) as [Item];
     begun.push(item);
     if (!item.fanOut.tryBegin()) begun.pop();

@@ -71,6 +71,11 @@ export class Records {
     else this.#addNamed(entry, position);
   }
 
+  /** Takes the steps that an expired lease has listed, before the history has their notes. */
+  noteBegun(names: readonly string[], position: number): void {
+    for (const name of names) this.begunSteps.set(name, position);
+  }
+
   #addNote(note: HistoryEntry, position: number): void {
     const { kind, target: name, value, hasUndo, size } = note;
     const isSure = value === true || (name !== undefined && this.reachedNames.has(name));

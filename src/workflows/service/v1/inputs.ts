@@ -1,21 +1,20 @@
-// The inputs of the public commands of version 1.
+// The inputs of the public commands of version 1, and the parts that later versions build on.
 
 import * as v from 'valibot';
 import type { Schema } from '../../../index.ts';
+import { byName, byRun, byShard } from './keys.ts';
 import {
   type Change,
-  keyOf,
   kinds,
   limits,
   type RunName,
   type RunStatus,
   runStatuses,
   shardKeys,
-  shardOf,
   stopKinds,
 } from './state.ts';
 
-const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
+export const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
   v.custom<string>(
     (given) =>
       typeof given === 'string' &&
@@ -24,16 +23,20 @@ const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
       given.isWellFormed(),
     `${what} must be a text of 1 to ${lengthMax} characters`,
   );
-const count = (max = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> =>
+export const count = (max = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> =>
   v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(max));
 
-const workflowNames = "1 to 100 letters, digits and the characters '_', '.', ':' and '-'";
-const workflowName: v.GenericSchema<string> = v.custom<string>(
+/** Says in error messages what `workflowName` takes. */
+export const workflowNames = "1 to 100 letters, digits and the characters '_', '.', ':' and '-'";
+/** Has no slash, because a slash separates it from the id in the key of a run. */
+export const workflowName: v.GenericSchema<string> = v.custom<string>(
   (given) => typeof given === 'string' && /^[\w.:-]{1,100}$/.test(given),
   `the name of a workflow must have ${workflowNames}`,
 );
-const stepName = text('a name', 200);
-const leaseMsMax = 3_600_000;
+/** The name of a step, a wait or a signal. */
+export const stepName = text('a name', 200);
+/** The longest lease that a worker may ask for. */
+export const leaseMsMax = 3_600_000;
 
 const named = { workflow: workflowName, id: text('the id', 256) };
 const run = text('the run', 512);
@@ -102,24 +105,29 @@ const change = v.object({
   size: count(limits.runSizeMax),
 });
 
-interface Options<Input> {
+export interface Options<Input> {
   readonly input: Schema<Input>;
   readonly key: (input: Input) => string;
   readonly public: true;
 }
 
-function options<Input>(input: v.GenericSchema, key: (input: Input) => string): Options<Input> {
+export function options<Input>(
+  input: v.GenericSchema,
+  key: (input: Input) => string,
+): Options<Input> {
   return { input: input as Schema<Input>, key, public: true };
 }
 
-/** A worker can have any command called, public or not, so the port asks it for full access. */
-function forWorkers<Input>(input: v.GenericSchema, key: (input: Input) => string): Options<Input> {
+/**
+ * Through these commands a worker can call any command of any service, public or not, so the port
+ * requires full access for them.
+ */
+export function forWorkers<Input>(
+  input: v.GenericSchema,
+  key: (input: Input) => string,
+): Options<Input> {
   return Object.assign(options(input, key), { [Symbol.for('kommander.fullAccess')]: true });
 }
-
-const byName = (name: RunName): string => shardOf(keyOf(name));
-const byRun = (input: { readonly run: string }): string => shardOf(input.run);
-const byShard = (input: { readonly shard: string }): string => input.shard;
 
 export const inputs = {
   start: options<Start>(v.object({ ...named, input: data, leaseMs: v.optional(leaseMs) }), byName),

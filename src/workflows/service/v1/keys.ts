@@ -35,5 +35,10 @@ export function nameOf(key: string): RunName {
   return { workflow: key.slice(0, at), id: key.slice(at + 1) };
 }
 
+/** The ways to find the shard of a call in its input. */
+export const byName = (name: RunName): string => shardOf(keyOf(name));
+export const byRun = (input: { readonly run: string }): string => shardOf(input.run);
+export const byShard = (input: { readonly shard: string }): string => input.shard;
+
 /** Begins the name of a step's undo. */
 export const undoPrefix = 'undo:';

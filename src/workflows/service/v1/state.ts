@@ -1,4 +1,4 @@
-// The state of version 1, and its limits. The keys of runs and shards are the same in all versions.
+// The state of version 1, and its limits. Later versions import what they have not changed.
 
 import { type CommandContext, type Schema, unchecked } from '../../../index.ts';
 import type { Problem } from './values.ts';
@@ -25,6 +25,7 @@ export const limits = {
   batchSize: 262_144,
 } as const;
 
+/** In the order in which they are shown. */
 export const runStatuses = [
   'ready',
   'running',
@@ -35,8 +36,9 @@ export const runStatuses = [
   'cancelled',
 ] as const;
 
-/** A `ready` run waits for a worker, and a `stuck` one for other code or for an operator. */
+/** A `ready` run waits for a worker, and a `stuck` one for other code or for an administrator. */
 export type RunStatus = (typeof runStatuses)[number];
+/** The statuses of a run that has ended. */
 export type EndStatus = 'completed' | 'failed' | 'cancelled';
 
 export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as const;
@@ -135,7 +137,10 @@ export interface Kept {
   size: number;
 }
 
-/** One limit of concurrency. It lies in the shard of its name, and its runs in any. */
+/**
+ * One limit of concurrency, as a semaphore whose permits are called places. It lies in the shard of
+ * its name, while its runs may lie in any shard.
+ */
 export interface Places {
   limit: number;
   readonly holders: Set<string>;
@@ -207,6 +212,7 @@ export {
   undoPrefix,
 } from './keys.ts';
 
+/** Whether a run with this status has ended. */
 export function isEnd(status: string): status is EndStatus {
   return status === 'completed' || status === 'failed' || status === 'cancelled';
 }

@@ -1,4 +1,4 @@
-// How version 1 copies and measures values, and what it keeps of an error.
+// How all versions copy and measure values, and what version 1 keeps of an error.
 
 import { types } from 'node:util';
 import { type ErrorCode, KommanderError } from '../../../index.ts';
@@ -6,14 +6,17 @@ import { type ErrorCode, KommanderError } from '../../../index.ts';
 /** A write has several values, and the port takes 1 MiB and 64 levels. */
 const valueLimits = { sizeMax: 262_144, depthMax: 50, errorLengthMax: 1_024 } as const;
 
-interface Stored {
+/** A copy of a value, as a run keeps it. */
+export interface StoredValue {
   readonly value: unknown;
   /** About the bytes of its JSON. */
   readonly size: number;
 }
 
+const plainCopy = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
+
 /** A copy. @param what begins the message of the error @throws INVALID_ARGUMENT */
-export function stored(what: string, given: unknown): Stored {
+export function stored(what: string, given: unknown, copyBytes = plainCopy): StoredValue {
   const path: unknown[] = [];
   let size = 0;
   const refuse = (problem: string): never => {
@@ -38,7 +41,7 @@ export function stored(what: string, given: unknown): Stored {
     if (typeof value === 'function' || typeof value === 'symbol') notData(`a ${typeof value}`);
     if (typeof value !== 'object' || value === null) return value === 0 ? 0 : value;
     if (Array.isArray(value)) return Array.from(value, (item, at) => inner(at, item));
-    if (types.isUint8Array(value)) return new Uint8Array(value);
+    if (types.isUint8Array(value)) return copyBytes(value);
     if (types.isDate(value)) return new Date(value);
     if (types.isSet(value)) return new Set(Array.from(value, (item, at) => inner(at, item)));
     if (types.isMap(value))
@@ -93,6 +96,7 @@ export function ownProblem(code: ErrorCode, message: string, refusal?: string): 
   return { name: 'KommanderError', message, code, refusal };
 }
 
-function invalid(message: string): KommanderError {
+/** The error for a mistake of the caller. */
+export function invalid(message: string): KommanderError {
   return new KommanderError(message, { code: 'INVALID_ARGUMENT' });
 }
