@@ -37,7 +37,8 @@ function isTakingPart(replicas: Replicas, partition: Partition): boolean {
 export function registerPartition(replicas: Replicas, partition: Partition): void {
   replicas.partitions.set(partition.id, partition);
   watch(replicas, partition);
-  // A node that is alone and looks for no others has no leader to wait for.
+  // A node that is alone and looks for no others has no leader to wait for. With a discovery it
+  // waits, so that a cluster which has grown from it can refuse an emptied disk before any write.
   if (replicas.cluster.roster.members.length === 1 && !replicas.settings.hasDiscovery)
     skipElectionTimeout(partition.raft);
   if (!isCrowded(replicas)) return;

@@ -183,6 +183,19 @@ test('a single node with the data of another cluster does not pretend to have jo
   assert.match(node.status().failure ?? '', /to join that one, start with an empty directory/);
 });
 
+test('a node that began alone and was emptied gives its cluster time to refuse it (slow)', async () => {
+  await using cluster = await running(3, 1);
+  await joinAll(cluster, 'bc');
+  await cluster.crash('a');
+  await cluster.seat('a').disk.wipe();
+  // Real transports connect again only after a pause.
+  cluster.isolate(['a'], 'cut');
+  cluster.time.setTimer(electionMs / 2, () => cluster.network.heal());
+  const node = await cluster.open('a');
+  const error = await cluster.driveFailure(node.replicate(1, 'put', text('would be lost')));
+  assert.equal(error.code, 'NODE_REPLACED');
+});
+
 test('a member that asks to join with an emptied disk waits for its readmission (slow)', async () => {
   await using cluster = await running();
   await joinAll(cluster, 'd');
