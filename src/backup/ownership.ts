@@ -19,11 +19,12 @@ import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, type LogIndex, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import { type Chain, type Head, isBehind } from './chain.ts';
-import { destinationError, foreignError } from './destination.ts';
+import { checkMark, destinationError, foreignError } from './destination.ts';
 import { lastCutSequence } from './format.ts';
 import { matchesMark } from './marks.ts';
 import type { Cut, Gathered, KeptCut } from './memory.ts';
 import { RecordReader } from './record-reader.ts';
+import { missingObject } from './retention.ts';
 
 /** How many entries on each side of a stored log's end `timesAgreeAtEnd` checks. */
 const searchedEntriesMax = 8;
@@ -85,6 +86,11 @@ export async function checkOwnership(
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
   if (destinationMark !== undefined && head.sequence <= destinationMark.sequence)
     throw foreignBackupError;
+  // A record that was under way when the destination was exchanged lies in the wrong one. It is
+  // ours, but what it needs is not there, and neither is the marked record before it.
+  const followsMark = destinationMark?.sequence === head.sequence - 1;
+  if (followsMark && (await missingObject(objects, head)) !== undefined)
+    await checkMark(objects, destinationMark);
   // No mark matches the head, but it may still be ours: its shipper may have stopped between
   // writing the record and persisting the mark. Two of the remaining proofs need the partition map,
   // which is undefined if it could not be read from the backup.

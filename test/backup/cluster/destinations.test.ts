@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { recordName, recordsPrefix } from '../../../src/backup/format.ts';
+import { recordName, recordsPrefix, sequenceIn } from '../../../src/backup/format.ts';
 import { markLimits } from '../../../src/backup/marks.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { listBackup } from '../../../src/offline/backup/restorable-times.ts';
@@ -98,6 +98,30 @@ for (const [what, wrongOf, reason] of [
     assert.deepEqual(await textsAt(store, within), 'abcd'.split(''));
     assert.deepEqual(await textsAt(store), 'abcdef'.split(''));
   });
+
+  test(`a place that is ${what} is not adopted for a record that was under way`, async () => {
+    const store = memoryStore();
+    const place = mountPoint(store);
+    let next: MemoryStore | undefined;
+    const putIfAbsent: MemoryStore['putIfAbsent'] = (name, ...rest) => {
+      if (next && name.startsWith(recordsPrefix)) [place.mounted, next] = [next, undefined];
+      return place.putIfAbsent(name, ...rest);
+    };
+    await using cluster = await opened({ settings: settingsFor({ ...place, putIfAbsent }) });
+    await writeSlowly(cluster, 'a');
+    const wrong = await wrongOf(copyOf(store));
+    await writeSlowly(cluster, 'bc');
+    const { size } = wrong.objects;
+    next = wrong;
+    await writeSlowly(cluster, 'de');
+    await cluster.run(25_000);
+    assert.ok(wrong.objects.size <= size + 1, 'only that record has reached it');
+    for (const nodeId of cluster.nodeIds) assert.notEqual(await findingAt(cluster, nodeId), '');
+    place.mounted = store;
+    await cluster.run(15_000);
+    for (const nodeId of cluster.nodeIds) assert.equal(await findingAt(cluster, nodeId), '');
+    assert.deepEqual(await textsAt(store), 'abcde'.split(''));
+  });
 }
 
 for (const [size, smallBytesMax] of [
@@ -129,6 +153,24 @@ for (const [size, smallBytesMax] of [
     assert.match(await findingAt(cluster), /is empty/);
   });
 }
+
+test('a record that is damaged during the next write does not stop the backup', async () => {
+  let isArmed = false;
+  const store = memoryStore((call, moment, name) => {
+    if (!isArmed || call !== 'putIfAbsent' || moment !== 'after') return;
+    if (!name.startsWith(recordsPrefix)) return;
+    isArmed = false;
+    store.objects.get(recordName((sequenceIn(name) ?? 0) - 1))?.fill(0);
+  });
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
+  await writeSlowly(cluster, 'ab');
+  isArmed = true;
+  await writeSlowly(cluster, 'cd');
+  await cluster.run(25_000);
+  const { size } = store.objects;
+  await writeSlowly(cluster, 'e');
+  assert.deepEqual([isArmed, store.objects.size > size], [false, true]);
+});
 
 for (const titles of ['sss', 'abc']) {
   test(`nodes with a directory each, with the titles ${titles}, tell that, and begin one backup`, async () => {
