@@ -51,7 +51,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'Retention deletes a base that is older than the first kept cut, but still serves it.',
     profile: 'quick',
     model: 'continuous-backups',
-    seed: 7,
+    seed: 2,
     places: [{ function: 'needlessRule', change: { only: 'left', of: '&&' } }],
   },
   {
@@ -93,7 +93,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper looks for the objects of its newest recovery point only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 10,
+    seed: 1,
     places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {
@@ -101,7 +101,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A new shipper does not write the cuts that the one before has taken.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 6,
+    seed: 26,
     places: [{ function: 'recallCuts', change: { returns: 'undefined' } }],
   },
 ];

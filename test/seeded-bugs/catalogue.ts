@@ -330,7 +330,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'removed-leader-goes-on',
     says: 'A leader that was removed goes on leading.',
     profile: 'membership',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
 
@@ -398,7 +398,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 17,
+    seed: 49,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -428,7 +428,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 21,
+    seed: 13,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -442,7 +442,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 41,
+    seed: 48,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {

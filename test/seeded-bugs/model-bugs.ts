@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 17,
+    seed: 14,
     // Either of the two would raise the stamp.
     places: [
       { function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } },
@@ -45,7 +45,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
@@ -150,7 +150,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader calls a ticket unknown that a follower has applied before it.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 8,
+    seed: 4,
     places: [{ function: 'mustWait', beside: 'judge', change: { replace: '>', by: '<' } }],
   },
   {
@@ -245,7 +245,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A restart ends the promises of a voter.',
     profile: 'leases',
     model: 'reads',
-    seed: 3,
+    seed: 5,
     places: [{ function: 'isPromised', change: { only: 'left', of: '||' } }],
   },
   {
@@ -415,7 +415,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A replica that hears its leader counts as current, although it cannot store or apply.',
     profile: 'everything',
     model: 'everything',
-    seed: 157,
+    seed: 4,
     places: [{ function: 'isLagging', beside: 'newNodeLag', change: { returns: 'false' } }],
   },
   {

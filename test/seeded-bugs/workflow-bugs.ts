@@ -115,8 +115,8 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 46,
-    places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set' } }],
+    seed: 51,
+    places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set', at: 2 } }],
   },
   {
     id: 'borrowed-signal-is-kept',
@@ -139,7 +139,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 3,
+    seed: 1,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -155,7 +155,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 5,
+    seed: 3,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -163,7 +163,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run whose function has returned waits for a step that has lost a race.',
     profile: 'calm',
     model: 'workflows',
-    seed: 6,
+    seed: 4,
     places: [{ function: 'planReturn', change: { without: 'giveUp' } }],
   },
   {
