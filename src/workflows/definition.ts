@@ -6,7 +6,7 @@ import type { CallOf, Refusal } from '../index.ts';
 import { aDuration, aFunction, checkOptions, msOf, whole } from './options.ts';
 import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
 import { serviceName, tokenKeyOf } from './service/state.ts';
-import { invalid } from './values.ts';
+import { invalid } from './service/values.ts';
 
 export type { Duration };
 

@@ -14,7 +14,7 @@ import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
 import type { Started } from './service/run-commands.ts';
 import { keyOf, nameOf, type RunName } from './service/state.ts';
-import { invalid, storableCopy } from './values.ts';
+import { invalid, storableCopy } from './service/values.ts';
 import { RunWorker } from './worker/worker.ts';
 
 const startRules: Record<string, Rule> = { id: [v.string(), 'a string'] };

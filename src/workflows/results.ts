@@ -7,7 +7,7 @@ import { isTemporary, type Link, type LinkEvent, pauseMs } from './link.ts';
 import { errorOf } from './problems.ts';
 import type { Started } from './service/run-commands.ts';
 import { nameOf, type RunOutcome } from './service/state.ts';
-import { storableCopy } from './values.ts';
+import { storableCopy } from './service/values.ts';
 
 interface Waiter {
   readonly run: string;

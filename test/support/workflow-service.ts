@@ -18,9 +18,9 @@ import {
   shardIn,
   shardOf,
 } from '../../src/workflows/service/state.ts';
+import { storableCopy } from '../../src/workflows/service/values.ts';
 import { detailsOf, type RunDetails } from '../../src/workflows/service/views.ts';
 import type { Saved, Taken } from '../../src/workflows/service/worker-commands.ts';
-import { storableCopy } from '../../src/workflows/values.ts';
 import { checkShard } from './workflow-invariants.ts';
 
 interface Sent {

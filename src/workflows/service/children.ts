@@ -9,7 +9,6 @@
 // A pinned child is exempt from retention limits, because its parent may still undo it.
 
 import { kommanderProblem } from '../problems.ts';
-import { isSameValue } from '../values.ts';
 import { keyBaseFrom } from './key-base.ts';
 import {
   answerParent,
@@ -26,6 +25,7 @@ import { cancel, newRun, remove, resume } from './run-commands.ts';
 import { type End, endRun, keep, reopen, setStatus, unretainRun } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
+import { isSameValue } from './values.ts';
 
 /** Starts a child, or resumes the run that an earlier history of the parent has started. */
 export function startChild(turn: Turn, request: ChildStart): void {

@@ -2,7 +2,6 @@
 // runs.
 
 import type { Refusal } from '../../index.ts';
-import { isSameValue, storableCopy } from '../values.ts';
 import { noteOf, sizeOf } from './entries.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
@@ -35,6 +34,7 @@ import {
   type RunOutcome,
   type Turn,
 } from './state.ts';
+import { isSameValue, storableCopy } from './values.ts';
 import { endingOf, progressOfId, type Versions, versionsOf } from './views.ts';
 import { stopWaits } from './waits.ts';
 

@@ -6,7 +6,6 @@
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
 import { kommanderProblem } from '../problems.ts';
-import { storableCopy } from '../values.ts';
 import { type Change, type Entry, hasEffect, isNote, isStop, noteOf, sizeOf } from './entries.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
 import {
@@ -32,6 +31,7 @@ import {
   type Shard,
   type Turn,
 } from './state.ts';
+import { storableCopy } from './values.ts';
 import { endingOf } from './views.ts';
 
 /**

@@ -10,12 +10,12 @@
 
 import type { Refusal } from '../../index.ts';
 import { kommanderProblem } from '../problems.ts';
-import { storableCopy } from '../values.ts';
 import { type Entry, listedSignalsOf, sizeOf } from './entries.ts';
 import type { KeyedSignal, Relist, Signal } from './inputs.ts';
 import { endWait, setStatus, setTimer } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, type Listening, limits, type Run, type Turn, type UnreadSignal } from './state.ts';
+import { storableCopy } from './values.ts';
 
 type Refused = Refusal<'RUN_ENDED' | 'TOO_MANY_SIGNALS', undefined>;
 

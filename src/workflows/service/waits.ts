@@ -4,7 +4,6 @@
 // fires or the answer comes. Waits for signals are served in `signals.ts`.
 
 import { kommanderProblem } from '../problems.ts';
-import { storableCopy } from '../values.ts';
 import { type Entry, isFinal, isUndo, sizeOf } from './entries.ts';
 import {
   type AddressedOutcome,
@@ -29,6 +28,7 @@ import {
 import { runAt } from './shard-runs.ts';
 import { timeOut } from './signals.ts';
 import { type Address, type Context, isEnd, lineOf, type Run, type Turn } from './state.ts';
+import { storableCopy } from './values.ts';
 
 /**
  * During a deployment, a run may call a command that its service does not have yet. Such an early

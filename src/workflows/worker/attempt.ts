@@ -9,8 +9,8 @@ import type { StepContext } from '../definition.ts';
 import { msOf } from '../options.ts';
 import { isInDoubt, problemOf } from '../problems.ts';
 import { type Change, sizeOf } from '../service/entries.ts';
+import { storableCopy } from '../service/values.ts';
 import type { Script } from '../service/views.ts';
-import { storableCopy } from '../values.ts';
 import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 
 const defaults = { attempts: 5, backoff: 1_000 } as const;

@@ -7,7 +7,7 @@ import type { Link } from '../link.ts';
 import { type Change, hasEffect, isOutcome } from '../service/entries.ts';
 import type { QueuedSignal } from '../service/signals.ts';
 import { nameOf } from '../service/state.ts';
-import { isSameValue } from '../values.ts';
+import { isSameValue } from '../service/values.ts';
 import { endsAlike } from './history-check.ts';
 import type { Invocation } from './invocation.ts';
 import type { Replay } from './replay.ts';

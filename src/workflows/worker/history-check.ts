@@ -7,7 +7,7 @@
 import { isBug, isInDoubt } from '../problems.ts';
 import { hasEffect, isUndo, undoPrefix } from '../service/entries.ts';
 import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
-import { isSameValue } from '../values.ts';
+import { isSameValue } from '../service/values.ts';
 import type { Invocation } from './invocation.ts';
 import type { Task } from './tasks.ts';
 import { isUnheard } from './traces.ts';

@@ -19,8 +19,8 @@ import {
   lacksResult,
 } from '../service/entries.ts';
 import { limits } from '../service/state.ts';
+import { invalid, type StoredValue, storableCopy } from '../service/values.ts';
 import type { Script } from '../service/views.ts';
-import { invalid, type StoredValue, storableCopy } from '../values.ts';
 import { ExtraItems } from './extra-items.ts';
 import { Guards } from './guards.ts';
 import type { HistoryEntry, Records } from './records.ts';

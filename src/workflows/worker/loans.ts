@@ -9,7 +9,7 @@
 // the signal, and returns the signal to the run's queue if that makes no difference.
 
 import { type Change, sizeOf } from '../service/entries.ts';
-import { storableCopy } from '../values.ts';
+import { storableCopy } from '../service/values.ts';
 import type { Records } from './records.ts';
 import { type RequestedTask, signalsOf, type Task } from './tasks.ts';
 import type { Tracer } from './tracer.ts';

@@ -9,7 +9,7 @@
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Change } from '../service/entries.ts';
 import type { Listening } from '../service/state.ts';
-import { isSameValue, storableCopy } from '../values.ts';
+import { isSameValue, storableCopy } from '../service/values.ts';
 import { Loans } from './loans.ts';
 import type { Records } from './records.ts';
 import { hasLost, type RequestedTask, signalsOf, type Task } from './tasks.ts';

@@ -5,7 +5,7 @@
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
 import { isFinal, lacksResult, sizeOf, undoPrefix } from '../service/entries.ts';
-import { storableCopy } from '../values.ts';
+import { storableCopy } from '../service/values.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 import type { Unsaved } from './unsaved.ts';

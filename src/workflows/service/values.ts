@@ -2,7 +2,7 @@
 // copy of them when it first runs as when it is replayed, on a node and through the client.
 
 import { isDeepStrictEqual } from 'node:util';
-import { invalid, type StoredValue, stored } from './service/v1/values.ts';
+import { invalid, type StoredValue, stored } from './v1/values.ts';
 
 export { invalid, type StoredValue };
 
