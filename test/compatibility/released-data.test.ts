@@ -11,10 +11,12 @@ import { releases } from './upgrades/releases.ts';
 import { assertBuildsWhole } from './upgrades/stored-builds.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
+import { assertLogsWhole } from './upgrades/stored-logs.ts';
 import { assertPostingsWhole } from './upgrades/stored-postings.ts';
 import { assertSalesWhole } from './upgrades/stored-sales.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
+import { assertStandbysWhole } from './upgrades/stored-standbys.ts';
 
 const fixtures = join(import.meta.dirname, '../fixtures/releases');
 
@@ -35,10 +37,14 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   '9068625/library-sqlite': (t, directory) => assertSalesWhole(t, directory, { endsRuns: true }),
   'df12ee8/library-segment': assertBuildsWhole,
   'df12ee8/library-sqlite': (t, directory) => assertBuildsWhole(t, directory, { goesOn: true }),
+  '1145c4d/library-segment': assertStandbysWhole,
+  '1145c4d/library-sqlite': assertStandbysWhole,
+  '1145c4d/log-segment': assertLogsWhole,
+  '1145c4d/log-sqlite': assertLogsWhole,
 };
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', 'df12ee8/library-segment'];
+const quickNames = ['98b10a7/segment', '1145c4d/library-segment'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(

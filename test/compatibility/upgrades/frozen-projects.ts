@@ -10,16 +10,16 @@ import { patient } from './openings.ts';
 type Operation = (input: unknown, options: object) => Promise<unknown>;
 
 /** The project imports `kommander`, which here stands for the sources. */
-export async function loadProject<Frozen>(project: string): Promise<Frozen> {
+export async function loadProject<Frozen>(project: string, file = 'machines.ts'): Promise<Frozen> {
   const folder = join(project, 'node_modules/kommander');
-  mkdirSync(folder);
+  mkdirSync(folder, { recursive: true });
   for (const [entry, path] of Object.entries({ index: '.', sqlite: 'sqlite', frozen: 'frozen' })) {
     const source = new URL(`../../../src/${path}/index.ts`, import.meta.url).href;
     writeFileSync(join(folder, `${entry}.mjs`), `export * from ${JSON.stringify(source)};\n`);
   }
   const exports = { '.': './index.mjs', './*': './*.mjs' };
   writeFileSync(join(folder, 'package.json'), JSON.stringify({ exports }));
-  return { ...((await import(pathToFileURL(join(project, 'machines.ts')).href)) as Frozen) };
+  return { ...((await import(pathToFileURL(join(project, file)).href)) as Frozen) };
 }
 
 /** Calls a command or a query of a service that has no types here. */

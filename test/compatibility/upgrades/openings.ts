@@ -30,18 +30,26 @@ export function openStored(
   wallMs: number,
   options: Pick<NodeOptions, 'machines' | 'sessionMs'> & { members: Record<string, string> },
 ): Promise<KommanderNode[]> {
+  const open = openerOf(t, directory, wallMs);
+  return Promise.all(Object.keys(options.members).map((nodeId) => open(nodeId, options)));
+}
+
+/** Returns a function that opens the directory of one node. The nodes share a network. */
+export function openerOf(
+  t: TestContext,
+  directory: string,
+  wallMs: number,
+): (nodeId: string, options: Partial<NodeOptions>) => Promise<KommanderNode> {
   const clock = { ...systemClock, wallMs: wallFrom(wallMs) };
   const network = memoryNetwork();
   const timing = { clock, tickMs: 20, electionTicks: 50, proposalTimeoutMs: patient.timeoutMs };
-  return Promise.all(
-    Object.keys(options.members).map(async (nodeId) => {
-      const data = join(directory, nodeId);
-      const parts = { wal: durableWal({ path: data }), transport: network.transport() };
-      const node = await openNode({ data, nodeId, ...options, ...parts, ...timing, logger() {} });
-      t.after(() => node.close());
-      return node;
-    }),
-  );
+  return async (nodeId, options) => {
+    const data = join(directory, nodeId);
+    const parts = { wal: durableWal({ path: data }), transport: network.transport() };
+    const node = await openNode({ data, nodeId, ...options, ...parts, ...timing, logger() {} });
+    t.after(() => node.close());
+    return node;
+  };
 }
 
 /** Names in the archives end with `soon` (half an hour) or `late` (days), if they have an end. */

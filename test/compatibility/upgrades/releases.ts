@@ -15,6 +15,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['7c0c24c', 7],
   ['9068625', 8],
   ['df12ee8', 9],
+  ['1145c4d', 10],
 ]);
 
 const root = join(import.meta.dirname, '../../..');

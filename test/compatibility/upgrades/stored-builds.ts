@@ -23,7 +23,7 @@ interface Sale {
   readonly id: string;
 }
 
-interface Run {
+export interface Run {
   readonly workflow: string;
   readonly id: string;
   readonly unreadSignals: readonly string[];
@@ -161,7 +161,10 @@ async function assertHistory(node: KommanderNode, history: Expected['history']):
 }
 
 /** Every run has its unread signals, and the steps that it had finished. */
-async function assertRunsKept(node: KommanderNode, { runs }: Moment): Promise<void> {
+export async function assertRunsKept(
+  node: KommanderNode,
+  { runs }: Pick<Moment, 'runs'>,
+): Promise<void> {
   await using workflows = openWorkflows(node);
   assert.deepEqual(
     byId(await workflows.list({ limit: 1_000 })).map(({ id }) => id),
