@@ -132,9 +132,11 @@ export interface NodeProcess {
  * quorum has the entries that this leader inherited, but none of its own term (Figure 8).
  * `handingOver`: it begins a leadership transfer. `restored`: it has installed a snapshot and not
  * yet answered. `changeCommitted`: it has committed a change of the members, and no other replica
- * knows yet. `joint`: it has entered a joint configuration.
+ * knows yet. `joint`: it has entered a joint configuration. `campaigning`: it has become a
+ * candidate.
  */
 export type FaultPoint =
+  | 'campaigning'
   | 'elected'
   | 'fragile'
   | 'handingOver'

@@ -352,22 +352,6 @@ test('voters whose round trip takes eight timeouts elect a leader after few spli
   }
 });
 
-test('a candidate that hears nobody does not hold its voters back', async () => {
-  await using cluster = await ledByA({ nodes: 5 });
-  const term = termOf(cluster);
-  cluster.network.dropWhen(({ frame }) => frame.items.some(isVote));
-  await cluster.crash('a');
-  await cluster.until(() => termOf(cluster) > term, 'there is a candidate');
-  const isCandidate = (id: string) => cluster.node(id).status().partitions[1]?.role === 'candidate';
-  const candidate = ['b', 'c', 'd', 'e'].find(isCandidate);
-  cluster.network.dropWhen(({ to }) => to === candidate);
-  await cluster.until(
-    () => ['b', 'c', 'd', 'e'].some((id) => cluster.node(id).isLeader(1)),
-    'another leads',
-    6 * electionMs,
-  );
-});
-
 test('a leader keeps its term while the voter that it needs is blocked again and again (slow)', async () => {
   await using cluster = await ledByA();
   await cluster.crash('c');

@@ -37,6 +37,9 @@ export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const idleTicksMin =
     isCrowded(replicas) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
   if (quiescence.idleTicks < idleTicksMin || hasReady(raft)) return false;
+  // The next tick ends a lengthened timeout, and notes when the quorum was slow (`timeouts.ts`).
+  // After a sleep, it would take that delay for a recent one, and wait as long again.
+  if (raft.electionScale > 1) return false;
   const partners = followersToSleepWith(replicas, raft);
   if (partners === undefined) return false;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };

@@ -91,7 +91,7 @@ function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
  */
 function continueCampaign(replicas: Replicas, partition: Partition): void {
   const { raft, electionTiming: timing } = partition;
-  const { node, settings, quiescence } = replicas;
+  const { node, settings } = replicas;
   if (timing.campaignTerm !== raft.currentTerm) {
     timing.campaignTerm = raft.currentTerm;
     timing.campaignSinceTick = node.tickCount - 1;
@@ -100,8 +100,7 @@ function continueCampaign(replicas: Replicas, partition: Partition): void {
   // As the leader, it will wait as long for the first answers to its heartbeats.
   noteDelay(replicas, timing.slowQuorum, ticks);
   if (ticks % Math.floor(settings.electionTicks / 2) !== 0) return;
-  const isInContact = (id: ReplicaId): boolean =>
-    id === raft.id || (quiescence.pulseExchanges.get(id)?.state ?? 'down') !== 'down';
+  const isInContact = (id: ReplicaId): boolean => id === raft.id || hears(replicas, id);
   if (isQuorum(raft, (id) => raft.votes.has(id)) || !isQuorum(raft, isInContact)) return;
   for (const to of votersOf(raft.confState)) {
     if (to === raft.id) continue;
@@ -117,6 +116,14 @@ function continueCampaign(replicas: Replicas, partition: Partition): void {
     });
   }
   markDirty(replicas, partition);
+}
+
+function hears(replicas: Replicas, id: ReplicaId): boolean {
+  const state = replicas.quiescence.pulseExchanges.get(id)?.state;
+  if (state !== 'unsupported') return state === 'up';
+  // A release without pulses is heard by its answers to the repeated requests.
+  const lastSeenTick = connectedPeer(replicas, id)?.lastSeenTick ?? -Infinity;
+  return replicas.node.tickCount - lastSeenTick < replicas.settings.electionTicks;
 }
 
 /** Whether a quorum has granted or refused its vote, and the candidate's own vote is durable. */

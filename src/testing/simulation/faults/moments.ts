@@ -114,7 +114,7 @@ const rushMax = 10;
 const momentElections = 8;
 
 /** Calls `then` with the node that next reaches the moment, or with undefined after a timeout. */
-function atNextFaultPoint(
+export function atNextFaultPoint(
   world: World,
   awaited: { readonly faultPoint: FaultPoint; readonly partitionId: PartitionId },
   then: (nodeId: NodeId | undefined) => void,

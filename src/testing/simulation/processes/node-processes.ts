@@ -425,6 +425,10 @@ function onTraceEvent(
       noteSkipToCheckpoint(world, nodeProcess, partitionId, event.index);
       announceFaultPoint(world, 'restored', partitionId, nodeProcess);
       break;
+    case 'roleChanged':
+      if (event.role === 'candidate')
+        announceFaultPoint(world, 'campaigning', partitionId, nodeProcess);
+      break;
     case 'transferStarted':
       announceFaultPoint(world, 'handingOver', partitionId, nodeProcess);
       break;

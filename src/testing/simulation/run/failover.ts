@@ -1,7 +1,8 @@
 // Checks that a healthy, connected majority has a leader within a few configured election timeouts,
 // whatever happened before. The history is the run's planned faults, and then periods in which the
 // whole cluster is slow. After each period the leaders must be back in time, and also after one
-// further fault, which strikes a leader before the nodes could forget the history.
+// further fault, which strikes a leader before the nodes could forget the history. Last, such
+// a fault strikes a candidate.
 
 import type { Random } from '../../../base/random.ts';
 import { Lane } from '../../../ports/transport.ts';
@@ -14,7 +15,9 @@ import {
   setAllLinks,
   setLinks,
   somePartition,
+  transfer,
 } from '../faults/interventions.ts';
+import { atNextFaultPoint } from '../faults/moments.ts';
 import { faultStarters, throttleClients } from '../faults/trials/degraded.ts';
 import { hasQuorumAmong, stayingProcesses } from '../faults/trials/health.ts';
 import { beginTrial } from '../faults/trials/trials.ts';
@@ -42,6 +45,8 @@ const failoverElections = 10;
 const afterStallElections = 3;
 /** A partition that has had no healthy majority for so many timeouts is not judged. */
 const patienceElections = 40;
+/** Bounds of the time from a campaign to the loss of its candidate. A vote takes about the last. */
+const strikeDelaysMs = [0, 0.5, 3];
 
 /** A fault of one node that lasts. It is started again and again, so that nothing else ends it. */
 interface Loss {
@@ -86,9 +91,15 @@ const losses: Readonly<Record<string, Loss>> = {
 /** @throws ViolationError */
 export async function expectFailover(world: World): Promise<void> {
   const random = randomStreamOf(world.settings.seed, 'failover');
-  const { electionMs } = world.settings;
   world.baseQuality = healthyLink;
   for (let count = random.below(3); count > 0; count--) await slowDown(world, random);
+  await loseNode(world, random, Role.leader);
+  await loseNode(world, random, Role.candidate);
+}
+
+/** Ends all faults, and then gives a lasting one to a node that has `role` in some partition. */
+async function loseNode(world: World, random: Random, role: Role): Promise<void> {
+  const { electionMs } = world.settings;
   const trial = beginQuietTrial(world);
   await expectLeaders(world, 'the end of all faults');
   const name = oneOf(random, Object.keys(losses));
@@ -97,17 +108,68 @@ export async function expectFailover(world: World): Promise<void> {
   if (random.below(2) === 0) world.idleUntilMs = world.time.monotonicMs() + 6 * electionMs;
   if (!(await becomesHealthy(world))) return;
   await run(world, (random.unit() + (loss.isSilent ? afterStallElections : 0)) * electionMs);
-  const victim = leaderOf(world, somePartition(world, random));
+  const partitionId = somePartition(world, random);
+  const leader = leaderOf(world, partitionId);
+  if (leader === undefined) return;
+  const strike = (victim: NodeProcess): NodeProcess => {
+    // A candidate may just have won or lost.
+    const lostRole = raftOf(victim, partitionId)?.role ?? role;
+    world.log.record(`${lostRole}-lost`, { nodeId: victim.host.nodeId }, { how: name });
+    loss.start(world, victim, trial);
+    // Only a write shows a leader that its disk hangs, or that its entries are lost.
+    if (name === 'diskHung' || name === 'entriesLost') {
+      for (const id of [0, ...partitionIds(world)]) askForCheckpoint(world, victim, id);
+    }
+    return victim;
+  };
+  if (role === Role.candidate) causeElection(world, random, { leader, partitionId });
+  const victim =
+    role === Role.leader
+      ? strike(leader)
+      : await strikeCandidate(world, random, { partitionId, strike });
   if (victim === undefined) return;
-  world.log.record('leader-lost', { nodeId: victim.host.nodeId }, { how: name });
   const renew = (): void => loss.start(world, victim, trial);
-  renew();
-  // Only a write shows a leader that its disk hangs, or that its entries are lost.
-  if (name === 'diskHung' || name === 'entriesLost') {
-    for (const id of [0, ...partitionIds(world)]) askForCheckpoint(world, victim, id);
-  }
-  const history = `${victim.host.nodeId} was lost (${name})`;
+  const history = `the ${role} ${victim.host.nodeId} was lost (${name})`;
   await expectLeaders(world, history, { ...loss, victim, renew });
+}
+
+/** By a transfer, which has no pre-vote, or by a restart of the leader. */
+function causeElection(
+  world: World,
+  random: Random,
+  { leader, partitionId }: { readonly leader: NodeProcess; readonly partitionId: PartitionId },
+): void {
+  const others = openProcesses(world).filter(
+    (each) => each !== leader && canLead(each, partitionId),
+  );
+  const to = anyOf(random, others)?.host.nodeId;
+  if (to !== undefined && random.below(2) === 0) transfer(world, leader, { partitionId, to });
+  else restartProcess(world, leader, 'kill', 0);
+}
+
+/** Strikes the partition's next candidate, before or after its requests have left. */
+async function strikeCandidate(
+  world: World,
+  random: Random,
+  {
+    partitionId,
+    strike,
+  }: { readonly partitionId: PartitionId; readonly strike: (victim: NodeProcess) => NodeProcess },
+): Promise<NodeProcess | undefined> {
+  const { electionMs } = world.settings;
+  let victim: NodeProcess | undefined;
+  atNextFaultPoint(world, { faultPoint: 'campaigning', partitionId }, (nodeId) => {
+    if (nodeId === undefined) return;
+    world.time.setTimer(random.unit() * oneOf(random, strikeDelaysMs), () => {
+      const candidate = world.hosts.get(nodeId)?.nodeProcess;
+      victim = candidate && strike(candidate);
+    });
+  });
+  for (let count = 0; count < 4 * failoverElections && victim === undefined; count++)
+    await run(world, electionMs / 4);
+  // Until the requests have arrived, the former leader would count as the new one.
+  await run(world, electionMs / 4);
+  return victim;
 }
 
 function beginQuietTrial(world: World): Trial {
