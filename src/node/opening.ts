@@ -12,7 +12,7 @@ import { beginContinuous, loadBackup, syncTelemetryProviders } from './api/index
 import { buildLayers, randomOf } from './build-layers.ts';
 import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
-import { checkJoinOption, firstStateOf } from './control/index.ts';
+import { checkJoinOption, firstStateOf, listenForFormerCluster } from './control/index.ts';
 import type { Layers } from './layers.ts';
 import { checkMachineStores, closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
@@ -113,10 +113,11 @@ export async function openLayers(
     openedResources.add(options.transport);
     const calls = nodeCalls(layers, publicNodeOf(layers));
     await attachLayers(presence, layers, { calls, endpoints: firstState.endpoints });
+    if (presence.newcomer === undefined) await listenForFormerCluster(layers.control);
     // Peers may have completed this node's admission while it was opening.
     if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')
       enterState(layers.node, 'running');
-    startTimer(layers);
+    if (layers.node.state !== 'failed') startTimer(layers);
     syncTelemetryProviders(layers.api);
     // `newcomer` is set if the node has joined or formed its cluster during this start.
     if (presence.newcomer === undefined) checkJoinOption(layers.control);

@@ -371,6 +371,11 @@ export interface Transport {
    * a certificate in its chain expires sooner, that one is returned.
    */
   certificate?(): { readonly file: string; readonly endsAtMs: number } | undefined;
+  /**
+   * For the transports of the library alone, if they have `security`: the longest time between two
+   * attempts to connect.
+   */
+  readonly _reconnectMs?: number | undefined;
   /** For the transports of the library alone. */
   _certificates?(): PeerCertificates | undefined;
   /** Idempotent. Frames that are still queued may be lost. */

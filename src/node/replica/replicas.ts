@@ -48,6 +48,11 @@ export function registerPartition(replicas: Replicas, partition: Partition): voi
   shrink(partition.raft);
 }
 
+/** Lets every partition campaign at once, on a node that is alone and has waited already. */
+export function skipElectionTimeouts({ partitions }: Replicas): void {
+  for (const { raft } of partitions.values()) skipElectionTimeout(raft);
+}
+
 export function unregisterPartition(replicas: Replicas, { id }: Partition): void {
   replicas.partitions.delete(id);
 }

@@ -79,6 +79,7 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
     },
     failureOf: (peer) => tryGet('failureOf', () => transport.failureOf?.(peer)),
     certificate: () => tryGet('certificate', () => transport.certificate?.()),
+    _reconnectMs: transport._reconnectMs,
     _certificates: () => transport._certificates?.(),
     close: async () => transport.close(),
   };

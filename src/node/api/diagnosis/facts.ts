@@ -97,6 +97,8 @@ export interface Facts {
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
   readonly incidents?: readonly IncidentReport[];
+  /** The members that would form a cluster by themselves on an empty directory. */
+  readonly loneFounders?: readonly NodeId[];
   readonly members?:
     | undefined
     | {

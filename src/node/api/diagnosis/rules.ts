@@ -14,6 +14,7 @@ import { certificateFindings } from './certificate-rules.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings, unreachedFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
+import { founderFindings } from './founder-rules.ts';
 import { hostFindings } from './host-rules.ts';
 import { incidentFindings } from './incident-rules.ts';
 import { unplacedFindings, withMachines } from './machine-rules.ts';
@@ -70,6 +71,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...unplacedFindings(facts),
     ...versionFindings(facts),
     ...hostFindings(facts),
+    ...founderFindings(facts),
     ...backupFindings(facts),
     ...ownReport.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${ownReport.nodeId} learned of it ${durationText(agoMs)} ago`),

@@ -27,6 +27,7 @@ import type {
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { certificatesTopic, chainTopic } from './certificate-report.ts';
+import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
@@ -158,6 +159,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   incidentsTopic,
   certificatesTopic,
   chainTopic,
+  founderTopic,
 ];
 
 export function replicaReports(

@@ -8,6 +8,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
 import { genesisState, type SystemState } from '../../../cluster/system-state.ts';
 import type { DirectRequest, Heard, NewcomerAnswer } from '../gossip/direct-requests.ts';
+import { formerClusterMs } from './former-cluster.ts';
 import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
 
 type Acceptor = Heard<NewcomerAnswer>;
@@ -55,12 +56,18 @@ export async function tryFormCluster(
   return `${names.join(', ')} are forming the cluster`;
 }
 
+/** How much longer a node that needs no other waits, so that a former cluster's lookups reach it. */
+export function loneWaitMs({ settings, transport }: Newcomer): number {
+  return settings.foundsAlone ? formerClusterMs(settings, transport) : 0;
+}
+
 function takeTurn(newcomer: Newcomer, nodeIds: readonly string[]): boolean {
   const { nodeId, clock, electionMs } = newcomer.settings;
   const nowMs = clock.monotonicMs();
   const names = nodeIds.join();
   if (newcomer.candidates?.names !== names) {
-    const dueMs = nowMs + (steadyElections + nodeIds.indexOf(nodeId)) * electionMs;
+    const dueMs =
+      nowMs + (steadyElections + nodeIds.indexOf(nodeId)) * electionMs + loneWaitMs(newcomer);
     newcomer.candidates = { names, dueMs };
   }
   if (nowMs < newcomer.candidates.dueMs) return false;

@@ -13,13 +13,15 @@
 //
 // 1. A cluster that one of the leads belongs to.
 // 2. A cluster that has admitted this node's data directory, or whose bootstrap record the node
-//    knows.
+//    knows. For a node that would found a cluster alone, also one that has a member with its id
+//    and address: the node has most likely lost its disk.
 // 3. If the node lists no address but its own: any cluster that was formed with the same
 //    `bootstrapExpect` and `partitions`. Such a node cannot tell whether it was left out of that
 //    cluster or is meant to be the first node of another one.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { memberNamed, type Roster } from '../../../cluster/roster.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
 import type { Genesis } from '../../shared/index.ts';
@@ -111,6 +113,7 @@ function findIntendedCluster(
   const member =
     members.find(({ askedAt }) => leads.has(askedAt)) ??
     members.find(({ genesis }) => hasTakenPart(newcomer, genesis)) ??
+    members.find(({ roster }) => isFormerCluster(newcomer, roster)) ??
     // A node whose options name no other node is a seed: it expects the others to call it.
     members.find(({ genesis }) => !listsOthers && fitsOptions(newcomer, genesis));
   return member?.genesis.recordHash;
@@ -120,6 +123,10 @@ function hasTakenPart(newcomer: Newcomer, { admissions, recordHash }: Genesis): 
   if (admissions.get(newcomer.settings.nodeId)?.nonce === newcomer.acceptor.nonce) return true;
   const record = knownRecord(newcomer);
   return record !== undefined && chosenGenesis(record).recordHash === recordHash;
+}
+
+function isFormerCluster({ settings, endpoint }: Newcomer, roster: Roster): boolean {
+  return settings.foundsAlone && memberNamed(roster, settings.nodeId)?.endpoint === endpoint;
 }
 
 function fitsOptions({ settings }: Newcomer, genesis: Genesis): boolean {

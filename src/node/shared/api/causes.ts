@@ -62,6 +62,7 @@ export const findingCauses = [
   'edit-not-frozen',
   'state-lacks-fields',
   'host-shared',
+  'join-advised',
   'apply-bug',
   'query-bug',
   'digest-failed',
