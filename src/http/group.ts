@@ -81,6 +81,8 @@ export interface ServerStart {
   waitReason: string | undefined;
   /** The node waits because the cluster knows it with another data directory. */
   isRefused: boolean;
+  /** The node listens for a former cluster. That ends within seconds, so calls wait for it. */
+  isListening?: true;
 }
 
 /** What a route gets of a request. */

@@ -48,6 +48,8 @@ export class Mounts<Given> {
   readonly #options: MountOptions<Given>;
   readonly #mounts: readonly Mount<Given>[];
   readonly #closing = new AbortController();
+  /** Resolves when the node is attached, or the port closes without one. */
+  readonly #startEnded = Promise.withResolvers<void>();
   #isAttached = false;
   #closed: Promise<unknown> | undefined;
 
@@ -92,6 +94,7 @@ export class Mounts<Given> {
         for (const name of groupOperations.names) operations.set(name, groupOperations);
     }
     this.#isAttached = true;
+    this.#startEnded.resolve();
   }
 
   /** @throws SERVER_STARTING, SERVER_CLOSING, and what the route throws */
@@ -104,6 +107,10 @@ export class Mounts<Given> {
     const { start } = this.#options;
     if (route.probe === 'health') return jsonAnswer(200, { status: 'starting' });
     if (start !== undefined && route.answerStarting) return route.answerStarting(start, context);
+    if (start?.isListening) {
+      if (route.probe === undefined && !this.isClosing) return this.#answerLater(route, context);
+      throw refusal('SERVER_STARTING', 'the node listens for a former cluster');
+    }
     const reason = start?.waitReason;
     if (reason === undefined) throw refusal('SERVER_STARTING', 'the node is restoring its data');
     const waits = 'the node waits for its cluster';
@@ -115,9 +122,17 @@ export class Mounts<Given> {
     });
   }
 
+  async #answerLater(route: MountedRoute, context: HttpContext): Promise<HttpAnswer> {
+    const { signal } = context;
+    await this.#startEnded.promise;
+    if (signal.aborted) throw refusal('SERVER_STARTING', 'the caller has left');
+    return this.answer(route, context);
+  }
+
   /** Ends the groups' waits and their work in the background. Idempotent. */
   close(): Promise<unknown> {
     this.#closing.abort();
+    this.#startEnded.resolve();
     const opened = this.#isAttached ? this.#mounts : [];
     this.#closed ??= Promise.all(opened.map(async ({ group, state }) => group.close?.(state)));
     return this.#closed;

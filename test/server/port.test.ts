@@ -9,11 +9,12 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { type KommanderNode, openNode, type StartOptions } from '../../src/index.ts';
+import { type KommanderNode, openNode, type StartOptions, systemClock } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
+import { freePorts } from '../support/ports.ts';
 import { shows } from '../support/sqlite-shows.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
@@ -191,4 +192,33 @@ test('a node that cannot be opened leaves its port free', async (t) => {
   await assert.rejects(open(t, { http, tickMs: -1 }), { code: 'INVALID_OPTION' });
   await assert.rejects(open(t, { http, holdVersions: { other: 1 } }), { code: 'INVALID_OPTION' });
   assert.equal((await open(t, { http })).http?.url, first.http?.url);
+});
+
+test('calls wait while a lone node listens for a former cluster, and probes do not', async (t) => {
+  const [port] = await freePorts(1);
+  const url = `http://127.0.0.1:${port}`;
+  const listening = Promise.withResolvers<void>();
+  const probed = Promise.withResolvers<void>();
+  const opening = open(t, {
+    listen: 'a:1',
+    transport: Object.assign(memoryNetwork().transport(), { _reconnectMs: 0 }),
+    http: { listen: `127.0.0.1:${port}` },
+    logger({ name }) {
+      if (name === 'listening-for-former-cluster') listening.resolve();
+    },
+    // The node listens until the probes are done, however slow the host is.
+    clock: {
+      ...systemClock,
+      setTimer: (ms, fire) => systemClock.setTimer(ms, () => void probed.promise.then(fire)),
+    },
+  });
+  await listening.promise;
+  const call = fetch(`${url}/v1/status`);
+  const readiness = await fetch(`${url}/readyz`);
+  const { stdout } = await runCommand(['explain', '--url', url]);
+  probed.resolve();
+  await opening;
+  assert.equal(readiness.status, 503);
+  assert.match(stdout, /listens for a former cluster/);
+  assert.equal((await call).status, 200);
 });

@@ -4,10 +4,19 @@ import { emptiedFinding } from '../../base/wording.ts';
 import type { Finding } from '../../node/shared/api/diagnosis.ts';
 import type { ServerStart } from '../group.ts';
 
-export function startingFindings({ nodeId, waitReason, isRefused }: ServerStart): Finding[] {
+export function startingFindings({
+  nodeId,
+  waitReason,
+  isRefused,
+  isListening,
+}: ServerStart): Finding[] {
   if (waitReason === undefined) {
     const summary = `node ${nodeId} is starting`;
-    const evidence = ['it is opening its log store and restoring its data'];
+    const evidence = [
+      isListening
+        ? 'it is alone on a new directory, and listens for a former cluster'
+        : 'it is opening its log store and restoring its data',
+    ];
     const nextStep = 'Wait, and run `kommander explain` again.';
     return [{ cause: 'node-starting', severity: 'warning', nodeId, summary, evidence, nextStep }];
   }

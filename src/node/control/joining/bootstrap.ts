@@ -56,7 +56,7 @@ export async function tryFormCluster(
   return `${names.join(', ')} are forming the cluster`;
 }
 
-/** How much longer a node that needs no other waits, so that a former cluster's lookups reach it. */
+/** How much longer a lone founder waits, so that a former cluster's lookups reach it. */
 export function loneWaitMs({ settings, transport }: Newcomer): number {
   return settings.foundsAlone ? formerClusterMs(settings, transport) : 0;
 }
