@@ -102,7 +102,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   PARTITION_MOVED: transient,
   /**
    * No reachable replica has the feed's next entry. Without `details.firstIndex`, a merge, restore
-   * or recovery is the cause. Read the state, then continue from there.
+   * or recovery is the cause. Read the state, then continue from there. With the option
+   * `savedIndex`: the log begins after the saved state. Copy a later one, and restart the node.
    */
   ENTRIES_COMPACTED: permanent,
   /** The feed has reached a split or merge. Pass `onMove` to follow the keys. */
@@ -211,6 +212,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    * the same directory.
    */
   JOIN_TIMEOUT: transientMayHaveCommitted,
+  /** The node has not become ready in time. `reason` says what it waits for. */
+  NOT_READY: transient,
   /**
    * Two processes run as this node, from a copied or unlocked directory. The later one stops.
    * Remove the copy.

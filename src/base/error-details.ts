@@ -220,6 +220,7 @@ export const errorDetailNames = {
   NODE_REMOVED: ['nodeId'],
   NODE_ID_TAKEN: ['nodeId', 'endpoint'],
   JOIN_TIMEOUT: ['reason'],
+  NOT_READY: ['reason'],
   NODE_COPIED: ['nodeId', 'peer?', 'incarnation?', 'connectedIncarnation?'],
   READMISSION_REFUSED: ['nodeId', 'reason'],
   TRANSPORT_FAILED: ['endpoint?', 'url?'],

@@ -66,6 +66,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   NODE_REMOVED: 503,
   NODE_ID_TAKEN: 409,
   JOIN_TIMEOUT: 504,
+  NOT_READY: 503,
   NODE_COPIED: 503,
   READMISSION_REFUSED: 409,
   TRANSPORT_FAILED: 503,

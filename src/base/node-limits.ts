@@ -33,6 +33,7 @@ type ServedRows = Record<
   IntegerRule & { readonly byDefault: number }
 > & {
   voters: IntegerRule;
+  removeAfterMs: IntegerRule;
   joinAs: Choice<(typeof memberRoles)[number]>;
   keyRouting: ChoiceRule<(typeof keyRoutings)[number]>;
   snapshotsFrom: Choice<'leader' | 'followers'>;
@@ -42,6 +43,7 @@ export const servedRows: Readonly<ServedRows> = {
   joinAs: { choices: memberRoles, byDefault: 'voter' },
   bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
   voters: { min: 1, max: memberCountMax },
+  removeAfterMs: { min: 0, max: timerMsMax },
   partitions: { min: 1, max: 65_535, byDefault: 1 },
   keyRouting: { choices: keyRoutings },
   replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },

@@ -9,6 +9,7 @@ import { canElect, lostElections, type PlacedNode } from './placement.ts';
 import {
   dueRemovals,
   expectsVoteChange,
+  failingAlone,
   followingRoles,
   keptVoterCount,
   nextVoteChange,
@@ -41,6 +42,7 @@ function drawSurvey(random: Random): VoterSurvey {
     const host = hasHosts ? `host-${random.below(5)}` : undefined;
     const isLeaving = isRare() && isRare();
     const role = voters.includes(nodeId) ? 'voter' : 'learner';
+    const isFailing = state !== 'unreachable' && isRare();
     return {
       nodeId,
       zone: hasZones ? `zone-${random.below(3)}` : undefined,
@@ -51,7 +53,8 @@ function drawSurvey(random: Random): VoterSurvey {
       electionPriority: isRare() ? 0 : 3,
       wantedCount: nodeId !== 'a' && isRare() ? oneOf(random, [undefined, 1, 4]) : count,
       isWilling: !isRare(),
-      isCaughtUp: !isRare(),
+      isCaughtUp: !isFailing && !isRare(),
+      failingElections: isFailing ? oneOf(random, absences) : undefined,
       isStopping: state !== 'unreachable' && isRare(),
       isLeaving,
       absentElections: state === 'unreachable' ? oneOf(random, absences) : 0,
@@ -112,6 +115,13 @@ function checkChange(survey: VoterSurvey, next: VoterSurvey): void {
     assert.deepEqual(siblingsOf(to, after), [], 'a host gets one vote');
   }
   if (from === undefined || from.isStopping || from.isLeaving) return;
+  if (from.failingElections !== undefined)
+    return assert.ok(from.failingElections >= replacedElections, 'a short failure costs no vote');
+  if (isReachable(from))
+    assert.ok(
+      before.every((node) => node.failingElections === undefined),
+      'a failing voter goes first',
+    );
   if (isReachable(from)) assert.ok(before.every(isReachable), 'an absent voter goes first');
   else assert.ok(from.absentElections >= replacedElections, 'a short absence costs no vote');
 }
@@ -144,6 +154,7 @@ test('every change of the voters keeps the rules, and at their end no standby is
     if (!survey.nodes.some(isUsable)) return;
     assert.ok(voters.length >= keptVoterCount(survey));
     assert.ok(voters.every((node) => !node.isStopping && node.absentElections < replacedElections));
+    assert.ok(voters.every(({ failingElections = 0 }) => failingElections < replacedElections));
   });
 });
 
@@ -153,7 +164,7 @@ test('a healthy cluster ends with the wanted number of voters, in as many zones 
       const role = drawn.voters.includes(node.nodeId) ? 'voter' : 'learner';
       const well = { isWilling: true, isCaughtUp: true, isStopping: false, isLeaving: false };
       const plain = { labels: [], electionPriority: 3, wantedCount: 3, absentElections: 0 };
-      return { ...node, ...well, ...plain, role, state: 'healthy' };
+      return { ...node, ...well, ...plain, role, state: 'healthy', failingElections: undefined };
     });
     const voters = votersIn(settled({ ...drawn, nodes }));
     const zoneCount = (all: readonly PlacedNode[]): number =>
@@ -229,11 +240,40 @@ test('a partition follows partition 0 in a few steps, none of which costs it a r
 test('exactly the members without any vote that stay away, or are leaving, are removed', () => {
   forSurveys((survey, random) => {
     const votes = new Map(survey.nodes.map(({ nodeId }) => [nodeId, oneOf(random, [0, 0, 1])]));
-    const removed = dueRemovals(survey, votes);
+    const removed = dueRemovals(survey, votes, lostElections);
     for (const { nodeId, absentElections, isLeaving } of survey.nodes) {
       const hasVote = survey.voters.includes(nodeId) || votes.get(nodeId) === 1;
       const isDue = absentElections >= lostElections || isLeaving;
       assert.equal(removed.includes(nodeId), isDue && !hasVote);
     }
   });
+});
+
+test('a member fails alone only in a partition that has a leader, and a majority without it', () => {
+  const partitions = [{ partitionId: 1, voters: ['a', 'b', 'c'] }];
+  const alone = (failures: Record<string, number[]>): string => {
+    const sets = Object.entries(failures).map(([id, ids]) => [id, new Set(ids)] as const);
+    return [...failingAlone(partitions, new Map(sets))].join('');
+  };
+  assert.equal(alone({ a: [1], b: [], c: [], d: [1] }), 'ad');
+  assert.equal(alone({ a: [1], b: [1], c: [], d: [] }), '');
+  assert.equal(alone({ a: [1], b: [], d: [] }), '');
+  assert.equal(alone({ a: [2], b: [], c: [], d: [] }), '');
+});
+
+test('a new node expects the vote of a voter that has just begun to fail', () => {
+  assert.ok(!expectsVoteChange(plainSurvey({}), 'd'));
+  assert.ok(expectsVoteChange(plainSurvey({ a: { failingElections: 0 } }), 'd'));
+});
+
+test('a low value does not shrink a cluster because the voter with the right one is away', () => {
+  const away = { state: 'unreachable', absentElections: replacedElections } as const;
+  const survey = plainSurvey({
+    a: { wantedCount: 1 },
+    b: { wantedCount: undefined },
+    c: away,
+    d: away,
+    e: away,
+  });
+  assert.equal(nextVoteChange(survey), undefined);
 });

@@ -7,6 +7,7 @@
 // stored.
 
 import type { NodeId } from '../ports/node-id.ts';
+import type { PartitionId } from '../ports/wal.ts';
 import { withHostRoles } from './host-roles.ts';
 import { onePerHost, siblingsOf } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
@@ -16,7 +17,6 @@ import {
   hasLabels,
   hasReachableMajority,
   isAvailable,
-  lostElections,
   lowestRanked,
   type Nodes,
   type PlacedNode,
@@ -27,8 +27,8 @@ import {
 import { voterRepair, votersOf } from './placement-repair.ts';
 
 /**
- * Election timeouts of absence after which a voter gives its vote to a standby. Short, because the
- * cluster tolerates one failure less meanwhile, and moving a vote loses nothing.
+ * Election timeouts of absence or failure after which a voter gives its vote to a standby. Short,
+ * because the cluster tolerates one failure less meanwhile, and moving a vote loses nothing.
  */
 export const replacedElections = 10;
 
@@ -45,6 +45,8 @@ export interface SurveyedNode extends PlacedNode {
   readonly isLeaving: boolean;
   /** For how long it has been unreachable while the cluster had a quorum; 0 if it is reachable. */
   readonly absentElections: number;
+  /** For how long it has been one of `failingAlone`; undefined if it is not, or is unreachable. */
+  readonly failingElections?: number | undefined;
 }
 
 export interface VoterSurvey {
@@ -66,12 +68,32 @@ export interface VoteChange {
 }
 
 /**
- * The number of voters to keep: the highest option of any member, so that all nodes decide alike,
- * and at least every replication factor.
+ * The members that cannot store or apply the entries of a partition, while a majority of its voters
+ * can. Any other trouble is shared, like a bug in `apply`, and would also befall a standby.
+ *
+ * @param partitions those that have a leader
+ * @param failures for each reachable member, the partitions in which it fails
+ */
+export function failingAlone(
+  partitions: readonly Pick<PlacedPartition, 'partitionId' | 'voters'>[],
+  failures: ReadonlyMap<NodeId, ReadonlySet<PartitionId>>,
+): Set<NodeId> {
+  const working = partitions.filter(({ partitionId, voters }) => {
+    const able = voters.filter((nodeId) => failures.get(nodeId)?.has(partitionId) === false);
+    return 2 * able.length > voters.length;
+  });
+  const workingIds = new Set(working.map(({ partitionId }) => partitionId));
+  const failing = [...failures].filter(([, ids]) => [...ids].some((id) => workingIds.has(id)));
+  return new Set(failing.map(([nodeId]) => nodeId));
+}
+
+/**
+ * The number of voters to keep: the highest option of any reachable member, so that all nodes
+ * decide alike, and at least every replication factor.
  */
 export function keptVoterCount({ nodes, demands }: VoterSurvey): number {
   return Math.max(
-    ...nodes.map(({ wantedCount = 0 }) => wantedCount),
+    ...nodes.filter(isReachable).map(({ wantedCount = 0 }) => wantedCount),
     ...demands.map(({ replicationFactor }) => replicationFactor),
   );
 }
@@ -86,13 +108,20 @@ export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
   const count = keptVoterCount(survey);
   // One node with a low value must not shrink a cluster whose voters lack the option.
   const lacking = voters.filter((node) => node.wantedCount === undefined && isReachable(node));
-  const havingCount = voters.filter((node) => node.wantedCount !== undefined).length;
-  const isAgreed = lacking.length === 0 || 2 * havingCount > voters.length;
+  const having = voters.filter((node) => node.wantedCount !== undefined);
+  // Nor may it do so while the voters with a higher value are unreachable.
+  const isAgreed =
+    lacking.length === 0 ||
+    (2 * having.length > voters.length && having.filter(isReachable).length > lacking.length);
   const countMin = isAgreed ? count : Math.max(count, voters.length);
-  const going = [...voters.filter(isOverdue), ...voters.filter(isDeparting)];
+  const going = [
+    ...voters.filter(isOverdue),
+    ...voters.filter(hasFailed),
+    ...voters.filter(isDeparting),
+  ];
   for (const from of going) {
     const rest = without(voters, from);
-    const reason = isOverdue(from) ? `${from.nodeId} is unreachable` : `${from.nodeId} is stopping`;
+    const reason = `${from.nodeId} ${troubleOf(from)}`;
     if (isSpare(from, rest, countMin) && canElect(rest)) return voteChange(from, undefined, reason);
     const to = bestStandby(survey, rest);
     if (to !== undefined) return voteChange(from, to, reason);
@@ -101,7 +130,7 @@ export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
   const to = voters.length < count ? bestStandby(survey, voters) : undefined;
   if (to !== undefined) return voteChange(undefined, to, reason);
   // What follows can wait until no voter is in trouble.
-  if (going.length > 0 || !voters.every(isAvailable)) return undefined;
+  if (going.length > 0 || !voters.every(isAvailable) || voters.some(isFailing)) return undefined;
   if (voters.length <= countMin) return betterSpread(survey, voters);
   const from = lowestRanked(voters.toReversed(), (node) => [
     ...flawsOf(survey, without(voters, node)),
@@ -109,6 +138,11 @@ export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
     Number(node.nodeId === survey.leader),
   ]);
   return voteChange(from, undefined, reason);
+}
+
+function troubleOf(node: SurveyedNode): string {
+  if (isOverdue(node)) return 'is unreachable';
+  return hasFailed(node) ? 'cannot store or apply entries' : 'is stopping';
 }
 
 /** Whether a voter can go without a substitute, because `rest` has enough. */
@@ -179,11 +213,13 @@ function voteChange(
 
 /**
  * Whether a new node must expect a change of partition 0: once it has caught up itself, and if the
- * voters that are unreachable now stay so. Without a quorum in reach, it cannot rule one out.
+ * voters that are unreachable or failing now stay so. Without a quorum in reach, it cannot rule one
+ * out.
  */
 export function expectsVoteChange(survey: VoterSurvey, newNodeId: NodeId): boolean {
   const nodes = survey.nodes.map((node): SurveyedNode => {
     if (node.nodeId === newNodeId) return { ...node, isCaughtUp: true };
+    if (isFailing(node)) return { ...node, failingElections: Infinity };
     return isReachable(node) ? node : { ...node, absentElections: Infinity };
   });
   if (!hasReachableMajority(votersIn(survey))) return true;
@@ -204,8 +240,8 @@ export function placingNodes({ nodes, voters }: VoterSurvey, votes: Tally): Node
   const voting = nodes.filter(({ nodeId }) => voters.includes(nodeId));
   const byHost = withHostRoles(nodes, voting);
   const placed = nodes.map((node, at): PlacedNode => {
-    // A node that is away does not count as a voter for sharing a host with one.
-    const { role } = isOverdue(node) ? node : (byHost[at] ?? node);
+    // A node that is away or has failed does not count as a voter for sharing a host with one.
+    const { role } = isOverdue(node) || hasFailed(node) ? node : (byHost[at] ?? node);
     return { ...node, role, state: node.isStopping ? 'leaving' : node.state };
   });
   return { nodes: placed, votes };
@@ -237,14 +273,18 @@ export function followingRoles(
 
 /**
  * The members to remove: those without a vote in any partition that have been away for
- * `lostElections`, or whose removal was interrupted.
+ * `removalElections`, or whose removal was interrupted.
  *
  * @param votes the votes in all partitions but partition 0
  */
-export function dueRemovals({ nodes, voters }: VoterSurvey, votes: Tally): NodeId[] {
+export function dueRemovals(
+  { nodes, voters }: VoterSurvey,
+  votes: Tally,
+  removalElections: number,
+): NodeId[] {
   return nodes
     .filter(({ nodeId }) => !voters.includes(nodeId) && !votes.get(nodeId))
-    .filter((node) => node.isLeaving || node.absentElections >= lostElections)
+    .filter((node) => node.isLeaving || node.absentElections >= removalElections)
     .map(({ nodeId }) => nodeId);
 }
 
@@ -258,6 +298,14 @@ function isReachable({ state }: PlacedNode): boolean {
 
 function isOverdue({ absentElections }: SurveyedNode): boolean {
   return absentElections >= replacedElections;
+}
+
+function isFailing({ failingElections }: SurveyedNode): boolean {
+  return failingElections !== undefined;
+}
+
+function hasFailed({ failingElections = 0 }: SurveyedNode): boolean {
+  return failingElections >= replacedElections;
 }
 
 function isDeparting({ isStopping, isLeaving }: SurveyedNode): boolean {

@@ -44,6 +44,7 @@ import {
   unreadyReasons,
   upgradeStatus,
   verify,
+  waitForReady,
   withAdviceOnPort,
   writeOnce,
 } from './api/index.ts';
@@ -211,6 +212,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       waitOnReplica(layers, partitionId, options, (partition, wait) =>
         submitLeaderWait(layers.replicas, partition, wait),
       ),
+    waitForReady: (options) => waitForReady(layers.api, options),
     read: (partitionId, options) =>
       rejecting(() => {
         const read = checkedRead(layers.replicas, options);

@@ -27,6 +27,7 @@ import { anyWarning, expectWarnings } from '../support/warnings.ts';
 const fragmentCounts: Readonly<Record<string, number>> = {
   // test/workflows/patterns.test.ts, signals.test.ts and rules.test.ts run the same patterns.
   'docs/build/workflow-patterns.md': 7,
+  'docs/low-level/saved-state.md': ['replica-stopped'],
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 1,

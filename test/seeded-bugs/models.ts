@@ -7,6 +7,7 @@ import { databaseBugs } from './database-bugs.ts';
 import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
 import { recipeBugs } from './recipe-bugs.ts';
+import { savedStateBugs } from './saved-state-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
 import { workflowBugs } from './workflow-bugs.ts';
 
@@ -15,6 +16,7 @@ export const bugsOfModels: readonly SeededBug[] = [
   ...recipeBugs,
   ...messageBugs,
   ...skipBugs,
+  ...savedStateBugs,
   ...buildBugs,
   ...backupBugs,
   ...databaseBugs,

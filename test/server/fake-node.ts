@@ -169,6 +169,7 @@ export function fakeService(partitionCount = 2): FakeService {
     }),
     isLeader: () => service.leader === 'a',
     leaderOf: () => service.leader,
+    waitForReady: async () => {},
     waitForLeader: async () => service.leader ?? 'a',
     async read(partitionId, options): Promise<ReadResult> {
       const { forward, consistency, signal } = options ?? {};

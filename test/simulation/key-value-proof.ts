@@ -31,7 +31,7 @@ export function keyValueProof(
 ): KeyValueSimulation {
   if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
-  if (profile === 'standbys') return { ...standbysProof(seed), ...over };
+  if (profile === 'standbys') return { ...standbysProof(seed, over), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
   const random = randomStreamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
@@ -104,10 +104,24 @@ function everythingProof(seed: number): KeyValueSimulation {
 }
 
 /** Short election timeouts, so that members are removed, and their hosts used again, in the run. */
-function standbysProof(seed: number): KeyValueSimulation {
+function standbysProof(
+  seed: number,
+  { machines }: Partial<KeyValueSimulation>,
+): KeyValueSimulation {
   const proof = rangesProof(seed, 'standbys');
   const settings = { ...proof.settings, tickMs: 10, electionTicks: 6 };
-  return { ...proof, nodes: 7, clients: 2, durationMs: 45_000, settings };
+  const { model, ...rest } = { ...proof, nodes: 7, clients: 2, durationMs: 45_000, settings };
+  if (machines !== 'none') return { ...rest, ...(model && { model }) };
+  // Without state machines the partitions stay as they are, and operations name them.
+  return {
+    ...rest,
+    workload: keyValueWorkload({
+      partitions: rest.partitions ?? 1,
+      keys: 3,
+      readPercent: 20,
+      largePercent: 2,
+    }),
+  };
 }
 
 function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {

@@ -23,6 +23,7 @@ export { metricsOf } from './metrics/current-values.ts';
 export { detachTelemetryProviders, syncTelemetryProviders } from './metrics/open-telemetry.ts';
 export { tickReadiness } from './readiness/catch-up-triggers.ts';
 export { isServing, unreadyReasons } from './readiness/verdict.ts';
+export { waitForReady } from './readiness/waiting.ts';
 export { queryReplica } from './routing/replica-query.ts';
 export { query, routeAt, routeOf } from './routing/route.ts';
 export { directOf } from './services/calls/direct.ts';

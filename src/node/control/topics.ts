@@ -6,7 +6,7 @@ import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
-import { standbyTopic } from './standbys/survey.ts';
+import { standbyHealthTopic, standbyTopic } from './standbys/report.ts';
 import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
@@ -19,5 +19,6 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   machinesTopic,
   clockTopic,
   standbyTopic,
+  standbyHealthTopic,
   ...balanceTopics,
 ];

@@ -18,10 +18,12 @@ import { scheduleTurn, watch } from './turns.ts';
 export function stopPartition(replicas: Replicas, partition: Partition, cause: unknown): void {
   // After closing, no caller waits and there is nothing left to protect.
   if (partition.stopError !== undefined || replicas.node.state === 'closed') return;
-  // The state machine failed or ran out of memory, not the core, so its recorded inputs would not
-  // help.
+  // The state machine failed or ran out of memory, or the program lacks its state. The core's
+  // recorded inputs would not help.
   const isMachineFailure =
-    isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'MEMORY_FULL');
+    isKommanderError(cause, 'APPLY_FAILED') ||
+    isKommanderError(cause, 'MEMORY_FULL') ||
+    isKommanderError(cause, 'ENTRIES_COMPACTED');
   const crashReportPath = isMachineFailure
     ? undefined
     : keepCrashReport(replicas, partition, cause);

@@ -96,6 +96,12 @@ export const serveOptionTable = {
     note: 'the same on every node',
     otherwise: 'members change only on request',
   },
+  removeAfterMs: {
+    value: duration('milliseconds', node.removeAfterMs.min, node.removeAfterMs.max),
+    help: 'with --voters: milliseconds after which an absent member without a vote is removed; 0 means never',
+    note: 'the same on every node',
+    otherwise: '300 election timeouts',
+  },
   listen: {
     value: listenEndpoint(1),
     help: 'address on which this node listens for other nodes',

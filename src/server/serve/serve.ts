@@ -49,6 +49,7 @@ const standardOutput = 1;
 /** Options that are passed to `openNode` under the same name, with its defaults. */
 const passedOnNames = [
   'voters',
+  'removeAfterMs',
   'keyRouting',
   'replicationFactor',
   'balance',

@@ -68,6 +68,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   NODE_REMOVED: Code.Unavailable,
   NODE_ID_TAKEN: Code.AlreadyExists,
   JOIN_TIMEOUT: Code.DeadlineExceeded,
+  NOT_READY: Code.Unavailable,
   NODE_COPIED: Code.Unavailable,
   READMISSION_REFUSED: Code.FailedPrecondition,
   TRANSPORT_FAILED: Code.Internal,

@@ -109,6 +109,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     upgradeStatus: proxied('upgradeStatus'),
     verify: proxied('verify'),
     waitForLeader: proxied('waitForLeader'),
+    waitForReady: proxied('waitForReady'),
 
     replicate: ((id: PartitionId, ...[first, second, third]: WriteArguments) => {
       try {

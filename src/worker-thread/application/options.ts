@@ -12,6 +12,7 @@ import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
 import { blueprintOf } from '../../ports/portable.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { AdapterName, ChannelToThread, SentBlueprint, SentOptions } from '../protocol.ts';
 import { sentAuthenticate } from './authenticate.ts';
@@ -30,6 +31,7 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     clock,
     logger,
     listeners,
+    savedIndex,
     worker: _,
     memoryGauge,
     backup,
@@ -50,6 +52,7 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
     hasMachines: stateMachine !== undefined,
     names: Object.entries(machines).map(([name, each]) => [name, each === stateMachine]),
+    savedIndex: savedIndex && channel.register(async (id: PartitionId) => savedIndex(id)),
     hasLogger: logger !== undefined,
     eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],
   };

@@ -14,6 +14,7 @@ import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
 import { lacksQuorum } from '../../node/replica/leadership/quorum.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
 import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
@@ -81,6 +82,7 @@ async function open(): Promise<Picture> {
       backup: options.backup && backupOf(options.backup),
       ...(options.discovery && { discovery: discoveryOf(options.discovery) }),
       ...standIns.factories(options),
+      ...savedIndexOptions(options),
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
     },
     // The node that network clients call. It asks the real machine whether it accepts a write.
@@ -151,6 +153,15 @@ function backupOf({ plain, credentials }: NonNullable<SentOptions['backup']>): B
   if (credentials === undefined) return plain;
   const ask = async () => must(await channel.call(credentials), 'the function stays registered');
   return { ...plain, credentials: ask };
+}
+
+function savedIndexOptions({ savedIndex }: SentOptions): Partial<NodeOptions> {
+  if (savedIndex === undefined) return {};
+  return {
+    savedIndex: (partitionId) => channel.call(savedIndex, partitionId) as Promise<number>,
+    // The option demands these. The application's own get their events through `notices`.
+    listeners: { entryRestored() {}, entryReplicated() {} },
+  };
 }
 
 function discoveryOf(known: SentOptions['discovery']): Discovery {

@@ -124,17 +124,19 @@ function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): 
 export function longLogAdvice({ partitionId, log: { keptBy, keeper } }: ReplicaReport): string {
   switch (keptBy) {
     case 'hold':
+      if (keeper === 'savedIndex')
+        return 'Let the program save its state, and return the index of its last entry from `savedIndex`. The next checkpoint then compacts the log.';
       return 'Let that backup or reader finish, or end it. `kommander status --output json` lists all holds.';
     case 'slowestReplica':
       return `Let that node catch up, or remove it: \`kommander members remove ${keeper ?? 'NODE'}\`.`;
     case 'noSnapshot':
       return 'Give the state machine the methods `snapshot` and `restore`.';
     case 'restoreListener':
-      return `Save the state on every node and call \`node.checkpoint(${partitionId})\`, or use a state machine with \`snapshot\` and \`restore\`. If old entries may be dropped, set \`checkpointEntries\` or \`checkpointBytes\`.`;
+      return `Let the program save its state, and give every node the option \`savedIndex\`; without it, \`node.checkpoint(${partitionId})\` also drops entries that are not saved. Or use a state machine with \`snapshot\` and \`restore\`. If old entries may be dropped, set \`checkpointEntries\` or \`checkpointBytes\`.`;
     case 'snapshotTransfer':
     case 'catchUp':
       return `Wait: \`kommander explain ${partitionId}\` shows when the replica has caught up.`;
     default:
-      return `Look for checkpoint-failed in the log of the leader. If automatic checkpoints are off, or the leader listens for entryRestored, call \`node.checkpoint(${partitionId})\`.`;
+      return `Look for checkpoint-failed in the log of the leader. If it listens for entryRestored, give it the option \`savedIndex\`. If automatic checkpoints are off, call \`node.checkpoint(${partitionId})\`.`;
   }
 }

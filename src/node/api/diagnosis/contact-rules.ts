@@ -67,15 +67,17 @@ export function contactFindings(facts: Facts): Finding[] {
   const busy = [...(facts.migratingPeers ?? [])].filter(
     ([peer]) => !hasContactWith(facts.ownReport, peer),
   );
+  const successors = successorsOf(facts);
   const complaints = facts.reports
     .flatMap(complaintsOf)
+    .filter(({ peer }) => !successors.has(peer))
     .filter(({ peer }) => !busy.some(([nodeId]) => nodeId === peer))
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
   const askedNodeAtFault = askedNodeAtFaultFinding(facts.ownReport, complaints);
   if (askedNodeAtFault !== undefined) return [askedNodeAtFault];
-  const findings = busy.map(busyFinding);
+  const findings = [...busy.map(busyFinding), ...[...successors].map(replacedFinding)];
   const brokenLinks: Complaint[] = [];
   for (const [peer, peerComplaints] of Map.groupBy(complaints, ({ peer }) => peer)) {
     const { cause } = peerComplaints.reduce((one, other) =>
@@ -110,6 +112,35 @@ export function unreachedFindings({ unreachedPeers = new Map() }: Facts): Findin
       nextStep: `Check whether large packets get from ${nodeId} to ${peers} (\`ping -M do -s 1472 HOST\`). A wrong MTU in a VPN or an overlay network is the usual cause.`,
     };
   });
+}
+
+/**
+ * The members that no node reaches, and whose address now belongs to another member, with that
+ * member. Connections to them fail as if a name or a certificate were wrong, but they are only
+ * gone.
+ */
+function successorsOf(facts: Facts): Map<NodeId, NodeId> {
+  const { nodeId, connections } = facts.ownReport;
+  const reached = connections.filter(({ silentMs }) => silentMs === 0);
+  const owners = new Map(reached.map(({ endpoint, peer }) => [endpoint, peer]));
+  owners.set(facts.members?.ownEndpoint, nodeId).delete(undefined);
+  const successors = new Map<NodeId, NodeId>();
+  for (const { peer, endpoint } of connections) {
+    const owner = owners.get(endpoint) ?? peer;
+    if (owner !== peer && !isReachedByAnyNode(facts, peer)) successors.set(peer, owner);
+  }
+  return successors;
+}
+
+function replacedFinding([nodeId, successor]: readonly [NodeId, NodeId]): Finding {
+  return {
+    cause: 'node-down',
+    severity: 'critical',
+    nodeId,
+    summary: `node ${nodeId} is down, and another node has its address`,
+    evidence: [`the member ${successor} answers there`],
+    nextStep: `Start it with its data directory at another address. If it is gone permanently and a quorum is left: \`kommander members remove ${nodeId}\`.`,
+  };
 }
 
 function hasContactWith({ connections }: NodeReport, nodeId: NodeId): boolean {

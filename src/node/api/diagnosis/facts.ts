@@ -69,6 +69,13 @@ export interface CertificateReport {
   readonly refusals: readonly { readonly peer: NodeId; readonly problem: CertificateProblem }[];
 }
 
+/** The options of one member. Release 0.7.0 tells no `removeAfterMs`. */
+export interface VoterOptions {
+  readonly nodeId: NodeId;
+  readonly voters: number;
+  readonly removeAfterMs: number | undefined;
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly ownReport: NodeReport;
@@ -104,6 +111,12 @@ export interface Facts {
     | {
         /** The asked node has the option `voters`. */
         readonly keepsVoters: boolean;
+        /** Its option of this name. */
+        readonly removeAfterMs: number;
+        /** The options of the reachable members that have `voters`, as far as they were asked. */
+        readonly options: readonly VoterOptions[];
+        /** The address of the asked node, as the cluster knows it. */
+        readonly ownEndpoint: string | undefined;
         /** The members with which the cluster was formed. */
         readonly firstIds: readonly NodeId[];
         /** The voters of partition 0, as the asked node knows them. */

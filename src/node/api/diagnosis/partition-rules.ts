@@ -221,6 +221,8 @@ function stoppedSymptom(
 function stoppedAdvice(code: string, partitionId: PartitionId): string {
   if (code === 'APPLY_FAILED')
     return `Remove the cause that the error names, in the state machine or its database, and restart the node, which applies the entry again. If the error names an entry to skip, you can skip it instead. \`kommander explain ${partitionId}\` shows the other replicas.`;
+  if (code === 'ENTRIES_COMPACTED')
+    return 'Give its program the saved state that the error names, and restart the node. Keep the other nodes until this one is ready.';
   if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
   return 'Stop the node and run `kommander wal verify DIR`. If the store is intact, start the node again and report the bug with its crash report.';
 }

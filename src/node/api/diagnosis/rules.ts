@@ -21,7 +21,7 @@ import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { serviceFindings } from './service-rules.ts';
-import { withStandbyAdvice } from './standby-rules.ts';
+import { differingOptionFindings, withStandbyAdvice } from './standby-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { storeFindings } from './store-rules.ts';
 import { versionFindings } from './version-rules.ts';
@@ -72,6 +72,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...versionFindings(facts),
     ...hostFindings(facts),
     ...founderFindings(facts),
+    ...differingOptionFindings(facts),
     ...backupFindings(facts),
     ...ownReport.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${ownReport.nodeId} learned of it ${durationText(agoMs)} ago`),

@@ -18,13 +18,15 @@ import { nowMs } from '../../shared/index.ts';
 import { backgroundOperation, leadsSystem, type Operation, systemPartition } from '../operation.ts';
 import { setMembers } from '../set-members.ts';
 import type { Control } from '../state/context.ts';
-import { type ClusterSurvey, surveyCluster, tryAskMember, voterSurvey } from './survey.ts';
+import { tryAskMember, watchOwnHealth } from './report.ts';
+import { type ClusterSurvey, removalElections, surveyCluster, voterSurvey } from './survey.ts';
 import { tryMoveVotes, unalignedIds } from './vote-moves.ts';
 
 /** Called at every tick. */
 export function tickStandbys(control: Control): void {
   const { standbys, settings, node } = control;
   if (settings.voters === undefined || node.state !== 'running') return;
+  watchOwnHealth(control);
   const system = systemPartition(control);
   standbys.isAwaitingVotes ??= !(
     hasReplica(system) && isVoter(system.raft.confState, system.raft.id)
@@ -114,7 +116,11 @@ function beginRemovals(control: Control, survey: ClusterSurvey): void {
   if (!leadsSystem(control) || standbys.removal !== undefined) return;
   // A partition that has not told its members may count on the vote of an absent one.
   if (!survey.isSteady || survey.system.isJoint) return;
-  const nodeIds = dueRemovals(voterSurvey(control, survey), survey.votes);
+  const nodeIds = dueRemovals(
+    voterSurvey(control, survey),
+    survey.votes,
+    removalElections(control, survey),
+  );
   if (nodeIds.length === 0) return;
   standbys.removal = new AbortController();
   void remove(control, nodeIds, standbys.removal.signal);

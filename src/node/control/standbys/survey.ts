@@ -1,8 +1,6 @@
 // Collects what the decisions of the option `voters` need (`cluster/standbys.ts`): the balancer's
 // reports, which have the members of all partitions, and each member's option and state.
 
-import { flag, nothing, optional, record, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { lastingMembers } from '../../../cluster/member-plan.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import {
@@ -15,21 +13,18 @@ import {
   type Tally,
 } from '../../../cluster/placement.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
-import type { SurveyedNode, VoterSurvey } from '../../../cluster/standbys.ts';
+import { failingAlone, type SurveyedNode, type VoterSurvey } from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, nodesOf, peerHas } from '../../peers/index.ts';
-import type { Partition } from '../../replica/index.ts';
-import { hasReplica, isLagging, membersOf, returningNodes } from '../../replica/index.ts';
-import { nowMs } from '../../shared/index.ts';
+import { hasContact, nodesOf } from '../../peers/index.ts';
+import { lacksMachine, membersOf, returningNodes } from '../../replica/index.ts';
 import { policyOf } from '../balance/policy.ts';
 import { collectReports, placedNodes, type Reports } from '../balance/reports.ts';
 import { findMembers, type MembersWithLeader } from '../members/member-lookup.ts';
 import { leadsSystem, type Operation, systemPartition } from '../operation.ts';
 import type { LeaderReport } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
-import type { StandbyReport } from '../state/standbys.ts';
+import { tryAskMember } from './report.ts';
 
 /**
  * A partition that is being split or merged does not grow, because that change chooses its nodes.
@@ -44,61 +39,13 @@ export interface ClusterSurvey {
   readonly partitions: readonly SurveyedPartition[];
   /** In how many of `partitions` each node votes. */
   readonly votes: Tally;
-  /** No partition is in a joint configuration, and each has a leader unless it has stopped here. */
+  /**
+   * No partition is in a joint configuration. Each has a leader, unless this node lacks its state
+   * machine.
+   */
   readonly isSteady: boolean;
-}
-
-export const standbyTopic: Topic<void, StandbyReport, Control> = {
-  name: 'standby-report',
-  callLimit: 'upkeep',
-  isReadOnly: true,
-  isUrgent: true,
-  request: nothing,
-  response: record<StandbyReport>({
-    wantedCount: optional(whole),
-    isWilling: flag,
-    isBehind: flag,
-    isStopping: flag,
-  }),
-  answer: ({ settings, replicas, standbys, cluster, node }) => ({
-    wantedCount: settings.voters,
-    isWilling: settings.voters !== undefined && settings.joinAs === 'voter',
-    isBehind: [...replicas.partitions.values()].some(
-      (each) => cluster.map.entries.has(each.id) && isBehind(each),
-    ),
-    isStopping: standbys.isStopping || node.state === 'closing',
-  }),
-};
-
-function isBehind(partition: Partition): boolean {
-  const { stopError, snapshots } = partition;
-  // The first partitions of a cluster of services are stopped on all nodes, and have no data.
-  if (stopError !== undefined) return stopError.code !== 'UNKNOWN_PARTITION';
-  return snapshots.receive !== undefined || (hasReplica(partition) && isLagging(partition));
-}
-
-/**
- * Asks a member for its report, and keeps the answer. A member of an earlier release has none.
- * @returns whether it has answered within an election timeout
- */
-export async function tryAskMember(
-  { control, limits }: Operation,
-  nodeId: NodeId,
-): Promise<boolean> {
-  const { peers, settings, standbys } = control;
-  if (nodeId !== settings.nodeId && !peerHas(peers, nodeId, 'standbys')) {
-    standbys.reports.delete(nodeId);
-    return false;
-  }
-  const deadlineMs = Math.min(limits.deadlineMs, nowMs(control) + settings.electionMs);
-  const call = { topic: standbyTopic, request: undefined, limits: { ...limits, deadlineMs } };
-  try {
-    standbys.reports.set(nodeId, await callPeer(peers, nodeId, call));
-    return true;
-  } catch (error) {
-    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
-    return false;
-  }
+  /** The members with a trouble of their own (`failingAlone`). */
+  readonly failingNodeIds: ReadonlySet<NodeId>;
 }
 
 /** @throws as `findMembers` */
@@ -119,7 +66,16 @@ export async function surveyCluster(operation: Operation): Promise<ClusterSurvey
   for (const id of missedSinceTicks.keys()) if (!peers.nodeIds.has(id)) missedSinceTicks.delete(id);
   for (const id of standbys.reports.keys())
     if (!peers.replicaIds.has(id)) standbys.reports.delete(id);
-  return { reports, system: await systemMembers(operation), ...partitionsIn(control, reports) };
+  const system = await systemMembers(operation);
+  const found = partitionsIn(control, reports);
+  const failures = new Map(
+    [...reports.keys()].map((nodeId) => [
+      nodeId,
+      new Set(standbys.reports.get(nodeId)?.failingIds),
+    ]),
+  );
+  const failingNodeIds = failingAlone([system, ...found.partitions], failures);
+  return { reports, system, ...found, failingNodeIds };
 }
 
 /** The leader asks no quorum, so that an idle partition 0 can sleep. Every change does ask one. */
@@ -156,7 +112,8 @@ function partitionsIn(
   const isSteady = [...control.cluster.map.entries.keys()].every((id) =>
     newest.has(id)
       ? !newest.get(id)?.isJoint
-      : replicas.partitions.get(id)?.stopError !== undefined,
+      : replicas.partitions.get(id)?.stopError?.code === 'UNKNOWN_PARTITION' ||
+        lacksMachine(replicas, id),
   );
   return { partitions, votes, isSteady };
 }
@@ -178,17 +135,21 @@ export function surveyedPartition(
  */
 export function voterSurvey(
   control: Control,
-  { reports, system }: Pick<ClusterSurvey, 'reports' | 'system'>,
+  { reports, system, failingNodeIds }: ClusterSurvey,
   demands: readonly Demand[] = demandsOf(control),
 ): VoterSurvey {
   const members = lastingMembers(system);
   const nodes = placedNodes(control, reports, system).map((node) =>
-    surveyedNode(control, node, { ...system, ...members }),
+    surveyedNode(control, node, { system: { ...system, ...members }, failingNodeIds }),
   );
   return { nodes, voters: members.voters, leader: system.leader, demands };
 }
 
-function surveyedNode(control: Control, node: PlacedNode, system: MembersWithLeader): SurveyedNode {
+function surveyedNode(
+  control: Control,
+  node: PlacedNode,
+  { system, failingNodeIds }: Pick<ClusterSurvey, 'system' | 'failingNodeIds'>,
+): SurveyedNode {
   const { nodeId } = node;
   const { standbys, peers, settings } = control;
   const report = standbys.reports.get(nodeId);
@@ -206,6 +167,8 @@ function surveyedNode(control: Control, node: PlacedNode, system: MembersWithLea
     isCaughtUp: report?.isBehind === false && system.caughtUp.includes(nodeId),
     isStopping: isReachable && report?.isStopping === true,
     isLeaving: phase === 'leaving',
+    failingElections:
+      isReachable && failingNodeIds.has(nodeId) ? report?.failingElections : undefined,
     absentElections: isReachable ? 0 : absentTicks(control, nodeId) / settings.electionTicks,
   };
 }
@@ -220,6 +183,18 @@ function absentTicks({ standbys, peers, node }: Control, nodeId: NodeId): number
   const sinceTick = standbys.missedSinceTicks.get(peers.replicaIds.get(nodeId) ?? 0);
   const missedTicks = node.tickCount - (sinceTick ?? node.tickCount);
   return Math.min(Math.max(silentTicks, missedTicks), node.tickCount - standbys.cutOffAtTick);
+}
+
+/** The absence after which a member is removed: the longest that a reachable member asks for. */
+export function removalElections(
+  { settings, standbys }: Control,
+  { reports }: ClusterSurvey,
+): number {
+  const others = [...reports.keys()].flatMap((id) => standbys.reports.get(id)?.removeAfterMs ?? []);
+  return (
+    Math.max(...[settings.removeAfterMs, ...others].map((ms) => ms || Infinity)) /
+    settings.electionMs
+  );
 }
 
 function demandsOf(control: Control): Demand[] {

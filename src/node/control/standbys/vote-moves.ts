@@ -92,7 +92,7 @@ async function alignPartitions(
 
 function goalOf(control: Control, { nodes }: VoterSurvey, ids: readonly PartitionId[]): Goal {
   const successors: NodeId[] = nodes
-    .filter((node) => !node.isStopping && canElect([node]))
+    .filter((node) => !node.isStopping && node.failingElections === undefined && canElect([node]))
     .map(({ nodeId }) => nodeId);
   return {
     partitions: ids.flatMap((id) => control.replicas.partitions.get(id) ?? []),

@@ -1,6 +1,7 @@
 // What a node with the option `voters` keeps. None of it is stored.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 
 /** What a member says about its part in keeping the voters. */
@@ -9,9 +10,19 @@ export interface StandbyReport {
   readonly wantedCount: number | undefined;
   /** Its options allow it to take a vote. */
   readonly isWilling: boolean;
-  /** One of its replicas has stopped, lags, or receives a snapshot. */
+  /** It is failing, or one of its replicas lags or receives a snapshot. */
   readonly isBehind: boolean;
   readonly isStopping: boolean;
+}
+
+/** What a member adds to its report from release 0.8.0 on. */
+export interface StandbyHealth {
+  /** Its option of this name; undefined without the option `voters`. */
+  readonly removeAfterMs: number | undefined;
+  /** The partitions whose entries it cannot store or apply. */
+  readonly failingIds: readonly PartitionId[];
+  /** For how many election timeouts there have been such partitions. */
+  readonly failingElections: number;
 }
 
 export interface StandbyWork {
@@ -24,7 +35,9 @@ export interface StandbyWork {
   /** The last tick at which this node had no quorum of partition 0 in reach. */
   cutOffAtTick: number;
   /** The last answer of each member. */
-  readonly reports: Map<NodeId, StandbyReport>;
+  readonly reports: Map<NodeId, StandbyReport & Partial<StandbyHealth>>;
+  /** Since when this node has been unable to store or apply entries; undefined if it can. */
+  failingSinceTick: number | undefined;
   /**
    * Since when each member has answered none of this node's surveys. By replica id, because a new
    * node may take the name of a removed one between two surveys.
@@ -47,6 +60,7 @@ export function newStandbyWork(): StandbyWork {
     dueTick: 0,
     cutOffAtTick: 0,
     reports: new Map(),
+    failingSinceTick: undefined,
     missedSinceTicks: new Map(),
     isAwaitingVotes: undefined,
     isStopping: false,

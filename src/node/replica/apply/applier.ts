@@ -50,8 +50,9 @@ import {
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
-import { ignoresCheckpoint, warnOfMissedEntries } from '../snapshots/restore-listener.ts';
+import { ignoresCheckpoint } from '../snapshots/restore-listener.ts';
 import { restoreState } from '../snapshots/restoring.ts';
+import { checkSavedIsCommitted } from '../snapshots/saved-index.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
@@ -133,6 +134,8 @@ function execute(
     case 'empty':
       finish(replicas, partition, [unit.entry], undefined);
       replicas.owner.onTermBegun(partition);
+      if (partition.raft.role === Role.leader && unit.entry.term === partition.raft.currentTerm)
+        checkSavedIsCommitted(replicas, partition);
       return undefined;
     case 'confChange':
       applyMembership(replicas, partition, unit.entry);
@@ -313,7 +316,6 @@ export async function restoreApplied(
   const { index, confState, data } = snapshot;
   // The snapshot has no results, so callers who wait for an entry in it get "outcome unknown".
   settleSkipped(partition, index);
-  warnOfMissedEntries(replicas, partition, index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.pendingSnapshot;
   if (keyRange.mergeCopy !== undefined) await keyRange.mergeCopy;

@@ -191,9 +191,10 @@ function judge(replicas: Replicas, { positions, wasDegraded, hasHealthyPeer }: S
     markLagging(replicas, partition, missedIndex);
     if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
     // A migration that takes longer here than on a peer says nothing about the other partitions.
-    if (isSwitching(replicas, partition)) continue;
-    const isStuck = applyState.lastApplied === lag.surveyedIndex;
-    hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
+    const isMigrating = isSwitching(replicas, partition);
+    lag.isStuck = !isMigrating && applyState.lastApplied === lag.surveyedIndex;
+    if (!isMigrating)
+      hasLastingLag ||= lag.isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
   }
   replicas.lag.hasPersistentLag = hasLastingLag;
   replicas.lag.isOutdone =
@@ -216,6 +217,7 @@ function clearLagging(replicas: Replicas, partition: Partition): void {
   const { id: partitionId, lag, applyState } = partition;
   const hasCaughtUp = applyState.lastApplied >= (lag.missedIndex ?? 0);
   lag.missedIndex = undefined;
+  lag.isStuck = false;
   lag.verdictCount = lag.ledCount = 0;
   const fields = { partitionId };
   if (hasCaughtUp) observeMassEvent(replicas, { level: 'info', name: 'replica-caught-up', fields });

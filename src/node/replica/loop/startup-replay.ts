@@ -17,12 +17,14 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { isBorrowed } from '../../shared/index.ts';
+import { deliverBelowBase } from '../apply/delivery.ts';
 import { noteServedByPeer } from '../lag/lagging-replica.ts';
 import { machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
 import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
+import { openSavedState, tellsSavedIndex } from '../snapshots/saved-index.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLocked, type Partition } from '../state/partition.ts';
@@ -127,9 +129,16 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
   // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
+  if (!tellsSavedIndex(replicas, partition)) return;
+  await pauseApplying(replicas, partition, 'openingStore', async () => {
+    await openSavedState(replicas, partition);
+    await deliverBelowBase(replicas, partition);
+  });
 }
 
 async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {
+  // The node opens, as it does when a leader tells it later that its program lacks the state.
+  if (partition.stopError?.code === 'ENTRIES_COMPACTED') return;
   const { isRestored, lastApplied } = partition.applyState;
   if (isRestored && partition.stopError === undefined)
     replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });

@@ -52,6 +52,8 @@ export function handlePropose(
     request,
   });
   try {
+    // The peer's program would take this error for a verdict on its own saved state.
+    if (partition.stopError?.code === 'ENTRIES_COMPACTED') throw proposalDropped(partition);
     if (partition.stopError !== undefined) throw partition.stopError;
     if (partition.raft.transferee !== undefined) {
       throw isDiskFull(replicas) ? diskFull(replicas, partition) : proposalDropped(partition);

@@ -5,6 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { ownReplicaId } from '../../peers/index.ts';
 import { gapsOf, storedIndex } from '../../shared/index.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
+import { openSavedState, tellsSavedIndex } from '../snapshots/saved-index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newStoredPartition } from '../state/partition.ts';
@@ -37,6 +38,10 @@ export function openMachineStore(replicas: Replicas, partition: Partition): void
   if (partition.machine?.appliedIndex !== undefined)
     void pauseApplying(replicas, partition, 'openingStore', () =>
       restoreBase(replicas, partition, undefined),
+    );
+  else if (tellsSavedIndex(replicas, partition))
+    void pauseApplying(replicas, partition, 'openingStore', () =>
+      openSavedState(replicas, partition),
     );
 }
 

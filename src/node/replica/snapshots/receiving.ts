@@ -57,6 +57,7 @@ import {
   tickFetching,
 } from './resumed-transfer.ts';
 import { noteRivalPiece, reviewRival, timeRival } from './rival-transfer.ts';
+import { admitsSnapshot } from './saved-index.ts';
 import { awaitRemoval, isSnapshotNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */
@@ -87,6 +88,7 @@ export function beginSnapshotReceive(
   );
   const currentReceive = partition.snapshots.receive;
   if (currentReceive !== undefined && message.term < currentReceive.message.term) return;
+  if (!admitsSnapshot(replicas, partition, message.snapshot)) return;
   const { index, data } = message.snapshot;
   if (index <= partition.raft.log.commitIndex || data.byteLength === 0) {
     // Either the core already has these entries and says so, or the snapshot has no state and so no

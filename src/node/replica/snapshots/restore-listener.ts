@@ -5,9 +5,9 @@
 // Each replica decides for itself, because its leader may not listen. A checkpoint that is ignored
 // does not reset the counts of `partition.checkpoints`, so they measure the log since its base.
 
-import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { Entry } from '../../../raft/types.ts';
 import type { CheckpointLimits } from '../../shared/index.ts';
-import { checkpointOf, decodePayload, originalIndex, usualCheckpoint } from '../../shared/index.ts';
+import { checkpointOf, decodePayload, usualCheckpoint } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
@@ -19,6 +19,13 @@ export function hasReached({ checkpoints }: Partition, limits: CheckpointLimits)
   );
 }
 
+/** Called at the start, if an earlier one had the option `savedIndex`. */
+export function keepUnsavedEntries({ settings, partitions }: Replicas): void {
+  if (settings.savedIndex !== undefined) return;
+  for (const { machine, retention, raft } of partitions.values())
+    if (machine === undefined) retention.limitedThroughIndex = raft.log.lastIndex;
+}
+
 /** Whether a listener keeps this replica from making an automatic checkpoint now. */
 export function isKeptForListener(replicas: Replicas, partition: Partition): boolean {
   return replicas.events.hasHadRestoreListener && isOnlyCopy(replicas, partition);
@@ -26,6 +33,9 @@ export function isKeptForListener(replicas: Replicas, partition: Partition): boo
 
 /** Whether this replica applies a checkpoint entry like a no-op. */
 export function ignoresCheckpoint(replicas: Replicas, partition: Partition, entry: Entry): boolean {
+  // The option `savedIndex` has limited this checkpoint. A start without it must not lift the
+  // limit.
+  if (entry.index <= partition.retention.limitedThroughIndex) return true;
   // During the replay, the program has had no chance to call `node.on`.
   const isReplayed = entry.index <= partition.applyState.restoreThroughIndex;
   const mayListen = isReplayed || replicas.events.hasHadRestoreListener;
@@ -44,25 +54,11 @@ export function ignoresCheckpoint(replicas: Replicas, partition: Partition, entr
   return true;
 }
 
-/** Called before a snapshot from the leader replaces the log up to `index`. */
-export function warnOfMissedEntries(
-  replicas: Replicas,
-  partition: Partition,
-  index: LogIndex,
-): void {
-  if (!replicas.events.hasHadRestoreListener || partition.machine !== undefined) return;
-  const throughIndex = originalIndex(partition.gaps, index);
-  // Such a snapshot only says where a restored or recovered log begins.
-  if (throughIndex === 0) return;
-  const reason =
-    'the leader has compacted entries that this node lacks, and there is no state machine to make a snapshot; the log now begins after throughIndex, and entryRestored delivers nothing before that';
-  const fields = { partitionId: partition.id, throughIndex, reason };
-  replicas.observe({ level: 'warn', name: 'entries-missed', fields });
-}
-
 /** Whether no snapshot would replace the entries, and no option of this node lets them go. */
 function isOnlyCopy({ settings }: Replicas, partition: Partition): boolean {
   return (
-    partition.machine === undefined && !hasReached(partition, settings.explicitCheckpointLimits)
+    partition.machine === undefined &&
+    settings.savedIndex === undefined &&
+    !hasReached(partition, settings.explicitCheckpointLimits)
   );
 }

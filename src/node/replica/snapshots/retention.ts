@@ -264,6 +264,8 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   switch (retention.limitedBy) {
     case 'slowestReplica':
       return { reason: 'slowestReplica', nodeId: slowestReplica(replicas, partition) };
+    case 'savedIndex':
+      return { reason: 'hold', owner: 'savedIndex', fromIndex: partition.storage.baseIndex + 1 };
     case 'trailingEntries':
       return { reason: 'trailingEntries' };
     default:

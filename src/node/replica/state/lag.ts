@@ -31,6 +31,8 @@ export interface Lag {
    * that is down.
    */
   peerIndexes: Map<ReplicaId, LogIndex> | undefined;
+  /** The replica lags, and has applied nothing between the last survey and its verdict. */
+  isStuck: boolean;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
   /** How many of the latest such verdicts in a row came while the replica was the leader. */
@@ -45,6 +47,7 @@ export function newLag(): Lag {
     shownIndex: 0,
     missedIndex: undefined,
     peerIndexes: undefined,
+    isStuck: false,
     verdictCount: 0,
     ledCount: 0,
   };

@@ -214,7 +214,11 @@ export interface Retention {
   /** The size of a service's own store at the last checkpoint or the start. */
   storeBytes: number | undefined;
   /** The reason why the last checkpoint did not allow more. */
-  limitedBy: 'trailingEntries' | 'slowestReplica' | undefined;
+  limitedBy: 'trailingEntries' | 'slowestReplica' | 'savedIndex' | undefined;
+  /**
+   * The checkpoints up to this index may have been applied with `savedIndex`, which is gone now.
+   */
+  limitedThroughIndex: LogIndex;
 }
 
 export function newRetention(compactedIndex: LogIndex): Retention {
@@ -230,5 +234,6 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     cheaperBytes: 0,
     storeBytes: undefined,
     limitedBy: undefined,
+    limitedThroughIndex: 0,
   };
 }

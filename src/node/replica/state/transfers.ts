@@ -5,7 +5,8 @@
 import type { Timer } from '../../../ports/clock.ts';
 import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
-import type { InstallSnapshot } from '../../../raft/types.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { InstallSnapshot, LogIndex } from '../../../raft/types.ts';
 import type { NamedSnapshot } from '../../shared/index.ts';
 import type { Partition } from './partition.ts';
 import type { SnapshotReceive } from './snapshots.ts';
@@ -72,6 +73,8 @@ export interface CheckpointSchedule {
   readonly withReceivers: Set<Partition>;
   /** Partitions that keep entries because they are cheaper than a snapshot. */
   readonly retainingEntries: Set<Partition>;
+  /** The last entry that each log without a state machine has skipped (`missed-entries.ts`). */
+  readonly missedIndexes: Map<PartitionId, LogIndex>;
 }
 
 export interface NodeSnapshots {
@@ -108,5 +111,6 @@ export function newCheckpointSchedule(): CheckpointSchedule {
     catchingUp: new Set(),
     withReceivers: new Set(),
     retainingEntries: new Set(),
+    missedIndexes: new Map(),
   };
 }

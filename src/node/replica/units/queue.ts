@@ -37,7 +37,8 @@ export function enqueueApply(
   enqueueUnit(replicas, partition, { kind: 'done', response });
 }
 
-function specialUnit(entry: Entry): ApplyUnit | undefined {
+/** The unit of an entry of the library's own; undefined for an entry of the application. */
+export function specialUnit(entry: Entry): ApplyUnit | undefined {
   if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
   if (entry.start === entry.end) return { kind: 'empty', entry };
   if (!isSystemType(entry) || isSessionEntry(entry)) return undefined;

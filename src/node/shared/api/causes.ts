@@ -39,6 +39,7 @@ export const findingCauses = [
   'range-change-stuck',
   'replica-lagging',
   // Problems that do not stop any write yet.
+  'entries-missed',
   'backup-behind',
   'backup-damaged',
   'consumer-stuck',
@@ -63,6 +64,7 @@ export const findingCauses = [
   'state-lacks-fields',
   'host-shared',
   'join-advised',
+  'voters-differ',
   'apply-bug',
   'query-bug',
   'digest-failed',

@@ -358,7 +358,8 @@ export interface KommanderNode
   /**
    * Makes a checkpoint: replicas whose state machine has `snapshot()` store their state at the
    * checkpoint's entry and compact the log below it, and a restart begins there. Without a state
-   * machine, a restart no longer delivers the entries below it. The library also makes checkpoints
+   * machine, a restart no longer delivers the entries below it, even if your program has not saved
+   * them, unless the node has the option `savedIndex`. The library also makes checkpoints
    * automatically: see the options `checkpointBytes` and `checkpointEntries`. A state machine may
    * still be returning its state when the call resolves. A full queue refuses the call only if 16
    * checkpoints of the partition are already waiting.
@@ -395,6 +396,16 @@ export interface KommanderNode
    * @throws ABORTED, NO_LEADER (the timeout passed), NODE_CLOSED
    */
   waitForLeader(partitionId: PartitionId, options?: WaitOptions): Promise<NodeId>;
+  /**
+   * Resolves when this node is ready, by the rule of `/readyz`: it has its replicas, they have
+   * caught up, and no vote is about to move to it. It waits for `joinTimeoutMs` by default; with
+   * `timeoutMs: 1` it serves as a readiness check.
+   *
+   * @throws NOT_READY the timeout has passed; `details.reason` says what the node waits for
+   * @throws at once, the error that has stopped the node or one of its replicas
+   * @throws ABORTED, NODE_CLOSED
+   */
+  waitForReady(options?: WaitOptions): Promise<void>;
 
   /**
    * Low level: resolves when the local state machine may be read with the requested consistency.

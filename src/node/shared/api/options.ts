@@ -9,7 +9,8 @@ import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
 import type { Observer } from '../../../ports/observer.ts';
 import type { MachineFactory } from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
-import type { Wal } from '../../../ports/wal.ts';
+import type { PartitionId, Wal } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
 
 import type { NodeListeners } from './node.ts';
 
@@ -57,6 +58,12 @@ export interface NodeOptions {
    * away. The same on every node. Range: 1 to 1,024. Default: members change only on request.
    */
   readonly voters?: number;
+  /**
+   * With `voters`: milliseconds of absence after which a member without a vote is removed. 0 means
+   * never, for machines that return with their disks. Any other value is at least 10 election
+   * timeouts. The same on every node. Range: 0 to 2,147,483,647. Default: 300 election timeouts.
+   */
+  readonly removeAfterMs?: number;
   /**
    * How many partitions a new cluster begins with, for `stateMachine` and each of the `machines`
    * that can be split. The same on every node, also after splits; one that joins or restarts may
@@ -124,6 +131,14 @@ export interface NodeOptions {
   readonly logger?: Observer;
   /** [Event](docs/reference/api.md#events) listeners that are active from the start. */
   readonly listeners?: NodeListeners;
+  /**
+   * For a program without a state machine that [saves its own
+   * state](docs/low-level/saved-state.md): returns the index of the last entry in the state that is
+   * safely on disk, or 0. The node delivers the entries after it at the start, and compacts none of
+   * them. Called when a partition opens, and at checkpoints. Needs `entryRestored` and
+   * `entryReplicated` in `listeners`.
+   */
+  readonly savedIndex?: (partitionId: PartitionId) => LogIndex | Promise<LogIndex>;
   /**
    * The directory for the 16 newest [crash reports](docs/reference/api.md#crash-reports), and for
    * the file that names the entry in which a node

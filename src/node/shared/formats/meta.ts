@@ -43,6 +43,10 @@ export const metaKeys = {
   stopNotes: 'stop-notes',
   /** Present once a log has been kept for a listener of `entryRestored`. */
   restoreListener: 'restore-listener',
+  /** Present once the node has had the option `savedIndex`. */
+  savedIndex: 'saved-index',
+  /** With a partition's id after it: the last entry that its log has skipped, or 0. */
+  missedEntries: 'missed-entries-',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */

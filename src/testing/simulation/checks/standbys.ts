@@ -1,24 +1,34 @@
 // The rules of the option `voters`, in a fleet whose machines a platform replaces:
 //
 // - A partition keeps its number of voters, unless it has more than the option asks for.
-// - A voter loses its vote only if it stops or has been absent for the stated time, or else for a
-//   better spread, and then only while no voter is gone.
+// - A voter loses its vote only if it stops, or has been absent or unable to store or apply
+//   entries for the stated time, or else for a better spread, and then only while no voter is gone.
 // - A member is removed only without a vote, and after the longer stated time.
 // - A new node is not ready while a machine that ended before its start has a vote that the node
 //   could take.
 // - After the faults, the wanted number of members vote, and the others stand by.
 
 import { must } from '../../../base/assert.ts';
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { demandOf, lostElections } from '../../../cluster/placement.ts';
 import type { RosterMember } from '../../../cluster/roster.ts';
 import { replacedElections } from '../../../cluster/standbys.ts';
 import { hasContact } from '../../../node/peers/contact.ts';
+import { cannotStore } from '../../../node/replica/lag/lagging-replica.ts';
+import { isLagging } from '../../../node/replica/state/lag.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ConfState, ReplicaId } from '../../../raft/types.ts';
 import { groupVoters, type MachineGroup } from '../records/machine-group.ts';
 import { ViolationError } from '../records/violation.ts';
-import { fleetOf, type Host, hostOf, openProcesses, type World } from '../world.ts';
+import {
+  fleetOf,
+  type Host,
+  hostOf,
+  type NodeProcess,
+  openProcesses,
+  type World,
+} from '../world.ts';
 
 /** Clocks run at different rates, and absences are noted only a few times per election timeout. */
 const measuredShare = 0.9;
@@ -31,7 +41,7 @@ export function groupOf(world: World): MachineGroup {
 
 /** Notes which members are stopping or absent. Called regularly, and before each check. */
 export function noteAbsences(world: World): void {
-  const { heardAtMs, mayLoseVote, mayBeRemoved } = groupOf(world);
+  const { heardAtMs, ableAtMs, mayLoseVote, mayBeRemoved } = groupOf(world);
   const nowMs = world.time.monotonicMs();
   for (const { nodeId } of fleetOf(world).membership?.members ?? []) {
     if (!heardAtMs.has(nodeId) || !isMissed(world, nodeId)) heardAtMs.set(nodeId, nowMs);
@@ -40,7 +50,21 @@ export function noteAbsences(world: World): void {
     const isStopping = hostOf(world, nodeId).nodeProcess?.layers?.lifecycle.isClosing === true;
     if (isStopping || elections >= replacedElections) mayLoseVote.add(nodeId);
     if (elections >= lostElections) mayBeRemoved.add(nodeId);
+    const { nodeProcess } = hostOf(world, nodeId);
+    if (!ableAtMs.has(nodeId) || !nodeProcess || !isUnable(nodeProcess))
+      ableAtMs.set(nodeId, nowMs);
+    const unableMs = nowMs - (ableAtMs.get(nodeId) ?? nowMs);
+    const isDue = unableMs >= measuredShare * replacedElections * world.settings.electionMs;
+    if (isDue && !openProcesses(world).every(isUnable)) mayLoseVote.add(nodeId);
   }
+}
+
+/** Whether the node cannot store entries, or has a replica that does not apply them. */
+export function isUnable({ layers }: NodeProcess): boolean {
+  if (layers === undefined) return false;
+  const { replicas, cluster } = layers;
+  const partitions = partitionIdsOf(cluster.map).flatMap((id) => replicas.partitions.get(id) ?? []);
+  return cannotStore(replicas) || partitions.some((each) => each.stopError || isLagging(each));
 }
 
 /** A new machine may take the name of a removed one. */
@@ -83,10 +107,11 @@ export function checkVoteChange(
   for (const nodeId of nodesOf(world, demoted)) {
     const isExcused = mayLoseVote.delete(nodeId);
     if (!isExcused && !mayRearrange)
-      throw new ViolationError('A voter loses its vote only if it stops or is absent', what, 0);
+      throw new ViolationError('A voter loses its vote only if it cannot use it', what, 0);
+    const { nodeProcess } = hostOf(world, nodeId);
     if (!isExcused) world.coverage.voteRearranged += 1;
-    else if (hostOf(world, nodeId).nodeProcess?.layers?.lifecycle.isClosing)
-      world.coverage.voteHandedOver += 1;
+    else if (nodeProcess?.layers?.lifecycle.isClosing) world.coverage.voteHandedOver += 1;
+    else if (nodeProcess && isUnable(nodeProcess)) world.coverage.voteTakenFromUnable += 1;
     else world.coverage.voteTakenOver += 1;
   }
 }

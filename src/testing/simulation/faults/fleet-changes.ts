@@ -27,6 +27,7 @@ import {
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
 import { endpointAt, fleetOf, type Host, hostOf, spareHosts, type World } from '../world.ts';
+import { disableMachine } from './disabled-machine.ts';
 import { disturbLinks, drawDurationMs, pairsBetween } from './interventions.ts';
 import { replaceMachine, stayAway } from './machine-replacement.ts';
 
@@ -39,6 +40,7 @@ export const fleetChanges: Readonly<
 > = {
   replaceMachine,
   stayAway,
+  disableMachine,
 
   join(world, random) {
     const host = anyOf(random, spareHosts(world));

@@ -72,7 +72,7 @@ export function stayAway(world: World, random: Random): void {
   });
 }
 
-function machinesOf(world: World): Host[] {
+export function machinesOf(world: World): Host[] {
   const hosts = [...fleetOf(world).wantedRoles.keys()].map((nodeId) => hostOf(world, nodeId));
   return hosts.filter(({ isLost }) => !isLost);
 }
@@ -128,7 +128,7 @@ function terminate(world: World, random: Random, host: Host, then: () => void): 
  * Whether the machine may go although all other hosts may lose power. Their disks must then know
  * members of which only this one is gone.
  */
-function keepsQuorumsWithout(world: World, host: Host): boolean {
+export function keepsQuorumsWithout(world: World, host: Host): boolean {
   const { configurations, owners } = fleetOf(world);
   if (machinesOf(world).length < groupVoters || configurations.size === 0) return false;
   return [...configurations].every(([partitionId, { index, confState }]) => {
@@ -144,7 +144,7 @@ function keepsQuorumsWithout(world: World, host: Host): boolean {
 }
 
 /** The liveness check at the end of the run bounds the wait. */
-function when(world: World, isDue: () => boolean, act: () => void): void {
+export function when(world: World, isDue: () => boolean, act: () => void): void {
   world.time.setTimer(world.settings.electionMs / 10, () => {
     if (isDue()) act();
     else when(world, isDue, act);

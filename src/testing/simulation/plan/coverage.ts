@@ -87,6 +87,7 @@ export const standbyStates = {
   machineReplaced: 'the platform ended a machine for good',
   voteHandedOver: 'a voter that was closing gave its vote to a standby',
   voteTakenOver: 'a standby took the vote of an absent voter',
+  voteTakenFromUnable: 'a standby took the vote of a voter that could not store or apply entries',
   voteRearranged: 'a voter became a standby, for the sake of the zones or the number of voters',
 } as const;
 

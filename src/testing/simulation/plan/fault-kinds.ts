@@ -16,6 +16,7 @@ export const fleetFaultKinds = {
   move: 'one or several nodes restart at other addresses',
   replaceMachine: 'a platform replaces a machine, and the option voters changes the members',
   stayAway: 'a machine is down for about as long as the option voters waits for it',
+  disableMachine: 'a machine answers, but its disk is full, or its state machine fails or hangs',
 } as const;
 
 export type FleetFaultKind = keyof typeof fleetFaultKinds;

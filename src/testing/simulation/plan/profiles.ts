@@ -422,6 +422,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       restart: 8,
       replaceMachine: 30,
       stayAway: 4,
+      disableMachine: 12,
       splitRange: 3,
       mergeRanges: 2,
       place: 3,

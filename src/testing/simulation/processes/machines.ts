@@ -191,8 +191,12 @@ function noteOpened(
   store.isEmptied = false;
 }
 
-/** The listeners that check the entries of a node without state machines. */
-export function logListeners(world: World, nodeProcess: NodeProcess): NodeListeners {
+/** The listeners that check the entries of a node without state machines, and those of a model. */
+export function logListeners(
+  world: World,
+  nodeProcess: NodeProcess,
+  { listeners, savedIndex }: Partial<NodeOptions>,
+): NodeListeners {
   const { host, logs } = nodeProcess;
   const onEntry = ({ entry }: { readonly entry: CommittedEntry }): void => {
     const log = logs.get(entry.partitionId);
@@ -201,6 +205,7 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
     try {
       log.checkDelivered(entry, world.nextLogicalTime++);
       world.activeModel?.onDelivered(entry);
+      listeners?.[entry.restored ? 'entryRestored' : 'entryReplicated']?.({ entry });
     } catch (error) {
       // The node would treat a thrown violation as a failure of the listener.
       if (!(error instanceof ViolationError)) throw error;
@@ -208,10 +213,12 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
     }
   };
   return {
+    ...listeners,
     restoreStarted({ partitionId }) {
       if (partitionId === 0) return;
       const log = watchedLog(partitionRecord(world.safety, partitionId).order);
-      log.begin(host.durableView.partitions.get(partitionId)?.base.index ?? 0);
+      const baseIndex = host.durableView.partitions.get(partitionId)?.base.index ?? 0;
+      log.begin(Number(savedIndex?.(partitionId) ?? baseIndex));
       logs.set(partitionId, log);
     },
     entryRestored: onEntry,
@@ -242,6 +249,8 @@ export function noteSkipToCheckpoint(
 ): void {
   const log = nodeProcess.logs.get(partitionId);
   if (log === undefined) return;
+  // A program that tells what it has saved must miss nothing.
+  if (nodeProcess.layers?.settings.savedIndex !== undefined) return;
   log.skipToSnapshot(index);
   world.coverage.logOnlySkipped += 1;
   const { nodeId, durableBefore } = nodeProcess.host;

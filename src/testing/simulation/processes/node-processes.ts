@@ -98,6 +98,8 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
   const { host, clock } = nodeProcess;
   const { nodeId, disk } = host;
   if (host.entryToSkip !== undefined) await skipIfOrdered(nodeProcess);
+  const hasMachines = world.settings.machines !== 'none';
+  const modelOptions = world.activeModel?.nodeOptions(nodeId) ?? {};
   const layers = await openLayers(
     {
       nodeId,
@@ -108,9 +110,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
       partitions: world.settings.partitions,
       wal: delayedWal(world, nodeProcess, watchedWal(disk.wal(clock), host.durableView)),
       transport: world.network.transport(nodeId, clock),
-      ...(world.settings.machines === 'none'
-        ? { listeners: logListeners(world, nodeProcess) }
-        : machineOptions(world, nodeProcess)),
+      ...(hasMachines && machineOptions(world, nodeProcess)),
       clock,
       seed: randomStreamOf(world.settings.seed, `node ${nodeId} ${nodeProcess.number}`).below(
         0x7fff_ffff,
@@ -120,7 +120,8 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
       ...(world.settings.keepsVoters && { voters: groupVoters }),
       ...world.settings.nodeSettings,
       ...unevenClock(world, host)?.settings,
-      ...world.activeModel?.nodeOptions(nodeId),
+      ...modelOptions,
+      ...(!hasMachines && { listeners: logListeners(world, nodeProcess, modelOptions) }),
     },
     nodeOf,
     (partitionId, event) => onTraceEvent(world, nodeProcess, partitionId, event),

@@ -12,7 +12,13 @@ export interface MachineGroup {
   isReplacing: boolean;
   /** When each member was last known to be in contact with all others. */
   readonly heardAtMs: Map<NodeId, number>;
-  /** The members that have been stopping or absent since they last lost a vote in partition 0. */
+  /** When each member was last known to store and apply entries. */
+  readonly ableAtMs: Map<NodeId, number>;
+  /** The errors with which a fault has stopped replicas. That fault also restarts their nodes. */
+  readonly injectedStops: Set<Error>;
+  /**
+   * The members that were stopping, absent or unable since they last lost a vote in partition 0.
+   */
   readonly mayLoseVote: Set<NodeId>;
   /** The members that have been absent for long enough to be removed. */
   readonly mayBeRemoved: Set<NodeId>;
@@ -24,6 +30,8 @@ export function newMachineGroup(): MachineGroup {
   return {
     isReplacing: false,
     heardAtMs: new Map(),
+    ableAtMs: new Map(),
+    injectedStops: new Set(),
     mayLoseVote: new Set(),
     mayBeRemoved: new Set(),
     changedAtMs: new Map(),

@@ -92,6 +92,9 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
     // The partitions of `stateMachine` do not run on nodes that have only named machines.
     if (stopError?.code === 'UNKNOWN_PARTITION' && world.ranges?.names?.hasStateMachine === false)
       continue;
+    // The model that has given the option `savedIndex` judges this, and restarts the node.
+    if (stopError?.code === 'ENTRIES_COMPACTED') continue;
+    if (stopError && world.fleet?.group?.injectedStops.has(stopError)) continue;
     if (stopError !== undefined) {
       noteStopped(world, nodeProcess, id, stopError);
       return;

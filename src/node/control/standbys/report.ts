@@ -1,0 +1,133 @@
+// What a member tells the node that keeps the voters: its options, and whether it can use a vote.
+
+import { flag, list, nothing, optional, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, isUnknownCall, peerHas } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { cannotStore, hasReplica, isLagging } from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Operation } from '../operation.ts';
+import type { Control } from '../state/context.ts';
+import type { StandbyHealth, StandbyReport } from '../state/standbys.ts';
+
+const firstFields = {
+  wantedCount: optional(whole),
+  isWilling: flag,
+  isBehind: flag,
+  isStopping: flag,
+};
+
+/** The report as release 0.7.0 knows it. */
+export const standbyTopic: Topic<void, StandbyReport, Control> = {
+  name: 'standby-report',
+  callLimit: 'upkeep',
+  isReadOnly: true,
+  isUrgent: true,
+  request: nothing,
+  response: record<StandbyReport>(firstFields),
+  answer: ownReport,
+};
+
+export const standbyHealthTopic: Topic<void, StandbyReport & StandbyHealth, Control> = {
+  ...standbyTopic,
+  name: 'standby-health',
+  response: record<StandbyReport & StandbyHealth>({
+    ...firstFields,
+    removeAfterMs: optional(whole),
+    failingIds: list(whole, partitionCountMax + 1),
+    failingElections: whole,
+  }),
+  answer: ownReport,
+};
+
+/**
+ * Asks a member for its report, and keeps the answer. A member of an earlier release has none.
+ * @returns whether it has answered within an election timeout
+ */
+export async function tryAskMember(
+  { control, limits }: Pick<Operation, 'control' | 'limits'>,
+  nodeId: NodeId,
+): Promise<boolean> {
+  const { peers, settings, standbys } = control;
+  if (nodeId !== settings.nodeId && !peerHas(peers, nodeId, 'standbys')) {
+    standbys.reports.delete(nodeId);
+    return false;
+  }
+  const deadlineMs = Math.min(limits.deadlineMs, nowMs(control) + settings.electionMs);
+  const call = { request: undefined, limits: { ...limits, deadlineMs } };
+  const askEarlierRelease = (error: unknown): Promise<StandbyReport> => {
+    if (!isUnknownCall(error)) throw error;
+    return callPeer(peers, nodeId, { ...call, topic: standbyTopic });
+  };
+  try {
+    const asked = callPeer(peers, nodeId, { ...call, topic: standbyHealthTopic });
+    standbys.reports.set(nodeId, await asked.catch(askEarlierRelease));
+    return true;
+  } catch (error) {
+    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+    return false;
+  }
+}
+
+/**
+ * Notes since when this node has been failing. It measures that itself, so that a change of the
+ * leader does not start the time again. Called at every tick.
+ */
+export function watchOwnHealth(control: Control): void {
+  const { standbys, node, settings } = control;
+  // A recovery is looked for at every tick, so that many short troubles do not count as a long one.
+  if (standbys.failingSinceTick === undefined && node.tickCount % settings.electionTicks !== 0)
+    return;
+  if (failingIdsOf(control).length === 0) standbys.failingSinceTick = undefined;
+  else standbys.failingSinceTick ??= node.tickCount;
+}
+
+function ownReport(control: Control): StandbyReport & StandbyHealth {
+  const { settings, standbys, node } = control;
+  const failingIds = failingIdsOf(control);
+  const failingTicks = node.tickCount - (standbys.failingSinceTick ?? node.tickCount);
+  return {
+    wantedCount: settings.voters,
+    isWilling: settings.voters !== undefined && settings.joinAs === 'voter',
+    isBehind: failingIds.length > 0 || partitionsOf(control).some(isBehind),
+    isStopping: standbys.isStopping || node.state === 'closing',
+    removeAfterMs: settings.voters === undefined ? undefined : settings.removeAfterMs,
+    failingIds,
+    failingElections: Math.floor(failingTicks / settings.electionTicks),
+  };
+}
+
+function failingIdsOf(control: Control): PartitionId[] {
+  // All partitions share the disk, so partition 0 stands for them.
+  if (cannotStore(control.replicas)) return [0];
+  return partitionsOf(control)
+    .filter(cannotApply)
+    .map(({ id }) => id);
+}
+
+function partitionsOf({ replicas, cluster }: Control): Partition[] {
+  return [...replicas.partitions.values()].filter(
+    ({ id }) => id === 0 || cluster.map.entries.has(id),
+  );
+}
+
+function cannotApply({ stopError, trouble, lag }: Partition): boolean {
+  // The first partitions of a cluster of services are stopped on all nodes, and have no data.
+  if (stopError !== undefined) return stopError.code !== 'UNKNOWN_PARTITION';
+  return (
+    lag.isStuck ||
+    trouble?.kind === 'full' ||
+    trouble?.kind === 'locked' ||
+    trouble?.kind === 'unusable'
+  );
+}
+
+function isBehind(partition: Partition): boolean {
+  return (
+    partition.snapshots.receive !== undefined || (hasReplica(partition) && isLagging(partition))
+  );
+}

@@ -1,0 +1,45 @@
+// Remembers that a log without a state machine has skipped entries, because a leader's snapshot,
+// which has no state, has replaced it. The record outlasts restarts, until the program tells with
+// the option `savedIndex` that it has the state.
+
+import type { LogIndex } from '../../../raft/types.ts';
+import { decodeNumber, encodeNumber, metaKeys, originalIndex } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { storeMeta, storeMetaLazily } from '../storage/queue.ts';
+
+/** The partitions that are recorded. More would not change the advice. */
+export const missedPartitionsMax = 100;
+
+/** Called when a snapshot at `index` is queued, so that the record is stored no later than it. */
+export function noteMissedEntries(replicas: Replicas, partition: Partition, index: LogIndex): void {
+  const { id: partitionId, machine, gaps } = partition;
+  if (machine !== undefined || replicas.settings.savedIndex !== undefined) return;
+  const throughIndex = originalIndex(gaps, index);
+  // Such a snapshot only says where a restored or recovered log begins.
+  if (throughIndex === 0) return;
+  const { missedIndexes } = replicas.checkpoints;
+  if (missedIndexes.has(partitionId) || missedIndexes.size < missedPartitionsMax) {
+    missedIndexes.set(partitionId, throughIndex);
+    storeMeta(replicas, metaKeys.missedEntries + partitionId, encodeNumber(throughIndex));
+  }
+  if (!replicas.events.hasHadRestoreListener) return;
+  const reason =
+    'the leader has compacted entries that this node lacks, and there is no state machine to make a snapshot; the log now begins after throughIndex, and entryRestored delivers nothing before that';
+  const fields = { partitionId, throughIndex, reason };
+  replicas.observe({ level: 'warn', name: 'entries-missed', fields });
+}
+
+/** @throws WAL_CORRUPT */
+export function loadMissedEntries(replicas: Replicas, meta: ReadonlyMap<string, Uint8Array>): void {
+  for (const id of replicas.partitions.keys()) {
+    const throughIndex = decodeNumber(meta.get(metaKeys.missedEntries + id));
+    if (throughIndex > 0) replicas.checkpoints.missedIndexes.set(id, throughIndex);
+  }
+}
+
+/** Called once the program has a state with which the log continues. */
+export function forgetMissedEntries(replicas: Replicas, { id }: Partition): void {
+  if (replicas.checkpoints.missedIndexes.delete(id))
+    storeMetaLazily(replicas, metaKeys.missedEntries + id, encodeNumber(0));
+}

@@ -1,0 +1,271 @@
+// What a program has saved, and what its node then delivers, are together every committed entry.
+// Otherwise the node says so. The simulator's model `saved-state` checks that among faults.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type CommittedEntry, type NodeOptions, openNode } from '../../../src/index.ts';
+import { missedPartitionsMax } from '../../../src/node/replica/snapshots/missed-entries.ts';
+import { membersOf, through } from '../../support/changing-cluster.ts';
+import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+
+/** A program whose state is the list of the indexes that it has been given. */
+function program(saved: readonly number[] = []) {
+  const state = [...saved];
+  const take = ({ entry }: { entry: CommittedEntry }): void => void state.push(entry.index);
+  const listeners = { entryRestored: take, entryReplicated: take };
+  const savedIndex = (): number => self.saved.at(-1) ?? 0;
+  const self = { state, saved, listeners, options: { listeners, savedIndex } };
+  return self;
+}
+
+function logOnly(settings: Partial<NodeOptions> = {}, partitions = 1): NodeCluster {
+  return nodeCluster({
+    nodes: 2,
+    firstMembers: 1,
+    partitions,
+    machine: undefined,
+    settings: { trailingEntries: 0, ...settings },
+  });
+}
+
+/** Ten commands, in one entry of a session. */
+async function write(cluster: NodeCluster): Promise<void> {
+  const batch = Array.from({ length: 10 }, () => ({ type: 'put', data: 'x' }));
+  await cluster.drive(cluster.node('a').replicate(1, batch, { retry: true }));
+}
+
+async function checkpoint(cluster: NodeCluster): Promise<void> {
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(300);
+}
+
+/** Node a has 20 commands, has saved 15, and has made a checkpoint. */
+async function compacted(cluster: NodeCluster) {
+  const first = program();
+  await cluster.open('a', first.options);
+  await write(cluster);
+  await write(cluster);
+  first.saved = first.state.slice(0, 15);
+  await checkpoint(cluster);
+  return first;
+}
+
+/** Starts a node again. @returns the state of its program when the node is ready */
+async function resume(
+  cluster: NodeCluster,
+  nodeId: string,
+  saved: readonly number[],
+  more: Partial<NodeOptions> = {},
+) {
+  const { options, state } = program(saved);
+  const node = await cluster.restart(nodeId, {
+    ...(nodeId !== 'a' && through(cluster, 'a')),
+    ...options,
+    ...more,
+  });
+  await cluster.drive(node.waitForReady());
+  await cluster.drive(node.read(1));
+  return state;
+}
+
+async function findings(cluster: NodeCluster, cause: string) {
+  const diagnosis = await cluster.drive(cluster.node('a').explain());
+  return diagnosis.findings.filter((each) => each.cause === cause);
+}
+
+test('a checkpoint compacts up to the saved entry, and a restart delivers exactly the rest', async () => {
+  await using cluster = logOnly();
+  const { saved, state } = await compacted(cluster);
+  assert.equal(cluster.node('a').status().partitions[1]?.compactedIndex, saved.at(-1));
+  for (const count of [15, 17, 20])
+    assert.deepEqual(await resume(cluster, 'a', state.slice(0, count)), state);
+});
+
+test('a state that the log does not continue stops the replica, and the advice helps', async () => {
+  await using cluster = logOnly();
+  const { saved, state } = await compacted(cluster);
+  const refusal = {
+    code: 'ENTRIES_COMPACTED',
+    message: new RegExp(`saved at entry ${saved.at(-1)} or later`),
+  };
+  await assert.rejects(resume(cluster, 'a', saved.slice(0, -1)), refusal);
+  await assert.rejects(cluster.node('a').read(1, { consistency: 'local' }), refusal);
+  assert.match((await findings(cluster, 'replica-stopped'))[0]?.nextStep ?? '', /saved state/);
+  assert.deepEqual(await resume(cluster, 'a', saved), state);
+});
+
+test('a program that introduces the option gets the entries below an earlier checkpoint', async () => {
+  await using cluster = logOnly({ trailingEntries: 100 });
+  const { listeners, state } = program();
+  await cluster.open('a', { listeners });
+  await write(cluster);
+  await checkpoint(cluster);
+  for (const count of [0, 4, 10])
+    assert.deepEqual(await resume(cluster, 'a', state.slice(0, count)), state);
+});
+
+test('a start without the option drops nothing until the program makes a checkpoint', async () => {
+  await using cluster = logOnly();
+  const { saved, state } = await compacted(cluster);
+  await cluster.restart('a');
+  await cluster.run(1_000);
+  assert.deepEqual(await resume(cluster, 'a', saved), state);
+  await cluster.restart('a');
+  await checkpoint(cluster);
+  await assert.rejects(resume(cluster, 'a', saved), { code: 'ENTRIES_COMPACTED' });
+});
+
+for (const settings of [{}, { voters: 2 }]) {
+  test(`a new node gets no vote until its program has the state, with ${JSON.stringify(settings)} (slow)`, async () => {
+    await using cluster = logOnly(settings);
+    const first = await compacted(cluster);
+    const copy = first.saved;
+    await assert.rejects(resume(cluster, 'b', []), { code: 'ENTRIES_COMPACTED' });
+    // The state that the error has asked for stays good enough, however long the copy takes.
+    await write(cluster);
+    first.saved = [...first.state];
+    await checkpoint(cluster);
+    await cluster.run(2_000);
+    for (const members of membersOf(cluster, 'a')) assert.match(members, /^a(\/|$)/);
+    assert.deepEqual(await resume(cluster, 'b', copy), first.state);
+    await cluster.until(
+      () => membersOf(cluster, 'a').every((each) => each.startsWith('ab')),
+      'b votes',
+    );
+  });
+}
+
+test('a learner that has lost its state is not promoted, although its log is complete (slow)', async () => {
+  await using cluster = logOnly();
+  const { saved } = await compacted(cluster);
+  await resume(cluster, 'b', saved, { joinAs: 'learner' });
+  await cluster.run(2_000);
+  await assert.rejects(resume(cluster, 'b', []), { code: 'ENTRIES_COMPACTED' });
+  await cluster.driveFailure(cluster.node('a').setMembers({ b: 'voter' }, { timeoutMs: 2_000 }));
+  assert.deepEqual(membersOf(cluster, 'a'), ['a/b', 'a/b']);
+});
+
+test('a state of another log is refused, by a leader and by a follower (slow)', async () => {
+  await using cluster = logOnly();
+  const refusal = { code: 'APPLY_FAILED', message: /belongs to another partition or cluster/ };
+  const node = await cluster.open('a', program([5]).options);
+  const writes = Array.from({ length: 20 }, () =>
+    assert.rejects(node.replicate(1, 'put', 'x'), refusal),
+  );
+  await cluster.drive(Promise.all(writes));
+  await resume(cluster, 'a', []);
+  await assert.rejects(resume(cluster, 'b', [500], { joinAs: 'learner' }), refusal);
+});
+
+test('a partition that is created later is asked for its index too, which may take time (slow)', async () => {
+  await using cluster = logOnly();
+  const { listeners } = program();
+  let saved = 0;
+  const node = await cluster.open('a', { listeners, savedIndex: (id) => (id === 2 ? saved : 0) });
+  const second = program();
+  const slow = () =>
+    new Promise<number>((resolve) => cluster.time.setTimer(2_000, () => resolve(saved)));
+  await cluster.open('b', {
+    ...through(cluster, 'a'),
+    joinAs: 'none',
+    listeners: second.listeners,
+    savedIndex: (id) => (id === 2 ? slow() : 0),
+  });
+  await cluster.drive(node.createPartition());
+  saved = (await cluster.drive(node.replicate(2, 'put', 'x'))).index;
+  const { index } = await cluster.drive(node.replicate(2, 'put', 'y'));
+  await cluster.drive(node.checkpoint(2));
+  await cluster.drive(node.setMembers({ b: 'voter' }, { partitions: [2] }));
+  assert.deepEqual(second.state, [index]);
+});
+
+test('a program that never saves keeps its log, and a finding says why', async () => {
+  await using cluster = logOnly({ checkpointEntries: 2 });
+  await cluster.open('a', program().options);
+  await write(cluster);
+  await cluster.run(300);
+  assert.match((await findings(cluster, 'log-long'))[0]?.nextStep ?? '', /save its state/);
+  assert.equal((await resume(cluster, 'a', [])).length, 10);
+});
+
+test('mistakes with the option are refused at the start', async () => {
+  await using cluster = logOnly();
+  const {
+    options,
+    listeners: { entryRestored, entryReplicated },
+  } = program();
+  for (const [mistake, message] of [
+    [{ listeners: { entryRestored } }, /needs both/],
+    [{ listeners: { entryReplicated } }, /needs both/],
+    [{ stateMachine: () => ({ apply() {} }) }, /appliedIndex/],
+    [{ savedIndex: () => undefined }, /returned undefined/],
+    [{ savedIndex: () => '7' }, /returned 7 \(string\)/],
+    [{ savedIndex: () => -1 }, /returned -1/],
+    [{ savedIndex: () => Promise.reject(new Error('ENOENT')) }, /partition 1: ENOENT/],
+  ] as const)
+    await assert.rejects(cluster.open('a', { ...options, ...(mistake as object) }), message);
+});
+
+test('without the option, missed entries are a finding until the program tells that it has them (slow)', async () => {
+  await using cluster = logOnly();
+  const { saved } = await compacted(cluster);
+  const missing = async (options: Partial<NodeOptions>) => {
+    const node = await cluster.restart('b', { ...through(cluster, 'a'), ...options });
+    await cluster.drive(node.waitForReady());
+    await write(cluster);
+    return (await findings(cluster, 'entries-missed')).map(({ nodeId }) => nodeId);
+  };
+  const { listeners } = program();
+  assert.deepEqual(await missing({}), []);
+  assert.deepEqual(await missing({ listeners }), ['b']);
+  assert.deepEqual(await missing({ listeners }), ['b']);
+  assert.deepEqual(await missing(program(saved).options), []);
+  assert.deepEqual(await missing({ listeners }), []);
+});
+
+test('a node records missed entries for a limited number of partitions (slow)', async () => {
+  await using cluster = logOnly({}, missedPartitionsMax + 1);
+  const node = await cluster.open('a');
+  const ids = node.partitionIds().slice(1);
+  for (let count = 0; count < 2; count++)
+    await cluster.drive(Promise.all(ids.map((id) => node.checkpoint(id))));
+  const joined = await cluster.open('b', {
+    ...through(cluster, 'a'),
+    listeners: program().listeners,
+  });
+  await cluster.drive(joined.waitForReady());
+  assert.equal((await findings(cluster, 'entries-missed')).length, 1);
+  await cluster.close('b');
+  const { meta } = await cluster.drive(cluster.seat('b').disk.attach(cluster.time).open());
+  assert.equal(
+    [...meta.keys()].filter((key) => key.startsWith('missed-')).length,
+    missedPartitionsMax,
+  );
+});
+
+test('a node in a worker thread asks the program too (slow)', async (t) => {
+  const settings = {
+    data: temporaryDirectory(t),
+    worker: true,
+    trailingEntries: 2,
+    proposalTimeoutMs: 120_000,
+    logger() {},
+  };
+  const first = program();
+  {
+    await using node = await openNode({ ...settings, ...first.options });
+    for (let count = 0; count < 9; count++) await node.replicate(1, 'put', 'x');
+    first.saved = first.state.slice(0, 5);
+    await node.checkpoint(1);
+    await node.replicate(1, 'put', 'x');
+  }
+  {
+    await using node = await openNode({ ...settings, ...program().options });
+    await assert.rejects(node.waitForReady(), { code: 'ENTRIES_COMPACTED' });
+  }
+  const second = program(first.state.slice(0, 4));
+  await using node = await openNode({ ...settings, ...second.options });
+  await node.waitForReady();
+  assert.deepEqual(second.state, first.state);
+});
