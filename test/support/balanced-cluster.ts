@@ -1,6 +1,8 @@
 // What tests of placement and balance share.
 
 import assert from 'node:assert/strict';
+import { must } from '../../src/base/assert.ts';
+import { lostElections } from '../../src/cluster/placement.ts';
 import type { BalanceReport, BalanceStep } from '../../src/node/shared/api/balance.ts';
 import { membersOf } from './changing-cluster.ts';
 import { electionMs, type NodeCluster } from './node-cluster.ts';
@@ -32,6 +34,13 @@ export function placesOf(cluster: NodeCluster): string[] {
       if (node.isLeader(id)) places[at] = members[at] ?? '';
   }
   return places.slice(1);
+}
+
+/** Spares a test the minutes for which the balancer waits for a node that is down. */
+export async function giveUp(cluster: NodeCluster, nodeId: string): Promise<void> {
+  const { layers } = cluster.seat(await cluster.leader(0));
+  const watched = layers?.control.balance.watch?.nodes.get(nodeId);
+  must(watched, 'the balancer knows the node').lastSeenAt -= lostElections;
 }
 
 /** The steps that any node has logged. */

@@ -7,7 +7,9 @@ import { assert, must } from '../../src/base/assert.ts';
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import { openNode } from '../../src/node/node.ts';
+import type { Layers } from '../../src/node/layers.ts';
+import { nodeOf } from '../../src/node/node.ts';
+import { openLayers } from '../../src/node/opening.ts';
 import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
@@ -23,7 +25,7 @@ import { type Journal, journal } from './journal.ts';
 import { type NodeDisk, nodeDisk } from './node-disk.ts';
 
 export interface NodeClusterOptions {
-  /** 1 … 9 (default 3); they are called a, b, c, … */
+  /** Default: 3. They are called a, b, c, …, and after z, n27, n28, … */
   readonly nodes?: number;
   /**
    * How many of them are listed as first members (default: all). The others are opened with `join`
@@ -32,6 +34,7 @@ export interface NodeClusterOptions {
   readonly firstMembers?: number;
   readonly seed?: number;
   readonly partitions?: number;
+  readonly network?: MemoryNetwork;
   /** Settings of every node. */
   readonly settings?: Partial<NodeOptions>;
   /**
@@ -46,6 +49,8 @@ export interface Seat {
   readonly endpoint: Endpoint;
   readonly disk: NodeDisk;
   node: KommanderNode | undefined;
+  /** The inside of the node that was opened last. */
+  layers?: Layers;
   clock: ProcessClock | undefined;
   transport: Transport | undefined;
   /** What the node reported, over all its lives. */
@@ -114,12 +119,15 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
   const { nodes = 3, seed = 1, partitions = 1, settings = {} } = options;
   const makeMachine = 'machine' in options ? options.machine : undefined;
   const hasMachine = !('machine' in options) || makeMachine !== undefined;
-  const nodeIds = 'abcdefghi'.slice(0, nodes).split('');
+  const nodeIds = Array.from(
+    { length: nodes },
+    (_, at) => 'abcdefghijklmnopqrstuvwxyz'[at] ?? `n${at + 1}`,
+  );
   const members: Record<NodeId, Endpoint> = {};
   const endpointOf = (nodeId: NodeId): Endpoint => `127.0.0.1:${nodeIds.indexOf(nodeId) + 1}`;
   for (const nodeId of nodeIds.slice(0, options.firstMembers)) members[nodeId] = endpointOf(nodeId);
   const time = virtualClock();
-  const network = memoryNetwork();
+  const { network = memoryNetwork() } = options;
   const seats = new Map<NodeId, Seat>();
   let lives = 0;
   for (const nodeId of nodeIds) {
@@ -155,24 +163,27 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
     seat.transport = transport;
     seat.journals.clear();
     const isListed = (ownSettings.join ?? ownSettings.bootstrapExpect) === undefined;
-    const node = await openNode({
-      nodeId,
-      listen: seat.endpoint,
-      ...(isListed ? { members, partitions, discovery: staticDiscovery(members) } : {}),
-      wal: ownSettings.wal ?? seat.disk.attach(clock),
-      transport,
-      clock,
-      seed: seed * 1_000 + lives,
-      logger: (event) => {
-        seat.observed.push(event);
+    seat.layers = await openLayers(
+      {
+        nodeId,
+        listen: seat.endpoint,
+        ...(isListed ? { members, partitions, discovery: staticDiscovery(members) } : {}),
+        wal: ownSettings.wal ?? seat.disk.attach(clock),
+        transport,
+        clock,
+        seed: seed * 1_000 + lives,
+        logger: (event) => {
+          seat.observed.push(event);
+        },
+        ...(hasMachine ? { stateMachine: (id: number) => machineOf(seat, id) } : {}),
+        ...testSettings,
+        ...settings,
+        ...ownSettings,
       },
-      ...(hasMachine ? { stateMachine: (id: number) => machineOf(seat, id) } : {}),
-      ...testSettings,
-      ...settings,
-      ...ownSettings,
-    });
-    seat.node = node;
-    return node;
+      nodeOf,
+    );
+    seat.node = nodeOf(seat.layers);
+    return seat.node;
   }
 
   const cluster: NodeCluster = {

@@ -3,7 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
-import { isConnected, otherMembers, pauseFor, takesCalls } from '../peers/index.ts';
+import { pauseFor, takesCalls } from '../peers/index.ts';
 import type { Partition } from '../replica/index.ts';
 import {
   isLeading,
@@ -11,6 +11,7 @@ import {
   partitionOf,
   submitProposal,
   systemProposal,
+  unreachableVoters,
 } from '../replica/index.ts';
 import type { CommitResult, WaitLimits } from '../shared/index.ts';
 import { badArgument, formingReason, limitsOf, nowMs, waited } from '../shared/index.ts';
@@ -112,12 +113,7 @@ export function timedOut(
   { id }: Partition,
   reason: string,
 ): KommanderError {
-  const lost = otherMembers(control.peers).filter((peer) => !isConnected(control.peers, peer));
-  const why =
-    formingReason(control) ??
-    (lost.length === 0
-      ? reason
-      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`);
+  const why = formingReason(control) ?? unreachableVoters(control.replicas, id) ?? reason;
   return isChanging
     ? new KommanderError(
         `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,

@@ -41,5 +41,5 @@ test('comparisons that wait for a sick peer leave room for callers and for upkee
   failCalls(host.peers);
   assert.equal((await Promise.all(comparisons)).indexOf('QUEUE_FULL'), 1_024);
   assert.deepEqual(await Promise.all(others), ['PEER_UNAVAILABLE', 'PEER_UNAVAILABLE']);
-  assert.deepEqual(host.peers.callCounts, { callers: 0, upkeep: 0, comparison: 0 });
+  assert.deepEqual(new Set(Object.values(host.peers.callCounts)), new Set([0]));
 });

@@ -12,7 +12,7 @@ import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
-import type { Stall } from './leadership.ts';
+import type { LeaderSurveys, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -135,6 +135,7 @@ export interface Replicas extends Shared {
   readonly massEvents: Map<string, number>;
   /** What the node knows while a partition that it leads waits too long for a sync or a commit. */
   readonly stall: Stall<Partition>;
+  readonly leaderSurveys: LeaderSurveys;
   /** The recent stalls of this node's disk and event loop, which lengthen its election timeouts. */
   readonly ownStalls: OwnStalls;
   readonly crashReports: CrashReports;
@@ -171,6 +172,7 @@ export function newReplicas(
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
     stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
+    leaderSurveys: { newest: undefined, pending: new Map() },
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),

@@ -4,6 +4,7 @@
 // (`leadership/stalls.ts`).
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/index.ts';
 
@@ -14,6 +15,8 @@ export interface Leadership {
   reportedLeader: NodeId | undefined;
   /** The peer that last answered as the leader. A node without a replica knows no more. */
   discoveredLeader: NodeId | undefined;
+  /** The search for the leader that is under way, on a node without a replica. */
+  search: LeaderSearch | undefined;
   /** Undefined unless this replica leads, and has entries that are not committed. */
   commitWait: CommitWait | undefined;
 }
@@ -23,8 +26,29 @@ export function newLeadership(): Leadership {
     waits: new Waits(),
     reportedLeader: undefined,
     discoveredLeader: undefined,
+    search: undefined,
     commitWait: undefined,
   };
+}
+
+export interface LeaderSearch {
+  readonly survey: LeaderSurvey;
+  /** The functions that end the waits of callers. */
+  readonly waiters: Set<() => void>;
+}
+
+/** One question to all peers: which partitions do they hold and lead? */
+export interface LeaderSurvey {
+  /** The peers that have answered, each with the partitions that it holds and does not lead. */
+  readonly held: Map<NodeId, ReadonlySet<PartitionId>>;
+  readonly ended: Promise<unknown>;
+}
+
+export interface LeaderSurveys {
+  /** The survey that has begun last, until a peer answers. */
+  newest: LeaderSurvey | undefined;
+  /** The answers that peers owe. */
+  readonly pending: Map<NodeId, Promise<ReadonlySet<PartitionId> | undefined>>;
 }
 
 /** A leader's wait for the commit of its next entry. */
