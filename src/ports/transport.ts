@@ -160,7 +160,7 @@ export interface GenesisItem {
   readonly endpoint: Endpoint | undefined;
   /** What members announced, as far as the sender knows. Older versions do not send it. */
   readonly addresses: readonly MemberAddress[] | undefined;
-  /** The last starts that the sender knows, including its own. Older versions do not send them. */
+  /** The last starts of at least the sender and the receiver. Older versions do not send them. */
   readonly starts: readonly MemberStart[] | undefined;
   /**
    * The newest committed membership that the sender knows, encoded. Older versions do not send it.

@@ -3,6 +3,7 @@
 import type { Topic } from '../peers/index.ts';
 import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
+import { newsTopic } from './gossip/receiving.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
@@ -11,6 +12,7 @@ import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   commitTopic,
+  newsTopic,
   mapTopic,
   mapVersionTopic,
   stepTopic,

@@ -59,12 +59,12 @@ async function isAtOnce(
   );
 }
 
-/** Collects the topics of the calls from now on, and `round` for each question to the quorum. */
+/** Collects the topics of the calls except gossip, and `round` for each question to the quorum. */
 function requestsOf(cluster: NodeCluster): string[] {
   const requests: string[] = [];
   cluster.network.dropWhen(({ frame }) => {
     for (const item of frame.items) {
-      if (item.kind === 'call') requests.push(item.topic);
+      if (item.kind === 'call' && item.topic !== 'news') requests.push(item.topic);
       if (item.kind === 'raft' && item.message.type === 'heartbeat' && item.message.readRound)
         requests.push('round');
     }

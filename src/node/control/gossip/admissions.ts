@@ -9,7 +9,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { noteReadmitted, ownReplicaId } from '../../peers/index.ts';
+import { isConnected, noteReadmitted, ownReplicaId } from '../../peers/index.ts';
 import {
   endTransfers,
   markDirty,
@@ -19,7 +19,7 @@ import {
 } from '../../replica/index.ts';
 import { clusterIdOf, enterState, membersMetadata } from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
-import { broadcastGossip } from './sending.ts';
+import { broadcastNews, sendGossip } from './sending.ts';
 
 /**
  * Records that a member was admitted with a directory and a replica id, by the genesis, by a
@@ -50,7 +50,9 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
   endTransfers(control.replicas, nodeId);
   storeMembers(control);
   control.observe({ level: 'info', name: 'member-readmitted', fields: { nodeId, replicaId } });
-  broadcastGossip(control);
+  // The readmitted node answers no calls before it has had the whole gossip.
+  if (isConnected(control.peers, nodeId)) sendGossip(control, nodeId);
+  broadcastNews(control, { readmissions: [acceptance] });
 }
 
 /**

@@ -21,7 +21,7 @@ import {
   storeMeta,
 } from '../../replica/index.ts';
 import { metaKeys } from '../../shared/index.ts';
-import { broadcastGossip } from '../gossip/sending.ts';
+import { broadcastNews } from '../gossip/sending.ts';
 import { leadsSystem } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
@@ -61,7 +61,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   noteRetired(replicas);
   // The leader of partition 0 announces the new version, so that nodes without a replica of that
   // partition do not route by the old map for long.
-  if (leadsSystem(control)) broadcastGossip(control);
+  if (leadsSystem(control)) broadcastNews(control);
   // Callers that wait to retry may succeed with the new map.
   endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });

@@ -14,6 +14,8 @@ export interface Gossip {
   ownStart: MemberStart;
   /** The time of the last synced write that peers were told of. */
   toldSyncedAt: Timestamp;
+  /** The version of the roster that a peer was last asked for, and until when it is expected. */
+  askedRoster: { readonly version: number; readonly untilTick: number };
   /**
    * The tick at which each node was removed, which may be this node. A removed node stays connected
    * for an election timeout, so that it learns of its removal.
@@ -31,6 +33,7 @@ export function newGossip(endpoint: Endpoint, ownStart: MemberStart): Gossip {
     discoveredNodes: [],
     ownStart,
     toldSyncedAt: 0,
+    askedRoster: { version: 0, untilTick: 0 },
     removedAtTicks: new Map(),
     hasRefusedMembership: false,
     lookupCount: 0,

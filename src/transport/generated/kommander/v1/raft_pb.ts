@@ -1051,7 +1051,7 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
   addresses: MemberAddress[];
 
   /**
-   * The last starts that the sender knows, including its own.
+   * The last starts that the sender knows: at least its own, the receiver's, and those of banned directories.
    *
    * @generated from field: repeated kommander.v1.MemberStart starts = 6;
    */
