@@ -91,10 +91,14 @@ function draftOf({ nodes, partitions }: Layout): LayoutDraft {
       leader: { load: new Map(), number: new Map() },
     },
   };
-  // Partitions with learners (unfinished moves) come first, so that only one replica is being
-  // copied at a time.
+  // Partitions with learners (unfinished moves) come first, because their copies go on anyway, and
+  // must count against the bounds of their nodes. Then come those that lack the most voters.
+  const gone = new Set(nodes.filter(({ isLost }) => isLost).map(({ nodeId }) => nodeId));
+  const lack = ({ voters, replicationFactor }: LedPartition): number =>
+    Math.max(0, replicationFactor - voters.filter((nodeId) => !gone.has(nodeId)).length);
   const byUrgency = partitions.toSorted(
-    (a, b) => b.learners.length - a.learners.length || b.loadLevel - a.loadLevel,
+    (a, b) =>
+      b.learners.length - a.learners.length || lack(b) - lack(a) || b.loadLevel - a.loadLevel,
   );
   for (const partition of byUrgency) tallyPartition(draft, partition, 1);
   return draft;

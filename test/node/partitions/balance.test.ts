@@ -89,10 +89,10 @@ test('two busy partitions get different leaders although the numbers are even (s
     await cluster.run(electionMs);
   }
   const { nodes, recent } = await explained(cluster);
-  assert.deepEqual(
-    recent.map(({ reason }) => reason),
-    ['b leads 100% less load than a', 'b leads 3 partitions, a leads 1'],
-  );
+  assert.deepEqual(recent.map(({ reason }) => reason).sort(), [
+    'b leads 100% less load than a',
+    'b leads 3 partitions, a leads 1',
+  ]);
   for (const each of nodes)
     assert.ok(
       Math.abs(each.writesPerSecond - 500) < 150 && each.bytesPerSecond > 1_000,
@@ -123,7 +123,7 @@ test('a move that cannot end lets others pass after a while, and is finished aft
   await using cluster = await counterCluster({
     nodes: 2,
     firstMembers: 1,
-    partitions: 2,
+    partitions: 3,
     settings: hasty,
   });
   const node = cluster.node('a');
@@ -132,17 +132,17 @@ test('a move that cannot end lets others pass after a while, and is finished aft
   await cluster.drive(node.setBalance({ replicationFactor: 2, paused: false }));
   cluster.seat('b').disk.hold();
   await cluster.run(30 * electionMs);
-  assert.deepEqual(placesOf(cluster), ['a/b', 'a/']);
+  assert.deepEqual(placesOf(cluster), ['a/b', 'a/b', 'a/']);
   assert.deepEqual((await explained(cluster)).problems, [
     'b is slow, or was lately; check its disk and its processor',
-    'partition 1: b must catch up first',
+    'partitions 1, 2: b must catch up first',
   ]);
   await cluster.run(295 * electionMs);
-  assert.deepEqual(placesOf(cluster), ['a/b', 'a/b']);
+  assert.deepEqual(placesOf(cluster), ['a/b', 'a/b', 'a/b']);
   await cluster.restart('a');
   cluster.seat('b').disk.release();
   await balanced(cluster);
-  assert.deepEqual(placesOf(cluster), ['ab/', 'ab/']);
+  assert.deepEqual(placesOf(cluster), ['ab/', 'ab/', 'ab/']);
 });
 
 test('logs without a state machine move too, and a report lists 8 next and 32 recent steps (slow)', async () => {

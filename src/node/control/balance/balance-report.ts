@@ -14,11 +14,12 @@ import type { Topic } from '../../peers/index.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/index.ts';
 import { backgroundOperation, pause, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
+import { afterQueued, moveLimits, stepOf } from './move-queue.ts';
 import { policyOf } from './policy.ts';
 import { nowElections } from './reports.ts';
-import { roundLimits, stepOf } from './rounds.ts';
 import { type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
 
+const nextMax = 8;
 const problemsMax = 32;
 /** Partitions that one problem names. */
 const namedMax = 5;
@@ -49,14 +50,17 @@ export const explainTopic: Topic<void, BalanceReport, Control> = {
     state: choice(['off', 'paused', 'moving', 'balanced']),
     replicationFactor: whole,
     nodes: list(nodeLoad, memberCountMax),
-    recent: list(step, roundLimits.recentMax),
-    next: list(step, roundLimits.movesMax),
+    recent: list(step, moveLimits.recentMax),
+    next: list(step, nextMax),
     problems: list(text, problemsMax),
   }),
   async answer(control) {
     if (watchOf(control).nodes.size === 0) await takeFirstSample(control);
     const surveyed = await survey(control);
-    const moves = planBalance(surveyed, roundLimits.movesMax);
+    const { nodes, partitions, queued, watch } = surveyed;
+    const expected = afterQueued(partitions, [...queued, ...watch.queue]);
+    const moves = [...watch.queue].map(({ move }) => move);
+    moves.push(...planBalance({ nodes, partitions: expected }, nextMax - moves.length));
     const problems = [
       control.balance.problem ?? [],
       surveyed.nodes.flatMap((node) => nodeProblem(control, node) ?? []),
@@ -67,7 +71,7 @@ export const explainTopic: Topic<void, BalanceReport, Control> = {
       replicationFactor: policyOf(control).replicationFactor ?? 0,
       nodes: surveyed.nodes.map((node) => loadOf(control, surveyed, node)),
       recent: structuredClone(surveyed.watch.recentSteps),
-      next: [surveyed.demotion ?? [], moves.map(stepOf)].flat().slice(0, roundLimits.movesMax),
+      next: [surveyed.demotion ?? [], moves.map(stepOf)].flat().slice(0, nextMax),
       problems: problems.flat().slice(0, problemsMax),
     };
   },

@@ -23,7 +23,13 @@ import type { ReplicaId } from '../../../raft/types.ts';
 import { ledPartition, membersOf, returningNodes } from '../../replica/index.ts';
 import type { BalanceStep } from '../../shared/index.ts';
 import { backgroundOperation } from '../operation.ts';
-import type { LeaderReport, Meters, Watch, WatchedPartition } from '../state/balance.ts';
+import type {
+  LeaderReport,
+  Meters,
+  QueuedMove,
+  Watch,
+  WatchedPartition,
+} from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, nowElections, placedNodes, type Reports } from './reports.ts';
@@ -33,6 +39,8 @@ export const sampleElectionsMin = { partition: 0.5, node: 2 } as const;
 
 export interface Survey extends Layout {
   readonly watch: Watch;
+  /** The queue of moves when the nodes were asked. */
+  readonly queued: readonly QueuedMove[];
   /** The partitions for which a leader has answered. */
   readonly ledIds: ReadonlySet<PartitionId>;
   /** The voters of partition 0. */
@@ -51,6 +59,8 @@ export function watchOf(control: Control): Watch {
       partitions: new Map(),
       sampledAt: -Infinity,
       recentSteps: [],
+      queue: new Set(),
+      basis: undefined,
     };
   return control.balance.watch;
 }
@@ -58,6 +68,7 @@ export function watchOf(control: Control): Watch {
 /** @throws NOT_LEADER */
 export async function survey(control: Control): Promise<Survey> {
   const askedAt = nowElections(control);
+  const queued = [...watchOf(control).queue];
   const reports = await collectReports(control, backgroundOperation(control).limits, true);
   const watch = watchOf(control);
   watchNodes(control, watch, reports);
@@ -72,7 +83,7 @@ export async function survey(control: Control): Promise<Survey> {
   const systemVoters = nodes.filter(({ nodeId }) => system.voters.includes(nodeId));
   const isSteady = system.readmitting.length === 0 && !system.isJoint;
   const demotion = isSteady ? demotionOf(control, systemVoters) : undefined;
-  return { watch, ledIds, nodes, partitions, systemVoters, demotion };
+  return { watch, queued, ledIds, nodes, partitions, systemVoters, demotion };
 }
 
 function demotionOf(control: Control, voters: readonly PlacedNode[]): Survey['demotion'] {

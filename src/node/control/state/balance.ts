@@ -7,6 +7,7 @@
 
 import type { MoveKind } from '../../../cluster/balance-layout.ts';
 import type { Health, Rates } from '../../../cluster/load.ts';
+import type { ScheduledMove } from '../../../cluster/move-schedule.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId, Term } from '../../../raft/types.ts';
@@ -65,6 +66,12 @@ export interface WatchedNode {
   health: Health;
 }
 
+export interface QueuedMove extends ScheduledMove {
+  /** The result of `planFingerprint` when the move was planned. */
+  readonly plannedFingerprint: string;
+  state: ScheduledMove['state'];
+}
+
 /** What the leader of partition 0 has learned in its term. */
 export interface Watch {
   readonly term: Term;
@@ -73,6 +80,10 @@ export interface Watch {
   /** When the nodes' present sample began. */
   sampledAt: number;
   recentSteps: readonly BalanceStep[];
+  /** The moves that wait or run, in the order of their planning. */
+  readonly queue: Set<QueuedMove>;
+  /** The nodes and the map for which the waiting moves were planned, and until when they count. */
+  basis: { readonly fingerprint: string; readonly until: number } | undefined;
 }
 
 export interface BalanceWork {
