@@ -45,6 +45,11 @@ test('with the option voters, machines are replaced among faults, and nobody cha
   assert.ok(sum.machineReplaced > 0 && sum.removedWhileDown > 0);
 });
 
+test('a cluster that starts large serves and balances among faults (slow)', async () => {
+  const sum = await reached('dozens', [1], { nodes: 12, partitions: 4, durationMs: 4_000 });
+  assert.ok(sum.replicaBalanced > 0);
+});
+
 test('a member that is lost before the first service has partitions is removed (slow)', async () => {
   await reached('named', [1_210, 1_269], { durationMs: 10_000 });
 });

@@ -32,6 +32,7 @@ export function keyValueProof(
   if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
   if (profile === 'standbys') return { ...standbysProof(seed, over), ...over };
+  if (profile === 'dozens') return { ...dozensProof(seed), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
   const random = randomStreamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
@@ -101,6 +102,14 @@ function everythingProof(seed: number): KeyValueSimulation {
       ...(hasMany && { queuedEntriesMax: 1_024 }),
     },
   };
+}
+
+/** Long ticks, because the heartbeats between all pairs of nodes take most of the steps. */
+function dozensProof(seed: number): KeyValueSimulation {
+  const proof = rangesProof(seed, 'dozens');
+  const partitions = oneOf(randomStreamOf(seed, 'dozens'), [6, 12, 24]);
+  const settings = { ...proof.settings, tickMs: 50, electionTicks: 10, heartbeatTicks: 3 };
+  return { ...proof, nodes: 24, partitions, durationMs: 12_000, settings };
 }
 
 /** Short election timeouts, so that members are removed, and their hosts used again, in the run. */

@@ -20,6 +20,7 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
   ranges: seedsOf(0, 100),
   elastic: seedsOf(0, 100),
   named: seedsOf(0, 100),
+  dozens: seedsOf(0, 20),
   standbys: seedsOf(0, 100),
   idle: seedsOf(0, 100),
   degraded: seedsOf(0, 100),

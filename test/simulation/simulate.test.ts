@@ -294,7 +294,7 @@ test('options that are not valid are refused, by name', async () => {
   await refusal({ seed: -1 });
   await refusal({ seed: 1.5 });
   await refusal({ nodes: 2 });
-  await refusal({ nodes: 8 });
+  await refusal({ nodes: 27 });
   await refusal({ partitions: 0 });
   await refusal({ clients: 0 });
   await refusal({ durationMs: 0 });

@@ -35,7 +35,8 @@ export function siteOptions(
 
 export function drawReplicationFactor(world: World, random: Random): number {
   const { votersMin } = rangesOf(world);
-  return oneOf(random, [0, votersMin, votersMin, votersMin + 1]);
+  const widest = world.settings.profile.startsLarge ? votersMin + 2 : 0;
+  return oneOf(random, [widest, votersMin, votersMin, votersMin + 1]);
 }
 
 export function drawPlacement(world: World, random: Random): PlacementOptions {

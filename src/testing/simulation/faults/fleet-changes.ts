@@ -33,7 +33,8 @@ import { replaceMachine, stayAway } from './machine-replacement.ts';
 
 const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
 /** Few addresses, so that a node often gets the former address of another node. */
-const endpointCount = 12;
+const endpointsMin = 12;
+const spareEndpointsMin = 5;
 
 export const fleetChanges: Readonly<
   Record<FleetFaultKind, (world: World, random: Random) => void>
@@ -154,7 +155,8 @@ export function splitFounders(world: World): void {
 
 function moveHost(world: World, random: Random, host: Host): void {
   const taken = [...world.hosts.values()].map(({ endpoint }) => endpoint);
-  const all = Array.from({ length: endpointCount }, (_, place) => endpointAt(place));
+  const length = Math.max(endpointsMin, taken.length + spareEndpointsMin);
+  const all = Array.from({ length }, (_, place) => endpointAt(place));
   const free = all.filter((endpoint) => !taken.includes(endpoint));
   host.endpoint = oneOf(random, free);
   world.log.record('moved', { nodeId: host.nodeId }, { endpoint: host.endpoint });

@@ -99,7 +99,7 @@ export type SimulatedNodeOptions = Partial<
 export interface SimulationOptions<Input, Output, Machine extends StateMachine = StateMachine> {
   /** Determines all randomness of the run. A whole number, 0 … 2,097,151. */
   readonly seed: number;
-  /** 3 … 7 (default 5). They are called a, b, c, … */
+  /** 3 … 26 (default 5). They are called a, b, c, … */
   readonly nodes?: number;
   /** Application partitions, 1 … 512 (default 4). */
   readonly partitions?: number;
@@ -170,6 +170,8 @@ export interface SimulationSettings {
   readonly machines: MachineKind;
 }
 
+const nodeNames = 'abcdefghijklmnopqrstuvwxyz';
+
 /** Combined with the 32-bit hash of a stream's name, a seed must still be a safe integer. */
 const seedMax = 0x1f_ffff;
 
@@ -183,7 +185,7 @@ export function randomStreamOf(seed: number, name: string): Random {
 export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   const { seed } = options;
   checkedInteger('seed', seed, 0, seedMax);
-  const nodes = checkedInteger('nodes', options.nodes ?? 5, 3, 7);
+  const nodes = checkedInteger('nodes', options.nodes ?? 5, 3, nodeNames.length);
   const profile =
     typeof options.faults === 'object' ? options.faults : profiles[options.faults ?? 'swarm'];
   if (profile === undefined) {
@@ -215,7 +217,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   };
   return {
     seed,
-    nodeIds: 'abcdefg'.slice(0, nodes).split(''),
+    nodeIds: nodeNames.slice(0, nodes).split(''),
     partitions: checkedInteger('partitions', options.partitions ?? 4, 1, 512),
     profile,
     hasMembershipChanges: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),

@@ -14,7 +14,12 @@ import {
   standbyStates,
   trialStates,
 } from './coverage.ts';
-import { type FaultKind, fixedPartitionFaults, orderedFleetFaults } from './fault-kinds.ts';
+import {
+  type FaultKind,
+  fixedNodeFaults,
+  fixedPartitionFaults,
+  orderedFleetFaults,
+} from './fault-kinds.ts';
 
 /** Which faults a simulated run has, and how often. */
 export interface FaultProfile {
@@ -35,6 +40,11 @@ export interface FaultProfile {
   readonly hasUnevenClocks?: boolean;
   /** The keys are divided between two named machines. Needs faults that change partitions. */
   readonly hasNames?: boolean;
+  /**
+   * Three quarters of the nodes form the cluster, and it has a replication factor from the start.
+   * Needs faults that change the nodes and the placements.
+   */
+  readonly startsLarge?: boolean;
   /** States that a long run of this profile must reach. */
   readonly promises: readonly CoverageState[];
 }
@@ -176,6 +186,7 @@ export type ProfileName =
   | 'ranges'
   | 'elastic'
   | 'named'
+  | 'dozens'
   | 'standbys'
   | 'everything'
   | 'degraded'
@@ -412,6 +423,39 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     gapMs: [80, 200, 400],
     hasNames: true,
     promises: ['joinedAsVoter', 'splitDone', 'mergeDone', 'replicaBalanced', 'splitAtRestart'],
+  }),
+  /**
+   * For two dozen nodes, most of which lack a replica of any given partition: faults of all kinds,
+   * while nodes and partitions change and the balancer makes many moves at once.
+   */
+  dozens: profile({
+    weights: {
+      ...commonWeights,
+      ...fleetWeights,
+      ...Object.fromEntries(fixedNodeFaults.map((kind) => [kind, 0])),
+      setList: 1,
+      splitRange: 15,
+      mergeRanges: 10,
+      createOrRemove: 5,
+      place: 10,
+      ambush: 10,
+      stall: 5,
+      lull: 2,
+    },
+    offPercent: 15,
+    gapMs: [200, 400, 800],
+    noiseMax: 50,
+    startsLarge: true,
+    promises: [
+      'joinedAsVoter',
+      'nodeRemoved',
+      'readmitted',
+      'splitDone',
+      'mergeDone',
+      'replicaBalanced',
+      'replicaReleased',
+      'snapshotInstalled',
+    ],
   }),
   /** A platform replaces machines, and only the option `voters` changes the members. */
   standbys: profile({

@@ -36,7 +36,10 @@ export function planFaults(
   const faults: PlannedFault[] = [];
   if (total === 0) return faults;
   const gapMs = oneOf(random, profile.gapMs);
-  for (let atMs = random.below(quietMsMax); atMs < durationMs * faultPhaseShare; ) {
+  // A cluster forms only while all its first members run, which among faults a large one rarely
+  // does.
+  const formingMs = profile.startsLarge ? 2 * settings.electionMs : 0;
+  for (let atMs = formingMs + random.below(quietMsMax); atMs < durationMs * faultPhaseShare; ) {
     const number = faults.length;
     const kind = pick(weights, random.below(total));
     faults.push({ number, atMs, kind, random: randomStreamOf(seed, `fault ${number}`) });

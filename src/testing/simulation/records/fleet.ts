@@ -94,10 +94,13 @@ export interface Fleet {
 
 const discoveries = ['names', 'addresses', 'anchor'] as const;
 
-export function newFleet({ seed, nodeIds, hasTrials, keepsVoters }: SimulationSettings): Fleet {
+export function newFleet(settings: SimulationSettings): Fleet {
+  const { seed, nodeIds, hasTrials, keepsVoters, profile } = settings;
   const random = randomStreamOf(seed, 'fleet');
-  const entrance = oneOf(random, ['listed', 'founder'] as const);
-  const expectedCount = oneOf(random, hasTrials || keepsVoters ? [3] : [1, 2, 3, 3]);
+  const entrance = profile.startsLarge ? 'listed' : oneOf(random, ['listed', 'founder'] as const);
+  const expectedCount = profile.startsLarge
+    ? Math.ceil(0.75 * nodeIds.length)
+    : oneOf(random, hasTrials || keepsVoters ? [3] : [1, 2, 3, 3]);
   // Stay below twice `expectedCount`: that many founders could form two clusters
   // (`foundingQuorum`).
   const extraCount = entrance === 'founder' ? random.below(expectedCount) : 0;

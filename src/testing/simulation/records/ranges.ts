@@ -52,7 +52,7 @@ export interface Ranges {
   callCount: number;
 }
 
-/** The balancer moves one replica at a time, so more partitions would not settle within a run. */
+/** The balancer would not bring more partitions to rest within a run. */
 const placedPartitionsMax = 64;
 
 export function newRanges(settings: SimulationSettings): Ranges {
@@ -67,7 +67,8 @@ export function newRanges(settings: SimulationSettings): Ranges {
     maps: new Map(),
     changes: new Map(),
     votersMin: keepsVoters ? groupVoters : oneOf(randomStreamOf(seed, 'ranges'), votersMins),
-    hasPlacements: mayBePlaced && randomStreamOf(seed, 'placed').below(3) > 0,
+    hasPlacements:
+      mayBePlaced && (profile.startsLarge || randomStreamOf(seed, 'placed').below(3) > 0),
     balancedAtMs: 0,
     hashes: new Map(),
     counts: new Map(),
