@@ -174,3 +174,14 @@ test('a node whose event loop is often blocked loses its leaderships (slow)', as
   }
   assert.equal(stepsOf(cluster).find(({ partitionId }) => partitionId === 1)?.reason, 'c is slow');
 });
+
+test('the balancer and explain hear all nodes, however few calls the application may make (slow)', async () => {
+  await using cluster = await counterCluster({ nodes: 5, settings: { queuedEntriesMax: 2 } });
+  await cluster.leader();
+  const { nodes } = await explained(cluster);
+  assert.deepEqual(
+    nodes.map(({ state }) => state),
+    Array(5).fill('healthy'),
+  );
+  assert.deepEqual((await cluster.drive(cluster.node('a').explain())).findings, []);
+});

@@ -47,6 +47,7 @@ const state = optional(
 
 export const certificatesTopic: Topic<void, CertificateReport, Api> = {
   name: 'diagnosis.certificates',
+  callLimit: 'diagnosis',
   request: nothing,
   response: record<CertificateReport>({
     nodes: state,

@@ -11,6 +11,7 @@ import type { Facts } from './facts.ts';
 /** Asks a member whether it would form a cluster by itself. */
 export const founderTopic: Topic<void, boolean, Api> = {
   name: 'diagnosis.founder',
+  callLimit: 'diagnosis',
   request: nothing,
   response: flag,
   isReadOnly: true,

@@ -102,6 +102,7 @@ function errorText({ name, message, stack = '' }: Error): string {
 /** A node of an earlier release refuses this call, so none of its incidents become findings. */
 export const incidentsTopic: Topic<void, readonly IncidentReport[], Api> = {
   name: 'diagnosis.incidents',
+  callLimit: 'diagnosis',
   request: nothing,
   response: list(
     record<IncidentReport>({

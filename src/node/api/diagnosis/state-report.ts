@@ -91,6 +91,7 @@ const memory = record<MemoryStatus>({
 /** The response lists all states, not only the largest. */
 export const stateTopic: Topic<void, StateReport, Api> = {
   name: 'diagnosis.states',
+  callLimit: 'diagnosis',
   request: nothing,
   response: record<StateReport>({
     memory,

@@ -115,6 +115,7 @@ const replica = record<ReplicaReport>({
 
 export const nodeTopic: Topic<void, NodeReport, Api> = {
   name: 'diagnosis.node',
+  callLimit: 'diagnosis',
   request: nothing,
   response: record<Omit<NodeReport, keyof StateReport>>({
     nodeId: text,
@@ -145,6 +146,7 @@ export const nodeTopic: Topic<void, NodeReport, Api> = {
 
 export const replicasTopic: Topic<ReplicasRequest, readonly ReplicaReport[], Api> = {
   name: 'diagnosis.replicas',
+  callLimit: 'diagnosis',
   request: record({ partitionIds: list(whole, pagePartitionsMax), leaders: nodes }),
   response: list(replica, pagePartitionsMax),
   isReadOnly: true,

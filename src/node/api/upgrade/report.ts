@@ -34,6 +34,7 @@ const replicaIds = list(whole, 2 * memberCountMax);
 /** The request is the time for the reads, in milliseconds. */
 export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
   name: 'upgrade',
+  callLimit: 'diagnosis',
   isReadOnly: true,
   request: whole,
   response: record<UpgradeReport>({

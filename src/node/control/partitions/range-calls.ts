@@ -119,6 +119,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
  */
 export const splitObstacleTopic: Topic<PartitionId, string | undefined, Control> = {
   name: 'split-obstacle',
+  callLimit: 'upkeep',
   isReadOnly: true,
   request: whole,
   response: optional(text),

@@ -35,6 +35,7 @@ export const standbyTopic: Topic<void, StandbyReport, Control> = {
 export const standbyHealthTopic: Topic<void, StandbyReport & StandbyHealth, Control> = {
   ...standbyTopic,
   name: 'standby-health',
+  callLimit: 'upkeep',
   response: record<StandbyReport & StandbyHealth>({
     ...firstFields,
     removeAfterMs: optional(whole),
