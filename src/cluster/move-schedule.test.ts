@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { seedsOf } from '../../test/support/test-size.ts';
 import { seededRandom } from '../base/random.ts';
 import type { Move } from './balance-layout.ts';
+import { planBalance } from './balance-plan.ts';
 import { receivesMax, type ScheduledMove, sendsMax, startableMoves } from './move-schedule.ts';
 
 type Item = { move: Move; state: ScheduledMove['state'] };
@@ -44,4 +45,20 @@ test('a repair that waits for its sender keeps a place at its receiver', () => {
   const later = [copy(6, 'b', 'x'), copy(7, 'b', 'x')];
   const queue = [...first, copy(5, 'a', 'x', 'rule'), ...later];
   assert.deepEqual(startableMoves(queue), [...first, later[0]]);
+});
+
+test('a partition that lacks a replica is planned before one that has too many', () => {
+  const site = { zone: undefined, labels: [], isLost: false, electionPriority: 1 };
+  const nodes = ['a', 'b', 'c', 'd'].map(
+    (nodeId) => ({ ...site, nodeId, role: 'voter', state: 'healthy' }) as const,
+  );
+  const rest = { labels: [], learners: [], recentlyLeft: [], loadLevel: 0, isFixed: false };
+  const partitions = ['abcd', 'ab'].map((voters, at) => ({
+    ...rest,
+    partitionId: at + 1,
+    replicationFactor: 3,
+    voters: voters.split(''),
+    leader: 'a',
+  }));
+  assert.equal(planBalance({ nodes, partitions }, 1)[0]?.partition.partitionId, 2);
 });

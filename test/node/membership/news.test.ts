@@ -19,15 +19,24 @@ for (const member of ['of this release', 'of an earlier release', 'that cannot a
     await using cluster = nodeCluster({ nodes: 7, firstMembers: 6 });
     await cluster.openAll();
     await cluster.makeLeader('a', 0);
-    if (member === 'of an earlier release') inside(cluster, 'f').peers.topicHandlers.delete('news');
+    if (member === 'of an earlier release') {
+      // It neither answers nor sends news.
+      const { peers } = inside(cluster, 'f');
+      peers.topicHandlers.delete('news');
+      peers.callCounts.gossip = Infinity;
+    }
     const isMute = member === 'that cannot answer';
-    cluster.network.dropWhen(
-      ({ from, to }) => (to === 'f' && from !== 'c') || (isMute && from === 'f'),
-    );
+    let wholeVersion = 0;
+    cluster.network.dropWhen(({ from, to, frame }) => {
+      for (const item of from === 'c' && to === 'f' ? frame.items : [])
+        if (item.kind === 'genesis' && item.wantsAnswer) wholeVersion = item.mapVersion ?? 0;
+      return (to === 'f' && from !== 'c') || (isMute && from === 'f');
+    });
     await joinAll(cluster, 'g');
     await cluster.drive(cluster.node('a').createPartition());
     await cluster.run(3 * electionMs);
     assert.equal(rosterOf(cluster, 'f'), 'a b c d e f g');
+    assert.equal(wholeVersion > 0, member !== 'of this release');
     if (!isMute)
       assert.deepEqual(cluster.node('f').partitionMap(), cluster.node('a').partitionMap());
   });

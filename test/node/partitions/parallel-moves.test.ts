@@ -3,10 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { must } from '../../../src/base/assert.ts';
 import { receivesMax } from '../../../src/cluster/move-schedule.ts';
 import type { NodeOptions } from '../../../src/index.ts';
+import { makeMove } from '../../../src/node/control/balance/moves.ts';
 import { balanced, giveUp, placesOf, stepsOf } from '../../support/balanced-cluster.ts';
-import { joinAll } from '../../support/changing-cluster.ts';
+import { joinAll, membersOf } from '../../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../../support/counter-cluster.ts';
 import { electionMs } from '../../support/node-cluster.ts';
 
@@ -91,7 +93,7 @@ test('a pause, a new balancer and the zones hold in the middle of many moves', a
   await cluster.check(5 * electionMs);
 });
 
-test('a partition that has lost a voter is not moved for balance, and is repaired first', async () => {
+test('a partition that has lost a voter is not moved for balance, and is then repaired', async () => {
   await using cluster = await growingCluster();
   await cluster.until(() => stepsOf(cluster).length > 0, 'a move is made');
   const queue = [...(cluster.seat('a').layers?.control.balance.watch?.queue ?? [])];
@@ -102,6 +104,10 @@ test('a partition that has lost a voter is not moved for balance, and is repaire
   await cluster.crash('c');
   await cluster.run(3 * electionMs);
   assert.deepEqual([...new Set(endangered.map(({ state }) => state))], ['dropped']);
+  const { move, plannedFingerprint } = must(endangered[0], 'a move was waiting');
+  const { control } = must(cluster.seat('a').layers, 'the node runs');
+  const refusal = await cluster.driveFailure(makeMove(control, move, plannedFingerprint));
+  assert.match(refusal.message, /one of its voters cannot be reached/);
   await giveUp(cluster, 'c');
   await cluster.run(8 * electionMs);
   assert.doesNotMatch(placesOf(cluster).join(), /c/);
@@ -120,4 +126,15 @@ test('a change of the members gives no node more than eight new replicas at a ti
     cluster.node('a').setMembers({ j: 'voter' }, { timeoutMs: 3 * electionMs }),
   );
   assert.equal(learnersOf(cluster).length, 8);
+});
+
+test('a standby takes over the vote of a node that fails in the middle of many moves', async () => {
+  await using cluster = await growingCluster({ voters: 7 });
+  await cluster.until(() => stepsOf(cluster).length > 0, 'a move is made');
+  await cluster.crash('c');
+  await cluster.run(30 * electionMs);
+  const [voters = ''] = (membersOf(cluster)[0] ?? '').split('/');
+  assert.match(voters, /^[^c]{7}$/);
+  for (const place of placesOf(cluster)) assert.match(place, new RegExp(`^[${voters}]{3}/`));
+  await cluster.countAll('a');
 });
