@@ -110,6 +110,7 @@ test('a start without the option drops nothing until the program makes a checkpo
   const { saved, state } = await compacted(cluster);
   await cluster.restart('a');
   await cluster.run(1_000);
+  assert.equal(cluster.node('a').status().partitions[1]?.log.checkpointIndex, saved.at(-1));
   assert.deepEqual(await resume(cluster, 'a', saved), state);
   await cluster.restart('a');
   await checkpoint(cluster);
@@ -146,16 +147,20 @@ test('a learner that has lost its state is not promoted, although its log is com
   assert.deepEqual(membersOf(cluster, 'a'), ['a/b', 'a/b']);
 });
 
-test('a state of another log is refused, by a leader and by a follower (slow)', async () => {
-  await using cluster = logOnly();
-  const refusal = { code: 'APPLY_FAILED', message: /belongs to another partition or cluster/ };
+const foreign = { code: 'APPLY_FAILED', message: /belongs to another partition or cluster/ };
+
+test('a leader refuses a state of another log before waiting writes carry the log past it', async () => {
+  await using cluster = nodeCluster({ machine: undefined });
+  for (const nodeId of 'bc') await cluster.open(nodeId, { electionPriority: 0 });
   const node = await cluster.open('a', program([5]).options);
-  const writes = Array.from({ length: 20 }, () =>
-    assert.rejects(node.replicate(1, 'put', 'x'), refusal),
-  );
+  const writes = Array.from({ length: 20 }, () => assert.rejects(node.replicate(1, 'put', 'x'), foreign));
   await cluster.drive(Promise.all(writes));
+});
+
+test('a follower refuses a state of another log', async () => {
+  await using cluster = logOnly();
   await resume(cluster, 'a', []);
-  await assert.rejects(resume(cluster, 'b', [500], { joinAs: 'learner' }), refusal);
+  await assert.rejects(resume(cluster, 'b', [500], { joinAs: 'learner' }), foreign);
 });
 
 test('a partition that is created later is asked for its index too, which may take time (slow)', async () => {

@@ -52,7 +52,6 @@ import {
 import { emptyMachine } from '../snapshots/range-machine.ts';
 import { ignoresCheckpoint } from '../snapshots/restore-listener.ts';
 import { restoreState } from '../snapshots/restoring.ts';
-import { checkSavedIsCommitted } from '../snapshots/saved-index.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
@@ -134,8 +133,6 @@ function execute(
     case 'empty':
       finish(replicas, partition, [unit.entry], undefined);
       replicas.owner.onTermBegun(partition);
-      if (partition.raft.role === Role.leader && unit.entry.term === partition.raft.currentTerm)
-        checkSavedIsCommitted(replicas, partition);
       return undefined;
     case 'confChange':
       applyMembership(replicas, partition, unit.entry);

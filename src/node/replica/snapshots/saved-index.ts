@@ -64,10 +64,9 @@ export async function openSavedState(replicas: Replicas, partition: Partition): 
  * Called when the replica has applied all that was committed before it opened. A state that is
  * still ahead belongs to another log, and would hide this log's next entries.
  */
-export function checkSavedIsCommitted(replicas: Replicas, partition: Partition): void {
+function checkSavedIsCommitted(replicas: Replicas, partition: Partition): void {
   const { machineIndex, lastApplied } = partition.applyState;
-  const isAhead = machineIndex > originalIndex(partition.gaps, lastApplied);
-  if (isAhead && tellsSavedIndex(replicas, partition))
+  if (machineIndex > originalIndex(partition.gaps, lastApplied))
     stopPartition(replicas, partition, foreignState(partition, machineIndex));
 }
 
