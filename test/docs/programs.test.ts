@@ -27,7 +27,6 @@ import { anyWarning, expectWarnings } from '../support/warnings.ts';
 const fragmentCounts: Readonly<Record<string, number>> = {
   // test/workflows/patterns.test.ts, signals.test.ts and rules.test.ts run the same patterns.
   'docs/build/workflow-patterns.md': 7,
-  'docs/low-level/saved-state.md': ['replica-stopped'],
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 1,
@@ -64,6 +63,7 @@ test('every example of the guides is run', () => {
 const warningsOf: Readonly<Record<string, readonly string[]>> = {
   'docs/build/client.md': ['http-callers-refused'],
   'docs/build/versions.md': ['replica-in-doubt', 'replicas-differ'],
+  'docs/low-level/saved-state.md': ['replica-stopped'],
   'docs/low-level/simulation.md': [anyWarning],
 };
 

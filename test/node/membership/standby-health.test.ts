@@ -7,13 +7,15 @@ import { replacedElections } from '../../../src/cluster/standbys.ts';
 import { backgroundOperation } from '../../../src/node/control/operation.ts';
 import { surveyCluster } from '../../../src/node/control/standbys/survey.ts';
 import { tryMoveVotes } from '../../../src/node/control/standbys/vote-moves.ts';
-import { nodeOf } from '../../../src/node/node.ts';
+import { nodeOf, type openNode } from '../../../src/node/node.ts';
 import { openLayers } from '../../../src/node/opening.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { membersOf } from '../../support/changing-cluster.ts';
 import { electionMs, nodeCluster, testSettings } from '../../support/node-cluster.ts';
+import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const replacedMs = replacedElections * electionMs;
 
@@ -32,6 +34,20 @@ async function fiveNodes(settings: Partial<NodeOptions> = {}): Promise<StandbyCl
   });
   await cluster.launch('de');
   return cluster;
+}
+
+/** The options of a node f that the test opens itself. */
+function outsider(cluster: StandbyCluster): NodeOptions {
+  return {
+    ...testSettings,
+    nodeId: 'f',
+    listen: cluster.seat('f').endpoint,
+    join: [cluster.seat('b').endpoint],
+    wal: memoryWal(),
+    transport: cluster.network.transport(),
+    clock: cluster.time,
+    seed: 1,
+  };
 }
 
 function send(cluster: StandbyCluster, type: string, nodeIds: string): void {
@@ -68,6 +84,21 @@ for (const trouble of ['fill', 'hold', 'throw', 'hang'] as const) {
     });
   }
 }
+
+test('a standby of release 0.7.0 takes the vote of a failing voter', async (t) => {
+  const directory = temporaryDirectory(t);
+  unpackCommit('1145c4d', directory);
+  linkPackages('1145c4d', directory);
+  const released = (await import(`${directory}/src/node/node.ts`)) as { openNode: typeof openNode };
+  await using cluster = await standbyCluster();
+  const standby = await cluster.drive(released.openNode({ ...outsider(cluster), voters: 3 }));
+  await cluster.reach('abc/f', 'c');
+  cluster.seat('a').disk.fill();
+  send(cluster, 'put', 'x');
+  await cluster.reach('bcf/a', 'c');
+  await cluster.crash('a');
+  await cluster.drive(standby.close());
+});
 
 test('many short failures cost no vote', async () => {
   await using cluster = await fiveNodes();
@@ -185,17 +216,7 @@ test('a standby that starts expects a move while a partition has not told its vo
 
 test('partitions do not follow voters that have changed since the survey', async () => {
   await using cluster = await fiveNodes();
-  const options: NodeOptions = {
-    ...testSettings,
-    nodeId: 'f',
-    listen: cluster.seat('f').endpoint,
-    join: [cluster.seat('b').endpoint],
-    joinAs: 'learner',
-    wal: memoryWal(),
-    transport: cluster.network.transport(),
-    clock: cluster.time,
-    seed: 1,
-  };
+  const options = { ...outsider(cluster), joinAs: 'learner' } as const;
   const layers = await cluster.drive(openLayers(options, nodeOf));
   await cluster.drive(nodeOf(layers).waitForReady());
   const survey = () => cluster.drive(surveyCluster(backgroundOperation(layers.control)));

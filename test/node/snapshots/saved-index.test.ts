@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type CommittedEntry, type NodeOptions, openNode } from '../../../src/index.ts';
 import { missedPartitionsMax } from '../../../src/node/replica/snapshots/missed-entries.ts';
+import { backedUp, restoreInto } from '../../support/backups.ts';
 import { membersOf, through } from '../../support/changing-cluster.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -153,7 +154,9 @@ test('a leader refuses a state of another log before waiting writes carry the lo
   await using cluster = nodeCluster({ machine: undefined });
   for (const nodeId of 'bc') await cluster.open(nodeId, { electionPriority: 0 });
   const node = await cluster.open('a', program([5]).options);
-  const writes = Array.from({ length: 20 }, () => assert.rejects(node.replicate(1, 'put', 'x'), foreign));
+  const writes = Array.from({ length: 20 }, () =>
+    assert.rejects(node.replicate(1, 'put', 'x'), foreign),
+  );
   await cluster.drive(Promise.all(writes));
 });
 
@@ -161,6 +164,18 @@ test('a follower refuses a state of another log', async () => {
   await using cluster = logOnly();
   await resume(cluster, 'a', []);
   await assert.rejects(resume(cluster, 'b', [500], { joinAs: 'learner' }), foreign);
+});
+
+test('a restored log continues a state from before its backup, and refuses a later one (slow)', async (t) => {
+  await using cluster = logOnly();
+  const { saved, state } = await compacted(cluster);
+  const { directory } = await backedUp(t, cluster, 'a');
+  await write(cluster);
+  await using restored = nodeCluster({ nodes: 1, machine: undefined });
+  await restoreInto(restored, 'a', directory);
+  await assert.rejects(resume(restored, 'a', state), foreign);
+  await assert.rejects(resume(restored, 'a', []), { code: 'ENTRIES_COMPACTED' });
+  assert.deepEqual(await resume(restored, 'a', saved), state.slice(0, 20));
 });
 
 test('a partition that is created later is asked for its index too, which may take time (slow)', async () => {
@@ -194,6 +209,28 @@ test('a program that never saves keeps its log, and a finding says why', async (
   assert.equal((await resume(cluster, 'a', [])).length, 10);
 });
 
+test('a failure of savedIndex at a checkpoint only keeps the log', async () => {
+  await using cluster = logOnly();
+  const first = await compacted(cluster);
+  const { saved } = first;
+  first.saved = [Number.NaN];
+  await checkpoint(cluster);
+  await write(cluster);
+  assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'checkpoint-failed'));
+  assert.deepEqual(await resume(cluster, 'a', saved), first.state);
+});
+
+test('a replication factor is refused, because the state would not move with a replica', async () => {
+  await using cluster = logOnly();
+  const [factor, refusal] = [{ replicationFactor: 1 }, /would not move/];
+  await assert.rejects(cluster.open('a', { ...program().options, ...factor }), refusal);
+  const node = await cluster.open('a', program().options);
+  await assert.rejects(node.setBalance(factor), refusal);
+  await assert.rejects(node.setPlacement(1, factor), refusal);
+  await assert.rejects(node.createPartition(factor), refusal);
+  await cluster.drive(node.setBalance({ replicationFactor: 0 }));
+});
+
 test('mistakes with the option are refused at the start', async () => {
   await using cluster = logOnly();
   const {
@@ -214,9 +251,13 @@ test('mistakes with the option are refused at the start', async () => {
 
 test('without the option, missed entries are a finding until the program tells that it has them (slow)', async () => {
   await using cluster = logOnly();
-  const { saved } = await compacted(cluster);
+  const { state } = await compacted(cluster);
   const missing = async (options: Partial<NodeOptions>) => {
-    const node = await cluster.restart('b', { ...through(cluster, 'a'), ...options });
+    const node = await cluster.restart('b', {
+      ...through(cluster, 'a'),
+      joinAs: 'learner',
+      ...options,
+    });
     await cluster.drive(node.waitForReady());
     await write(cluster);
     return (await findings(cluster, 'entries-missed')).map(({ nodeId }) => nodeId);
@@ -225,7 +266,11 @@ test('without the option, missed entries are a finding until the program tells t
   assert.deepEqual(await missing({}), []);
   assert.deepEqual(await missing({ listeners }), ['b']);
   assert.deepEqual(await missing({ listeners }), ['b']);
-  assert.deepEqual(await missing(program(saved).options), []);
+  const incomplete = state.slice(15, 30);
+  assert.deepEqual(await missing(program(incomplete).options), ['b']);
+  await cluster.close('b');
+  await write(cluster);
+  assert.deepEqual(await missing(program([...state]).options), []);
   assert.deepEqual(await missing({ listeners }), []);
 });
 

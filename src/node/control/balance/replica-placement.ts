@@ -42,7 +42,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { nodesOf } from '../../peers/index.ts';
 import { hasReplica, partitionOf } from '../../replica/index.ts';
 import type { PlacementOptions } from '../../shared/index.ts';
-import { areLabels, badArgument, labelsRule } from '../../shared/index.ts';
+import { areLabels, badArgument, labelsRule, savedStateStays } from '../../shared/index.ts';
 import { findMembers, type MembersWithLeader } from '../members/member-lookup.ts';
 import {
   changePartitions,
@@ -57,13 +57,21 @@ import { policyOf } from './policy.ts';
 import { collectReports, placedNodes } from './reports.ts';
 
 /** @throws INVALID_ARGUMENT */
-export function checkedPlacement({ replicationFactor, labels = [] }: PlacementOptions): Placement {
+export function checkedPlacement(
+  control: Control,
+  { replicationFactor, labels = [] }: PlacementOptions,
+): Placement {
   if (!areLabels(labels)) throw badArgument('labels', `expected ${labelsRule}`);
-  return { replicationFactor: checkedFactor(replicationFactor), labels: labels.toSorted() };
+  return {
+    replicationFactor: checkedFactor(control, replicationFactor),
+    labels: labels.toSorted(),
+  };
 }
 
 /** @throws INVALID_ARGUMENT */
-export function checkedFactor(factor: number | undefined): number | undefined {
+export function checkedFactor(control: Control, factor: number | undefined): number | undefined {
+  if (factor && control.settings.savedIndex)
+    throw badArgument('replicationFactor', savedStateStays);
   if (factor === undefined || (Number.isInteger(factor) && factor >= 0 && factor <= memberCountMax))
     return factor;
   throw badArgument(

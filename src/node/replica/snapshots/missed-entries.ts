@@ -1,6 +1,6 @@
 // Remembers that a log without a state machine has skipped entries, because a leader's snapshot,
 // which has no state, has replaced it. The record outlasts restarts, until the program tells with
-// the option `savedIndex` that it has the state.
+// the option `savedIndex` that it has the state of another node.
 
 import type { LogIndex } from '../../../raft/types.ts';
 import { decodeNumber, encodeNumber, metaKeys, originalIndex } from '../../shared/index.ts';
@@ -38,8 +38,16 @@ export function loadMissedEntries(replicas: Replicas, meta: ReadonlyMap<string, 
   }
 }
 
-/** Called once the program has a state with which the log continues. */
-export function forgetMissedEntries(replicas: Replicas, { id }: Partition): void {
+/**
+ * Called with the program's index at the start. Only a state that is ahead of this log must come
+ * from elsewhere. Any other may be the one that the program has built without the missed entries.
+ */
+export function forgetMissedEntries(
+  replicas: Replicas,
+  { id, gaps, raft }: Partition,
+  savedIndex: LogIndex,
+): void {
+  if (savedIndex <= originalIndex(gaps, raft.log.lastIndex)) return;
   if (replicas.checkpoints.missedIndexes.delete(id))
     storeMetaLazily(replicas, metaKeys.missedEntries + id, encodeNumber(0));
 }

@@ -32,10 +32,11 @@ export async function savedIndexOf({ settings }: Replicas, { id }: Partition): P
       `it returned ${String(index)} (${typeof index}) instead of the index of an entry, or 0 if nothing is saved`,
     );
   } catch (cause) {
-    throw new KommanderError(
-      `savedIndex failed for partition ${id}: ${messageOf(cause)}; correct that, and restart the node`,
-      { code: 'APPLY_FAILED', details: { partitionId: id }, cause },
-    );
+    throw new KommanderError(`savedIndex failed for partition ${id}: ${messageOf(cause)}`, {
+      code: 'APPLY_FAILED',
+      details: { partitionId: id },
+      cause,
+    });
   }
 }
 
@@ -51,7 +52,7 @@ export async function openSavedState(replicas: Replicas, partition: Partition): 
   if (storedIndex(gaps, savedIndex) === undefined) throw foreignState(partition, savedIndex);
   noteMachineAt(partition, savedIndex);
   if (lacksEntry(partition, compactedIndex)) throw stateMissing(partition, compactedIndex);
-  forgetMissedEntries(replicas, partition);
+  forgetMissedEntries(replicas, partition, savedIndex);
   if (savedIndex <= originalIndex(gaps, commitIndex)) return;
   // A state may be ahead of this node's log, but not of the cluster's. The read fails only if the
   // replica ends, and nothing is left to check then.
@@ -109,7 +110,7 @@ function stateMissing({ id, gaps, applyState }: Partition, baseIndex: LogIndex):
 
 function foreignState({ id }: Partition, index: LogIndex): KommanderError {
   return new KommanderError(
-    `savedIndex returned ${index} for partition ${id}, but its log has no such entry: the saved state belongs to another partition or cluster, or the log was deleted or restored from an earlier backup. Start the node with a state of this log, or with none`,
+    `savedIndex returned ${index} for partition ${id}, but its log has no such entry: the saved state belongs to another partition or cluster, or the log was deleted or restored from an earlier backup. Keep that state, and start the node with the data directory that belongs to it, or with a state of this log`,
     { code: 'APPLY_FAILED', details: { partitionId: id, index } },
   );
 }
