@@ -12,6 +12,7 @@ import { openLayers } from '../../../src/node/opening.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { membersOf } from '../../support/changing-cluster.ts';
+import { loseAppends } from '../../support/lost-appends.ts';
 import { electionMs, nodeCluster, testSettings } from '../../support/node-cluster.ts';
 import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
@@ -212,6 +213,23 @@ test('a standby that starts expects a move while a partition has not told its vo
   await cluster.start('e');
   await cluster.run(replacedMs);
   assert.match((await cluster.unready('e')).join(), /a vote may be about to move/);
+});
+
+test('a new node expects a move in a partition whose quorum it does not reach', async () => {
+  await using cluster = await standbyCluster();
+  for (const id of [0, 1, 2, 3]) await cluster.makeLeader('b', id);
+  await cluster.crash('a');
+  await cluster.start('d');
+  await cluster.until(() => isMember(cluster, 'd'), 'd has joined');
+  cluster.network.setLink('c', 'd', 'cut');
+  cluster.network.setLink('d', 'c', 'cut');
+  const heal = loseAppends(cluster, ({ partitionId }) => partitionId === 1);
+  await cluster.until(() => membersOf(cluster, 'b')[0] === 'bcd/a', 'd votes in partition 0');
+  await cluster.run(2 * electionMs);
+  assert.equal(membersOf(cluster, 'b')[1], 'abc/d');
+  assert.match((await cluster.unready('d')).join(), /a vote may be about to move/);
+  heal();
+  await cluster.ready('d');
 });
 
 test('partitions do not follow voters that have changed since the survey', async () => {

@@ -8,7 +8,8 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
-import { lostElections } from '../../../cluster/placement.ts';
+import { hasReachableMajority, lostElections } from '../../../cluster/placement.ts';
+import { votersOf } from '../../../cluster/placement-repair.ts';
 import { dueRemovals, expectsVoteChange } from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isVoter } from '../../../raft/membership.ts';
@@ -106,7 +107,11 @@ function isHandingOver(control: Control, survey: ClusterSurvey): boolean {
  */
 function isAtRest(control: Control, survey: ClusterSurvey): boolean {
   if (!survey.isSteady || survey.system.isJoint) return false;
-  if (expectsVoteChange(voterSurvey(control, survey), control.settings.nodeId)) return false;
+  const voters = voterSurvey(control, survey);
+  if (expectsVoteChange(voters, control.settings.nodeId)) return false;
+  // This node plans no step for a partition whose quorum it does not reach, but another node may.
+  if (!survey.partitions.every((each) => hasReachableMajority(votersOf(voters.nodes, each))))
+    return false;
   return unalignedIds(control, survey).length === 0;
 }
 
