@@ -51,7 +51,7 @@ export function checkMayBegin(
     throw destinationError(title, 'empty', currentMark);
   if (isMajority) return;
   throw new KommanderError(
-    `${title} is empty, and too few members have told whether this cluster has had a backup; a majority must run`,
+    `${title} is empty, and too few members have told whether this cluster has had a backup; a majority of them must answer`,
     { code: 'NO_LEADER', details: { partitionId: 0 } },
   );
 }

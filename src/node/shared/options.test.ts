@@ -49,6 +49,14 @@ const numbers: readonly {
 }[] = [
   { name: 'bootstrapExpect', min: 0, max: 1_024, byDefault: 0, atMax: { members: undefined } },
   { name: 'joinTimeoutMs', min: 1, max: 2_147_483_647, byDefault: 600_000 },
+  {
+    name: 'removeAfterMs',
+    min: 0,
+    max: 2_147_483_647,
+    byDefault: 300_000,
+    atMin: { voters: 3 },
+    atMax: { voters: 3 },
+  },
   { name: 'partitions', min: 1, max: 65_535, byDefault: 1 },
   { name: 'replicationFactor', min: 0, max: 1_024, byDefault: 0 },
   { name: 'tickMs', min: 5, max: 10_000, byDefault: 50 },

@@ -81,6 +81,10 @@ async function attempt(scene: Scene, isContinuous = true) {
   const api = {
     ...shared,
     peers: { ...shared, topicHandlers, table: new Map(), wakeCallbacks: new Set() },
+    replicas: {
+      partitions: new Map(),
+      peers: { ...shared, table: new Map(), replicaIds: new Map() },
+    },
     control: { ...shared, mapWork: { beforeHandover: new Map(before) } },
     time: { hybridClock: { now: () => 77 } },
   };
