@@ -173,7 +173,10 @@ async function costsWith(count: number): Promise<Map<string, Cost>> {
   return costs;
 }
 
-test(`the costs of ${many} nodes are in proportion to those of ${few}`, async (t) => {
+/** The usual size takes about a minute of CPU time. */
+const limits = { timeout: sized(600_000, 3_600_000) };
+
+test(`the costs of ${many} nodes are in proportion to those of ${few}`, limits, async (t) => {
   const [small, large] = [await costsWith(few), await costsWith(many)];
   const growth = many / few;
   for (const [event, cost] of large) {
