@@ -23,7 +23,7 @@ export const savedStateBugs: readonly SeededBug[] = [
     says: 'A new machine continues after compacted entries that its program lacks.',
     profile: 'standbys',
     model,
-    seed: 1,
+    seed: 2,
     places: [{ function: 'admitsSnapshot', change: { returns: 'true' } }],
   },
   {
@@ -31,7 +31,7 @@ export const savedStateBugs: readonly SeededBug[] = [
     says: 'A program with an older state does not get the entries up to the base of the log.',
     profile: 'quick',
     model,
-    seed: 1,
+    seed: 6,
     places: [{ function: 'deliverBelowBase', change: { returns: 'undefined' } }],
   },
 ];

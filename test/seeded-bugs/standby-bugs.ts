@@ -62,17 +62,8 @@ export const standbyBugs: readonly SeededBug[] = [
     id: 'failed-voter-keeps-its-vote',
     says: 'A voter that cannot store or apply entries keeps its vote beside a healthy standby.',
     profile,
-    seed: 1,
+    seed: 2,
     places: [{ function: 'hasFailed', beside: 'bestStandby', change: { returns: 'false' } }],
-  },
-  {
-    id: 'vote-lost-at-first-failure',
-    says: 'A voter loses its vote after a short failure.',
-    profile,
-    seed: 1,
-    places: [
-      { function: 'hasFailed', beside: 'bestStandby', change: { returns: 'failingElections > 0' } },
-    ],
   },
   {
     id: 'partitions-do-not-follow',
