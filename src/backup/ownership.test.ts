@@ -8,6 +8,7 @@ import { must } from '../base/assert.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import { proposedEntry } from '../raft/types.ts';
 import { timestampAt } from '../time/timestamp.ts';
+import { recordName } from './format.ts';
 import type { Mark } from './memory.ts';
 import { checkMayBegin, checkOwnership } from './ownership.ts';
 
@@ -174,4 +175,29 @@ test('a backup of bases alone is ours if our logs stood there at its time', asyn
   assert.equal(await verdictOn(rig, [10, 10]), 'own', 'nothing was written since');
   rig.origin.isForeignName = () => true;
   assert.equal(await verdictOn(rig, [10, 10]), 'WRONG_CLUSTER');
+});
+
+test('a record that lacks what it needs is continued only beside a record of its own chain', async () => {
+  for (const lag of [1, 2, 3, undefined])
+    for (const kept of ['nothing', 'an older copy', 'the marked record', 'the record before']) {
+      const rig = await begun();
+      const marks = [];
+      for (const index of [4, 5, 6, 7]) {
+        marks.unshift(rig.origin.localState.summary().marks);
+        const cut = rig.cut([index, index]);
+        await rig.ship();
+        rig.origin.localState.cuts = () => [cut];
+      }
+      const { sequence } = must(rig.chain.head, 'it has records');
+      const distance = { 'an older copy': 4, 'the marked record': lag, 'the record before': 1 }[
+        kept
+      ];
+      const names = [sequence, sequence - (distance ?? 0)].map(recordName);
+      for (const name of rig.store.objects.keys())
+        if (!names.includes(name)) rig.store.objects.delete(name);
+      rig.origin.localState.updateSummary({ marks: marks[(lag ?? 0) - 1] ?? [] });
+      const isOwn = distance !== undefined && distance < 4;
+      const expected = isOwn ? /^own/ : /^BACKUP_STORE_FAILED/;
+      assert.match(String(await verdictOn(rig)), expected, `${kept}, and the mark lags by ${lag}`);
+    }
 });

@@ -22,7 +22,8 @@ import { type Chain, type Head, isBehind } from './chain.ts';
 import { checkMark, destinationError, foreignError } from './destination.ts';
 import { lastCutSequence } from './format.ts';
 import { matchesMark } from './marks.ts';
-import type { Cut, Gathered, KeptCut } from './memory.ts';
+import type { Cut, Gathered, KeptCut, Mark } from './memory.ts';
+import { unlessDamaged } from './objects.ts';
 import { RecordReader } from './record-reader.ts';
 import { missingObject } from './retention.ts';
 
@@ -86,11 +87,7 @@ export async function checkOwnership(
   if (marks.some((mark) => matchesMark(mark, head))) return undefined;
   if (destinationMark !== undefined && head.sequence <= destinationMark.sequence)
     throw foreignBackupError;
-  // A record that was under way when the destination was exchanged lies in the wrong one. It is
-  // ours, but what it needs is not there, and neither is the marked record before it.
-  const followsMark = destinationMark?.sequence === head.sequence - 1;
-  if (followsMark && (await missingObject(objects, head)) !== undefined)
-    await checkMark(objects, destinationMark);
+  await checkNotStray(chain, head, destinationMark);
   // No mark matches the head, but it may still be ours: its shipper may have stopped between
   // writing the record and persisting the mark. Two of the remaining proofs need the partition map,
   // which is undefined if it could not be read from the backup.
@@ -105,6 +102,23 @@ export async function checkOwnership(
   if (persistedCut !== undefined) return persistedCut;
   if (hasPartitionMap && (await isInLogs(chain, head, cut))) return undefined;
   throw foreignBackupError;
+}
+
+/**
+ * A record that was under way when the destination was exchanged lies in the wrong one. It is ours,
+ * but what it needs is not there, and neither are our records before it. The mark may lag by any
+ * number of records, so its own record may be merged or expired even in the right destination.
+ */
+async function checkNotStray(chain: Chain, head: Head, mark: Mark | undefined): Promise<void> {
+  const { objects } = chain;
+  const sequence = head.sequence - 1;
+  if (sequence === 0 || (await missingObject(objects, head)) === undefined) return;
+  const previous = await unlessDamaged(new RecordReader(objects).get(sequence));
+  // No other backup has a layout of this name.
+  if (mark?.sequence !== sequence && previous?.layout === head.layout) return;
+  if (mark !== undefined) await checkMark(objects, mark);
+  else if (previous === undefined && chain.map === undefined)
+    throw destinationError(objects.title, 'unknown', { place: objects.title, sequence });
 }
 
 /**

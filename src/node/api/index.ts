@@ -7,6 +7,7 @@ export {
   endBackup,
   flushBackup,
   loadBackup,
+  retainLog,
   tickBackup,
 } from './backup/continuous.ts';
 export { noteBug } from './diagnosis/bugs.ts';

@@ -196,3 +196,17 @@ for (const [change, method, slowId] of [
     );
   });
 }
+
+test('the log of a new partition is held from its first checkpoint on', async () => {
+  const store = fickleStore();
+  store.isAway = true;
+  const settings = { ...settingsFor(store), trailingEntries: 0 };
+  await using cluster = await opened({ nodes: 1, settings });
+  const node = cluster.node('a');
+  for (let count = 0; count < 3; count++) {
+    const { partitionId: id } = await cluster.drive(node.createPartition());
+    const { index } = await cluster.drive(node.replicate(id, 'put', text('x')));
+    await cluster.drive(node.checkpoint(id));
+    node.retain(id, index, 'test').release();
+  }
+});

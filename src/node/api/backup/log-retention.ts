@@ -25,18 +25,26 @@ import { holdLogAfter } from './local-copies.ts';
 const samplesMax = 64;
 
 /** Holds the whole log of every partition that has no hold yet. */
-export function retainAllLogs(api: Api, continuous: Continuous): void {
-  for (const partition of api.replicas.partitions.values()) {
-    const { id, raft, keyRange } = partition;
-    if (id === 0 || continuous.logHolds.has(partition) || keyRange.applied.isEmptied) continue;
-    // Before the first tick, every replica counts as a member: the entry that adds it to the
-    // members may not have been applied yet.
-    const isMember = hasReplica(partition) || api.node.tickCount === 0;
-    if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) continue;
-    const hold = { logHold: undefined, index: 0, marks: [sampleOf(partition)] };
-    continuous.logHolds.set(partition, hold);
-    moveHold(api, partition, hold, raft.log.compactedIndex);
-  }
+export function retainAllLogs(api: Api): void {
+  for (const partition of api.replicas.partitions.values()) retainLog(api, partition);
+}
+
+/**
+ * Holds a whole log, unless it has a hold. Also called before each compaction, because a new
+ * replica may reach its first checkpoint before the next review.
+ */
+export function retainLog(api: Api, partition: Partition): void {
+  const { id, raft, keyRange } = partition;
+  const logHolds = api.backups.continuousBackup?.logHolds;
+  if (logHolds === undefined) return;
+  if (id === 0 || logHolds.has(partition) || keyRange.applied.isEmptied) return;
+  // Before the first tick, every replica counts as a member: the entry that adds it to the
+  // members may not have been applied yet.
+  const isMember = hasReplica(partition) || api.node.tickCount === 0;
+  if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) return;
+  const hold = { logHold: undefined, index: 0, marks: [sampleOf(partition)] };
+  logHolds.set(partition, hold);
+  moveHold(api, partition, hold, raft.log.compactedIndex);
 }
 
 /**
@@ -49,7 +57,7 @@ export function reviewLogRetention(api: Api, continuous: Continuous): void {
     logs?.needless.map(({ partitionId, index }) => [partitionId, index]),
   );
   const heldSizes: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
-  retainAllLogs(api, continuous);
+  retainAllLogs(api);
   for (const [partition, hold] of logHolds) {
     const { id } = partition;
     // `logs` is the shipper's last report. For each partition in the backup's partition map, it has

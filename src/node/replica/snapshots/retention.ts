@@ -120,6 +120,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
     transferIndex(partition),
     lowestCatchUp(partition)?.index ?? Number.POSITIVE_INFINITY,
   );
+  if (allowedIndex > raft.log.compactedIndex) replicas.owner.beforeCompaction(partition);
   const hold = lowestHold(partition);
   const throughIndex = Math.min(allowedIndex, (hold?.fromIndex ?? Number.POSITIVE_INFINITY) - 1);
   if (hold !== undefined && throughIndex < allowedIndex) {

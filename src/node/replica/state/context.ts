@@ -61,6 +61,8 @@ export interface ReplicaOwner {
   readonly onSystemLagging: () => void;
   /** Commits a change of the map's builds, and resolves when this node's map shows it. */
   readonly changeBuilds: (command: BuildCommand, limits: WaitLimits) => Promise<void>;
+  /** The last moment to take a hold on entries that may be compacted. */
+  readonly beforeCompaction: (partition: Partition) => void;
   /** The timer has stopped visiting the partition. */
   readonly onUnwatched: (partition: Partition) => void;
 }
