@@ -126,8 +126,8 @@ export interface Workflows extends AsyncDisposable {
   /**
    * Lets a failed or stuck run continue. The step that failed and those that were undone run again.
    * If an undo has failed, only that undo runs again. For a run that waits for something that a
-   * recovery may have lost, it only clears `isUnsettled`; with `force`, it does so for any run that
-   * is under way. Resolves with true in these cases, and with false for any other run.
+   * recovery may have lost, or that was restored, it only clears `isUnsettled`; with `force`, it
+   * does so for any run that is under way. Resolves with true in these cases, and otherwise false.
    *
    * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect, or would
    * keep something that came after an undone step. `force` retries all the same
@@ -148,8 +148,8 @@ export interface Workflows extends AsyncDisposable {
   /**
    * Replays all unfinished runs with these workflows, and also the completed children that they may
    * undo. Returns the runs that would be stuck or fail, or whose calls and children were sent with
-   * other inputs than this code gives them. Each has the reason as its `error`. It runs no step,
-   * and writes nothing.
+   * other inputs than this code gives them, or whose cancellation would skip a new undo. Each has
+   * the reason as its `error`. It runs no step, and writes nothing.
    */
   check(workflows: readonly Workflow[]): Promise<RunSummary[]>;
   /** Stops the workers, and ends all waits with NODE_CLOSED. Call it before you close the node. */

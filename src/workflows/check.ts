@@ -7,9 +7,9 @@ import { isUndo, noteOf } from './service/entries.ts';
 import type { RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
 import { checkHeldSignals } from './worker/held-signals.ts';
-import { changedInputOf } from './worker/history-check.ts';
+import { addedUndoOf, changedInputOf } from './worker/history-check.ts';
 import type { Records } from './worker/records.ts';
-import { Replay } from './worker/replay.ts';
+import { type Replay, replayOf } from './worker/replay.ts';
 
 /**
  * The runs that do not fit the code, among the unfinished runs and the children that these may
@@ -45,21 +45,6 @@ export async function check(link: Link, all: readonly Workflow[]): Promise<RunSu
   return [...found.values()];
 }
 
-/** Undefined if the run was removed or retried meanwhile. */
-export async function replayOf(
-  link: Link,
-  workflow: Workflow,
-  run: RunName,
-): Promise<Replay | undefined> {
-  const script = await link.service.script({ workflow: run.workflow, id: run.id });
-  const entries = script && (await link.entriesOf(script, 0, script));
-  if (script === undefined || entries === undefined) return undefined;
-  const replay = new Replay(workflow, script);
-  for (const entry of entries) replay.addEntry(entry);
-  await replay.advance();
-  return replay;
-}
-
 async function problemIn(link: Link, replay: Replay, run: RunSummary): Promise<string | undefined> {
   const { workflow, records, usageError, invocation } = replay;
   // A removed step that is running now will be in the history when the new code takes the run.
@@ -71,7 +56,7 @@ async function problemIn(link: Link, replay: Replay, run: RunSummary): Promise<s
   // A completed child would only undo its steps.
   const reason =
     run.status === 'completed' ? invocation.historyMismatch() : invocation.stuckReason();
-  return reason ?? mistake?.error.message ?? changedInputOf(invocation);
+  return reason ?? mistake?.error.message ?? changedInputOf(invocation) ?? addedUndoOf(invocation);
 }
 
 /**

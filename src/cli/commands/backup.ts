@@ -34,7 +34,7 @@ import {
   listingText,
   recoveryPointText,
 } from '../text/backup.ts';
-import { kindText, restoredText, singleText } from '../text/restore.ts';
+import { kindText, restoredText, runsText, singleText } from '../text/restore.ts';
 
 interface BackupFlags {
   readonly out?: string;
@@ -268,7 +268,9 @@ async function runRestore(
   const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
   const source = backupSourceOf({ from, backupKeyFile, backupEndpoint });
-  const { timeOf, understoodText } = await import('../../offline/index.ts');
+  const { ReplayedStates, restoreObserved, timeOf, understoodText } = await import(
+    '../../offline/index.ts'
+  );
   const nowMs = systemClock.wallMs();
   const atMs = at === undefined ? undefined : timeOf(at, nowMs);
   // A time as `backup list` prints it needs no explanation.
@@ -277,32 +279,53 @@ async function runRestore(
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../server/serve/serve.ts');
   const { name, wal } = await openWal(options, () => {});
-  const { restoreBackup } = await import('../../index.ts');
+  const { workflowMachine } = await import('../../workflows/index.ts');
+  const workflows = new ReplayedStates('workflows', workflowMachine);
   const restored = await withProgress(command, 'restoring', (progress) =>
-    restoreBackup({
-      ...source,
-      at: atMs === undefined ? undefined : new Date(atMs),
-      wal,
-      nodeId,
-      members,
-      attempt: Number(attempt),
-      readOnly,
-      onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
-    }),
+    restoreObserved(
+      {
+        ...source,
+        at: atMs === undefined ? undefined : new Date(atMs),
+        wal,
+        nodeId,
+        members,
+        attempt: Number(attempt),
+        readOnly,
+        onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
+      },
+      (read) => (readOnly ? read : workflows.observe(read)),
+    ),
   ).catch((error: unknown) => {
     if (isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'at')
       throw invalidOption('at', `${notesOf(error).ofOption}\n${parsedTimeNote}`.trim());
     throw error;
   });
   if (isSingle && !readOnly && data !== undefined) await markAsCopy(data);
+  const hasWorkflows = !readOnly && restored.machines?.includes('workflows');
+  const runsUnderWay = workflows
+    .read((state) => workflowMachine.queries.counts(state, undefined, undefined as never))
+    ?.flat()
+    .reduce(
+      (sum, { ready, running, waiting, stuck }) => sum + ready + running + waiting + stuck,
+      0,
+    );
   show(
     command,
-    { node: nodeId, ...restored, data, wal: name, members, ...(readOnly && { readOnly }) },
+    {
+      node: nodeId,
+      ...restored,
+      data,
+      wal: name,
+      members,
+      ...(readOnly && { readOnly }),
+      ...(hasWorkflows && { runsUnderWay }),
+    },
     () =>
       parsedTimeNote +
       recoveryPointText(restored, memberItems(members).length) +
       lagText(restored, atMs) +
       kindText(readOnly) +
+      (hasWorkflows ? runsText(runsUnderWay) : '') +
       (isSingle ? singleText(restored, options, readOnly) : restoredText(restored, options, name)),
   );
 }

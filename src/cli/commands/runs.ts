@@ -91,7 +91,7 @@ export function addRunCommands(program: Command): void {
     )
     .option(
       '--unsettled',
-      'only the runs that have left effects, or whose effects are unknown after a recovery',
+      'only the runs that have left effects, or whose effects are unknown after a recovery or restore',
     )
     .option('--limit <N>', 'how many, up to 1000', '20')
     .option('--before <CURSOR>', 'continue after the run that has this cursor in the JSON')

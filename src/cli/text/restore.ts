@@ -14,6 +14,20 @@ export function kindText(isReadOnly: boolean): string {
         'to read the past as it was, restore with --read-only\n';
 }
 
+/** @param count of the runs of workflows that had not ended; undefined if that is unknown */
+export function runsText(count: number | undefined): string {
+  if (count === 0) return 'no run of a workflow was under way\n';
+  const runs =
+    count === 1
+      ? '1 run of a workflow was'
+      : `${count ?? 'an unknown number of'} runs of workflows were`;
+  return (
+    `${runs} under way; later signals and cancellations are lost, so a run may now end differently\n` +
+    'start the nodes without workers (--worker false), and settle what `kommander runs list --unsettled` lists;\n' +
+    'see "Settle the runs of workflows" in docs/operate/backup-and-recovery.md\n'
+  );
+}
+
 /** @param wal the engine of the new store */
 export function restoredText(
   { clusterId, partitions, machines = [] }: RestoreResult,

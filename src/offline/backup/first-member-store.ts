@@ -16,7 +16,7 @@
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
-import { indexEntries, type PartitionMap } from '../../cluster/partition-map.ts';
+import { indexEntries, machineField, type PartitionMap } from '../../cluster/partition-map.ts';
 import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
 import type { BackupState } from '../../node/shared/formats/backup.ts';
 import {
@@ -32,8 +32,13 @@ import {
   restoredGenesis,
 } from '../../node/shared/formats/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
-import { payloadType } from '../../node/shared/formats/payload.ts';
-import { hasPayload } from '../../node/shared/formats/session-entries.ts';
+import {
+  encodePayload,
+  OutgoingPayload,
+  payloadType,
+  typeBytes,
+} from '../../node/shared/formats/payload.ts';
+import { hasPayload, isWrite } from '../../node/shared/formats/session-entries.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
@@ -53,10 +58,13 @@ import {
   type LogIndex,
   proposedEntry,
 } from '../../raft/types.ts';
+import { encodeMessageStep, messagesType } from '../../services/service/message-formats.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { workflowsName } from '../recovery/runs.ts';
 import {
   bytesIn,
+  type Content,
   checkedContents,
   decodeOrCorrupt,
   type RestoreSource,
@@ -81,6 +89,7 @@ interface Target {
    * The end of the index gap, and so the index of the last entry of every restored log.
    */
   readonly gapEnd: LogIndex;
+  readonly isReadOnly: boolean;
 }
 
 type State = Pick<BackupState, 'machineIndex' | 'parts'>;
@@ -90,7 +99,7 @@ type State = Pick<BackupState, 'machineIndex' | 'parts'>;
  * @throws INVALID_OPTION, BACKUP_CORRUPT, WAL_VERSION, errors of the store
  */
 export async function fillStore(source: RestoreSource, member: NewMember): Promise<string> {
-  const { wal, nodeId, members, attempt } = member;
+  const { wal, nodeId, members, attempt, isReadOnly = false } = member;
   const { cutId: origin, copies } = source;
   for (const copy of copies) checkParts(copy);
   const system = { ...genesisState(members, 1), map: withoutHistory(source.map) };
@@ -109,7 +118,7 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
     nonce: drawNonce(),
     origin,
     gaps,
-    ...(member.isReadOnly && { isReadOnly: true }),
+    ...(isReadOnly && { isReadOnly }),
   });
   const contents = await wal.open();
   try {
@@ -118,7 +127,7 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
     const meta = new Map([[metaKeys.restoring, utf8Bytes(origin)]]);
     await wal.write({ writes: [], meta, sync: true });
     const voters = system.members.map(({ replicaId }) => replicaId);
-    const target = { wal, confState: { ...emptyConfState, voters }, gapEnd };
+    const target = { wal, confState: { ...emptyConfState, voters }, gapEnd, isReadOnly };
     await wal.write({
       writes: await fillLogs(target, source, encodeSystemState(system)),
       meta: new Map([
@@ -163,8 +172,10 @@ async function fillLogs(
   // Partition 0 keeps only the partition map: the rest of its state is the old membership.
   const parts = [{ name: machinePart, byteLength: systemBytes.byteLength }];
   await fillState(target, system, { machineIndex: 0, parts }, [systemBytes]);
+  const withRuns = new Set<SourceCopy>();
   for await (const content of checkedContents(source)) {
     const { copy } = content;
+    if (!target.isReadOnly && mayHaveRuns(source, content)) withRuns.add(copy);
     const shift = gapEnd - copy.index;
     if ('entries' in content) {
       const entries = content.entries.map((entry) =>
@@ -183,9 +194,35 @@ async function fillLogs(
   }
   return [...terms].map(([copy, term]) =>
     partitionWrite(copy.partitionId, {
+      // The first leader commits this entry. It does not count as committed yet, because a member
+      // that an earlier release has restored lacks it.
+      ...(withRuns.has(copy) && { entries: [restoreNotice(source, { index: gapEnd + 1, term })] }),
       hardState: { term, votedFor: undefined, commitIndex: gapEnd },
     }),
   );
+}
+
+/** Whether this shows that a partition of the workflows has begun, and so can take a notice. */
+function mayHaveRuns({ map }: RestoreSource, content: Content): boolean {
+  const { partitionId, state } = content.copy;
+  if (machineField(map, partitionId).machine !== workflowsName) return false;
+  return 'entries' in content ? content.entries.some(isWrite) : (state?.machineIndex ?? 0) > 0;
+}
+
+/** The entry at which the workflows flag the runs that are under way, before any timer fires. */
+function restoreNotice(
+  { timestamp }: RestoreSource,
+  position: Pick<Entry, 'index' | 'term'>,
+): Entry {
+  const data = encodeMessageStep({
+    kind: 'recovery',
+    messages: [],
+    hasLostWrites: true,
+    isRestore: true,
+  });
+  const payload = new OutgoingPayload(typeBytes(messagesType), data);
+  payload.timestamp = timestamp;
+  return { ...proposedEntry(EntryKind.normal, encodePayload(payload)), ...position };
 }
 
 /**

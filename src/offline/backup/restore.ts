@@ -12,7 +12,7 @@ import type { Wal } from '../../ports/wal.ts';
 import { openCheckedSingleBackup } from './directory.ts';
 import { fillStore } from './first-member-store.ts';
 import { buildsFrom, type NeededBuilds } from './needed-builds.ts';
-import type { ChosenSource } from './source.ts';
+import type { ChosenSource, RestoreSource } from './source.ts';
 import { type NeededVersions, notingVersions } from './versions.ts';
 
 /** Which backup `restoreBackup` reads, and for which member of the new cluster. */
@@ -84,7 +84,15 @@ export interface RestoreResult {
  * @throws BACKUP_STORE_FAILED
  * @throws errors of the store; the store is then empty, or nodes refuse to open it
  */
-export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
+export function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
+  return restoreObserved(options, (source) => source);
+}
+
+/** As `restoreBackup`. @param observe wraps the source, to see what the restore reads */
+export async function restoreObserved(
+  options: RestoreOptions,
+  observe: (source: RestoreSource) => RestoreSource,
+): Promise<RestoreResult> {
   const members = checkMembers(options.members);
   const { wal, nodeId, attempt = 1, readOnly: isReadOnly = false, ...rest } = options;
   const { directory, from, at, onProgress, ...others } = rest;
@@ -93,7 +101,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
   const fill = async ({ source, timeMs }: ChosenSource): Promise<RestoreResult> => {
-    const versionTracker = notingVersions(source);
+    const versionTracker = notingVersions(observe(source));
     const clusterId = await fillStore(versionTracker.source, {
       wal,
       nodeId,

@@ -189,6 +189,8 @@ export interface RecoveryStep {
   readonly messages: readonly LostMessage[];
   /** Only in the last `RecoveryStep` of a partition: whether its service may have lost writes. */
   readonly hasLostWrites?: boolean | undefined;
+  /** The step follows a restore. Releases up to 0.7.0 ignore this field. */
+  readonly isRestore?: true;
 }
 
 /** The content of a log entry of the type `messagesType`. */

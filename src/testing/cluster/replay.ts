@@ -19,6 +19,7 @@ import { encode } from '../../base/codec.ts';
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
+import { commandsIn } from '../../offline/backup/commands.ts';
 import { keptAlive } from '../../offline/backup/open-backup.ts';
 import type { SourceCopy } from '../../offline/backup/source.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
@@ -36,7 +37,7 @@ import {
   recorderOf,
 } from './recorded-outcomes.ts';
 import { checkWithoutBuilds, replayedVersions } from './replayed-builds.ts';
-import { type BackupCheck, commandsIn, openTraffic } from './traffic.ts';
+import { type BackupCheck, openTraffic } from './traffic.ts';
 import { callIn, isAcceptedByDeployed, translateEntry } from './translation.ts';
 
 /** The result of `replayBackup`: where the new code behaves otherwise than the deployed code. */

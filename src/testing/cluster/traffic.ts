@@ -3,9 +3,6 @@
 import { invalidOption } from '../../base/errors.ts';
 import { historyOf } from '../../cluster/builds.ts';
 import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
-import { originalEntry } from '../../node/shared/formats/gaps.ts';
-import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
-import { applicationEntries, hasPayload } from '../../node/shared/formats/session-entries.ts';
 import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
 import { millisecondsOf, openSource } from '../../offline/backup/open-backup.ts';
 import {
@@ -16,9 +13,6 @@ import {
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { BuildNews } from '../../ports/builds.ts';
 import type { Timestamp } from '../../ports/clock.ts';
-import { serviceStepType } from '../../ports/service-steps.ts';
-import type { CommittedEntry } from '../../ports/state-machine.ts';
-import type { Entry } from '../../raft/types.ts';
 
 /** The argument of `checkDeployment` for a replay. */
 export interface BackupCheck {
@@ -108,19 +102,4 @@ async function* contentsOf(
     if (isWanted(content.copy)) yield content;
     else if ('pieces' in content) for await (const _ of content.pieces ?? []);
   }
-}
-
-/** What a node would give to the machine. */
-export function commandsIn(copy: SourceCopy, entries: readonly Entry[]): CommittedEntry[] {
-  const { partitionId, gaps, state } = copy;
-  return entries
-    .map((entry) => originalEntry(gaps, entry))
-    .flatMap((entry) => {
-      if (!hasPayload(entry) || payloadType(entry) !== serviceStepType)
-        return applicationEntries(entry);
-      const { index, term } = entry;
-      return { ...decodePayload(entry), index, term, timestamp: payloadTimestamp(entry) };
-    })
-    .filter(({ index }) => index > (state?.machineIndex ?? 0))
-    .map((entry) => ({ ...entry, partitionId, restored: true }));
 }

@@ -39,6 +39,7 @@ export function startChild(turn: Turn, request: ChildStart): void {
   run.parent = request.parent;
   // From version 3 on, a child's idempotency keys are deterministic (`key-base.ts`).
   if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${request.retryCount ?? 0}`);
+  if (turn.version > 4 && request.holdingAncestors) run.holdingAncestors = request.holdingAncestors;
   if (request.hasUndo) run.isPinned = true;
   setStatus(turn, run, 'ready');
 }

@@ -1,8 +1,10 @@
 // The health findings and gauges of the workflow service. The time to compute them grows with the
-// number of workflows and of the runs that workers hold, not with the runs that wait.
+// number of workflows, of the runs that workers hold, and of the children that queue below a run
+// with a limit of concurrency, but not with the other runs that wait.
 
 import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';
+import { deadlockedPlaces } from './places.ts';
 import { indexedRun } from './shard-runs.ts';
 import { type Line, nameOf, runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
@@ -37,7 +39,8 @@ interface Trouble {
 /** The option `health` of all versions. */
 export function healthOf(state: Shards, { timeMs }: QueryContext): Health | undefined {
   const all = countsOf(state);
-  if (all.length === 0) return undefined;
+  const deadlocks = deadlocksIn(state);
+  if (all.length + deadlocks.length === 0) return undefined;
   const delays = delaysOf(state, timeMs);
   const delayOf = ({ workflow }: RunCounts): number => delays.get(workflow) ?? 0;
   const slow = withSlowSteps(state, timeMs);
@@ -86,6 +89,14 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       appliesTo: ({ workflow }) => has(workflow, ({ doubted }) => doubted),
     },
     {
+      cause: 'runs-stranded',
+      problem: 'that were under way at the recovery point of a restore',
+      flags: '--unsettled',
+      advice:
+        'They have lost their later signals and cancellations. Stop the workers, and compare each run with the systems on which it acts. Send a lost signal or cancellation again, and cancel with --force a run whose wait has wrongly timed out. Then `kommander runs retry WORKFLOW ID` takes it off this list. That also resumes a failed run, so remove one that must not go on.',
+      appliesTo: ({ workflow }) => has(workflow, ({ restored }) => restored),
+    },
+    {
       cause: 'runs-failed',
       problem: 'that have continued as new or have ended without undoing all that they did',
       flags: '--unsettled',
@@ -105,6 +116,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
   return {
     findings: [
       ...droppedIds(state, timeMs),
+      ...deadlocks,
       ...troubles.flatMap((trouble) =>
         all
           .filter(trouble.appliesTo)
@@ -135,6 +147,21 @@ function findingOf(
     evidence: [present.map((status) => `${counts[status]} ${status}`).join(', ')],
     nextStep: `\`kommander runs list ${counts.workflow} ${flags}\` lists them. ${advice}`,
   };
+}
+
+/** A limit may be kept in a partition that has no run of its workflow. */
+function deadlocksIn(state: Shards): Health['findings'] {
+  const places = [...state.values()].flatMap(deadlockedPlaces);
+  const workflows = new Set(places.map((place) => nameOf(place).workflow));
+  return [...workflows].slice(0, findingsPerKindMax).map((workflow) => ({
+    cause: 'runs-stranded',
+    severity: 'warning',
+    summary: `the workflow "${workflow}" has runs that use up its concurrency, and wait for children that need it too`,
+    evidence: [
+      'each run within the limit has a child, or a run below that, in the queue of the same limit',
+    ],
+    nextStep: `\`kommander runs list ${workflow} --status waiting\` lists them. Cancel them, or deploy a higher \`concurrency\`, which counts from the start of the next run. To prevent this, give the children a workflow or a \`concurrencyKey\` of their own.`,
+  }));
 }
 
 /**

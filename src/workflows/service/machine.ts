@@ -130,7 +130,8 @@ function definitionOf(version: number) {
 const firstVersion = defineMachine({ ...firstDefinition, health: healthOf, queries });
 const secondVersion = defineMachine({ ...definitionOf(2), previous: firstVersion });
 const thirdVersion = defineMachine({ ...definitionOf(3), previous: secondVersion });
-const machine = defineMachine({ ...definitionOf(serviceVersion), previous: thirdVersion });
+const fourthVersion = defineMachine({ ...definitionOf(4), previous: thirdVersion });
+const machine = defineMachine({ ...definitionOf(serviceVersion), previous: fourthVersion });
 
 /** @internal */
 type Inferred = typeof machine;

@@ -11,6 +11,7 @@ import {
   type Address,
   isEnd,
   keyOf,
+  limits,
   nameOf,
   type Run,
   type RunName,
@@ -54,6 +55,7 @@ export interface ChildStart extends ChildCall {
   readonly retryCount?: number | undefined;
   /** The child had begun after something that was then undone, so it must keep nothing. */
   readonly followsUndone?: boolean | undefined;
+  readonly holdingAncestors?: readonly string[];
 }
 
 /** Completed children of one workflow and shard that their parent will no longer undo. */
@@ -68,6 +70,7 @@ export interface Entering {
   readonly place: string;
   readonly limit: number;
   readonly from: Address;
+  readonly holdingAncestors?: readonly string[];
 }
 
 /** Gives a place back, or leaves its queue. */
@@ -100,7 +103,13 @@ export function sendMessageForWait(turn: Turn, run: Run, wait: Entry): Problem |
     else if (kind === 'place') {
       // A run that has continued as new may have another `concurrencyKey` now.
       if (run.place !== target) leavePlace(turn, run);
-      sendToWorkflowService(turn, 'enter', target, { place: target, limit: Number(input), from });
+      const { holdingAncestors } = run;
+      sendToWorkflowService(turn, 'enter', target, {
+        place: target,
+        limit: Number(input),
+        from,
+        ...(holdingAncestors && { holdingAncestors }),
+      });
       run.place = target;
     }
     return undefined;
@@ -121,6 +130,8 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
   const hasRun = notes.some(({ kind }) => kind === 'lost');
   const retries = notes.filter(({ kind }) => kind === 'reached');
+  const holding = [...(run.holdingAncestors ?? []), ...(run.place === undefined ? [] : [run.key])];
+  const holdingAncestors = turn.version > 4 ? holding.slice(-limits.holdingAncestorsMax) : [];
   sendToWorkflowService(turn, 'startChild', keyOf(child), {
     ...child,
     parent,
@@ -130,6 +141,7 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
     ...(run.isRetryForced && { force: true }),
     ...(retries.length > 0 && { retryCount: retries.length }),
     ...(retries.at(-1)?.followsUndone && { followsUndone: true }),
+    ...(holdingAncestors.length > 0 && { holdingAncestors }),
   });
 }
 

@@ -8,10 +8,12 @@
 // that may lack its answer. `kommander explain` reports the run as a problem until that wait ends,
 // or until an administrator retries the run. The command also frees the concurrency slots of lost
 // runs.
+//
+// The same command runs after a restore, which has lost all that came after its recovery point.
 
 import type { Entry } from './entries.ts';
 import { type Leaving, sendToWorkflowService } from './messages.ts';
-import { unpackRun } from './packed-runs.ts';
+import { statusOf, unpackRun } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, limits, lineOf, type Turn } from './state.ts';
 
@@ -20,6 +22,8 @@ export interface Recovered {
   readonly key: string;
   /** Whether any partition of this service may have lost writes. */
   readonly hasLostWrites: boolean;
+  /** Before version 5, a restore counts as a recovery that has lost writes. */
+  readonly isRestore?: boolean;
 }
 
 /**
@@ -27,8 +31,9 @@ export interface Recovered {
  * service may have lost writes itself, they are also all other waits, except those with a timer,
  * which end by themselves.
  */
-export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
+export function recovered(turn: Turn, { hasLostWrites, isRestore }: Recovered): void {
   const { shard } = turn;
+  if (isRestore && turn.version > 4) return flagRestored(turn);
   const isInDoubt = ({ kind, dueMs }: Entry): boolean =>
     kind === 'call' || (hasLostWrites && dueMs === undefined);
   for (const [key, storedRun] of shard.runs) {
@@ -41,6 +46,19 @@ export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
     line.doubted.set(key, new Set(waits.map(({ name }) => name)));
   }
   if (hasLostWrites) askHolders(turn);
+}
+
+/**
+ * Flags every run that is under way, because any may have lost a signal or its cancellation. The
+ * flag outlasts the run's end, which may be another end than the run has had before.
+ */
+function flagRestored({ shard }: Turn): void {
+  for (const [key, run] of shard.runs) {
+    if (isEnd(statusOf(run))) continue;
+    const line = lineOf(shard, { key });
+    line.restored ??= new Set();
+    line.restored.add(key);
+  }
 }
 
 /**

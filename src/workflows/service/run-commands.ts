@@ -2,7 +2,7 @@
 // runs.
 
 import type { Refusal } from '../../index.ts';
-import { noteOf, sizeOf } from './entries.ts';
+import { hasEffect, isStop, noteOf, sizeOf } from './entries.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
@@ -15,6 +15,7 @@ import {
 } from './retry-history.ts';
 import {
   addRun,
+  closeWaits,
   endRun,
   entryOf,
   indexUnsettled,
@@ -126,13 +127,23 @@ function noteForced(turn: Turn, run: Run): void {
 }
 
 /**
- * Lets a failed or stuck run continue. Any other that has not ended is only taken off the list of
- * unsettled runs. @returns whether it was one of these
+ * Lets a failed or stuck run continue. Any other that was restored, or has not ended, is only taken
+ * off the list of unsettled runs. @returns whether it was one of these
  */
 export function retry(
   turn: Turn,
   run: Run,
-  { force = false, hasParentCompleted }: Omit<Retry, keyof RunName> = {},
+  given: Omit<Retry, keyof RunName> = {},
+): boolean | Refusal<'RETRY_UNSAFE', string> {
+  // A refusal throws, and so settles nothing.
+  const isChanged = retryOrSettle(turn, run, given);
+  return lineOf(turn.shard, run).restored?.delete(run.key) || isChanged;
+}
+
+function retryOrSettle(
+  turn: Turn,
+  run: Run,
+  { force = false, hasParentCompleted }: Omit<Retry, keyof RunName>,
 ): boolean | Refusal<'RETRY_UNSAFE', string> {
   if (run.status === 'stuck') {
     if (force) acceptOutdatedSignals(run);
@@ -174,8 +185,30 @@ export function refusalOfRetry(
 
 /** Rewinds a run that has failed or was cancelled, and makes it ready. */
 export function resume(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'version'>): void {
-  const { isForced = false } = how;
+  const stop = run.history.find(isStop);
+  const hasOwnError = stop?.kind === 'failure' && stop.target === undefined;
   reopen(turn, run);
+  beginAgain(turn, run, how);
+  if (turn.version > 4) run.keptLength = hasOwnError ? run.history.length : undefined;
+}
+
+/**
+ * After a retry, the function has thrown again at a timeout or caught error that the retry had
+ * kept. That outcome is now dropped too, without ending the run, so that neither its callers nor
+ * its parent see a failure. Where that is not safe, the run fails as usual.
+ */
+export function widenRetry(turn: Turn, run: Run): void {
+  const { isRetryForced: isForced, waits = [] } = run;
+  setStatus(turn, run, 'ready');
+  run.keptLength = undefined;
+  if (waits.some(hasEffect) || run.history.some(({ kind }) => kind === 'cancel')) return;
+  if (!isForced && obstacleToRetry(run, { version: turn.version }) !== undefined) return;
+  closeWaits(turn, run);
+  beginAgain(turn, run, { isForced });
+}
+
+function beginAgain(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'version'>): void {
+  const { isForced = false } = how;
   resetFailureCounts(run);
   rewind(run, { ...how, version: turn.version }, turn.context.timeMs);
   // Answers to the earlier history must not end the waits of this one.

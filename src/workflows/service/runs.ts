@@ -58,7 +58,8 @@ export function addRun({ runs, lines }: Shard, run: Run): void {
 /** Deletes a run that has ended. */
 export function removeRun(shard: Shard, run: Run): void {
   assert(isEnd(run.status), 'only a run that has ended is removed');
-  const { counts } = lineOf(shard, run);
+  const { counts, restored } = lineOf(shard, run);
+  restored?.delete(run.key);
   unretainRun(shard, run);
   shard.runs.delete(run.key);
   counts[run.status] -= 1;

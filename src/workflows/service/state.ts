@@ -15,11 +15,11 @@ export { keyOf, nameOf, type RunName, serviceName, shardKeys, shardOf } from './
 export { type Address, type EndStatus, isEnd, type RunStatus, runStatuses } from './v1/state.ts';
 
 /**
- * The present version of the service. It shares its code with versions 2 and 3, which must keep
- * computing what releases 0.5.0 and 0.6.0 do. So whatever is new depends on `Turn.version`, or on a
+ * The present version of the service. It shares its code with versions 2 to 4, which must keep
+ * computing what releases 0.5.0 to 0.7.0 do. So whatever is new depends on `Turn.version`, or on a
  * field that the earlier versions never store.
  */
-export const serviceVersion = 4;
+export const serviceVersion = 5;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -51,8 +51,14 @@ export const limits = {
    * between them.
    */
   lossesMax: 10,
-  /** How often a stuck run tries again by itself. */
+  /** How often a stuck run tries again by itself, before version 5 or if that repeats steps. */
   stuckCountMax: 10,
+  /** The longest pause between two such tries, unless many runs are stuck. */
+  stuckPauseMs: 60_000,
+  /** Then it is this long for each stuck run of the workflow in the shard, to bound the load. */
+  stuckPauseMsPerRun: 5_000,
+  /** How many of its nearest ancestors with a place a child knows. */
+  holdingAncestorsMax: 4,
   /** Milliseconds between two checks of a shard's leases. */
   checkMs: 1_000,
   /** How many runs one command gives to a worker, or takes away from workers. */
@@ -143,6 +149,8 @@ export interface Run {
   stuckCount?: number;
   /** How often a retry has begun a step again, which gives it another idempotency key. */
   repeats?: Map<string, number> | undefined;
+  /** The length of the history after the last retry, if no step or wait had failed the run. */
+  keptLength?: number | undefined;
   /** The last retry was forced, and so are those of the children that it resumes. */
   isRetryForced?: boolean;
   /**
@@ -167,6 +175,8 @@ export interface Run {
   isPinned?: boolean;
   /** The limit of concurrency at which the run holds or awaits a place. */
   place?: string | undefined;
+  /** The keys of the runs above it that had a place when it began, nearest last. */
+  holdingAncestors?: readonly string[];
   /** Its history has a failure or a cancellation. */
   isStopping?: boolean;
   /** Its open children have been told to stop. */
@@ -249,6 +259,8 @@ export interface Line {
   early?: Set<string>;
   /** By their runs: the open waits whose answers a recovery may have lost. */
   doubted?: Map<string, Set<string>>;
+  /** The runs that were under way at a restore, until an administrator has settled them. */
+  restored?: Set<string>;
 }
 
 /** The keys of the ended runs that a shard still keeps, oldest first, and their bytes. */
@@ -274,6 +286,8 @@ export interface Shard {
   readonly failed: RetainedRuns;
   readonly finished: RetainedRuns;
   readonly places: Map<string, Places>;
+  /** By place: the children in its queue that have `holdingAncestors`, with these. */
+  queuedChildren?: Map<string, Map<string, readonly string[]>>;
 }
 
 /** The shards by their keys. */
@@ -282,7 +296,15 @@ export type State = Map<string, Shard>;
 /** What queries and findings read of a shard. Version 1 has it too. */
 export type AnyShard = Pick<
   Shard,
-  'runs' | 'opened' | 'ids' | 'lines' | 'leases' | 'failed' | 'finished'
+  | 'runs'
+  | 'opened'
+  | 'ids'
+  | 'lines'
+  | 'leases'
+  | 'failed'
+  | 'finished'
+  | 'places'
+  | 'queuedChildren'
 >;
 /** The state of any version. */
 export type Shards = ReadonlyMap<string, AnyShard>;
@@ -322,7 +344,7 @@ export interface Turn {
 }
 
 /** The indexes of a run's workflow. */
-export function lineOf({ lines }: AnyShard, { key }: Run): Line {
+export function lineOf({ lines }: AnyShard, { key }: Pick<Run, 'key'>): Line {
   return must(lines.get(nameOf(key).workflow), 'the workflow of a kept run has a line');
 }
 

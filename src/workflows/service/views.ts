@@ -48,7 +48,8 @@ export interface RunSummary {
   readonly isStopping?: true;
   /**
    * It has ended or continued as new, and something that has an undo remains or may remain, which
-   * `inspect` names. Or it waits for something that a recovery may have lost.
+   * `inspect` names. Or it waits for something that a recovery may have lost, or was under way at
+   * the recovery point of a restore.
    */
   readonly isUnsettled?: true;
   /** Pass it as the option `before` to get the runs that follow in the list. */
@@ -159,6 +160,8 @@ export interface ClaimedRun extends Script, Versions {
   /** An earlier worker's lease has expired, so a step may have run without a recorded outcome. */
   readonly wasLost: boolean;
   readonly losses?: Losses | undefined;
+  /** See `Run`. */
+  readonly keptLength?: number | undefined;
 }
 
 /**
@@ -233,7 +236,9 @@ function summaryOf(run: Run, shard: AnyShard): RunSummary {
 }
 
 function isUnsettledIn(line: Line | undefined, key: string): boolean {
-  return line?.unsettled?.has(key) === true || line?.doubted?.has(key) === true;
+  return (
+    (line?.unsettled?.has(key) || line?.doubted?.has(key) || line?.restored?.has(key)) === true
+  );
 }
 
 function awaitedIn({ key, waits, listening }: Run, { leases }: AnyShard): string | undefined {

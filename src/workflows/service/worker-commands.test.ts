@@ -203,8 +203,8 @@ test('a write with a value that cannot be stored changes nothing', () => {
   assert.equal(flows.inspect('a').progress, 2);
 });
 
-test('a stuck run tries again ten times, ever later, and again after progress or a review', () => {
-  const flows = new WorkflowService();
+test('in version 4, a stuck run tries ten times, ever later, and again after progress or a review', () => {
+  const flows = new WorkflowService({ version: 4 });
   const pauseMs = (changes: Change[] = []): number | undefined => {
     flows.save('a', 'stuck', changes, { error: 'other code' });
     const [timer] = flows.timers.values();

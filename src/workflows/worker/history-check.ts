@@ -45,6 +45,20 @@ function firstReplacedRound({ failure, thrown, effects, outcomeRounds }: Invocat
   return Math.min(...undoableEffects.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }
 
+/**
+ * The timeout or caught error at which the function has thrown an error of its own, if a retry has
+ * kept it. That retry would achieve nothing unless it drops this outcome too.
+ */
+export function keptSetbackOf(invocation: Invocation, keptLength = 0): string | undefined {
+  const { failure, thrown, outcomeRounds, records } = invocation;
+  if (thrown === undefined || failure !== thrown) return undefined;
+  if (thrown.target !== undefined || isBug(thrown.error)) return undefined;
+  const last = records.get([...outcomeRounds.keys()].at(-1) ?? '');
+  if (last === undefined || last.position >= keptLength) return undefined;
+  const hasTimedOut = last.first.signals !== undefined && last.entry.target === undefined;
+  return hasTimedOut || last.entry.state === 'failed' ? last.entry.name : undefined;
+}
+
 function mayHaveEffect({ records, tasksToStart }: Invocation, task: Task): boolean {
   const entry = records.get(task.name)?.entry;
   if (entry === undefined)
@@ -101,6 +115,14 @@ export function changedInputOf({ records, effects }: Invocation): string | undef
     return `the ${kind} "${name}" has run with another ${other} than the code gives it now. It will not run again, and its undo gets what was sent. Make sure that the rest of the function fits that, or compute the input in a step`;
   }
   return undefined;
+}
+
+/** Names an undo that a cancellation may skip, because the history tells the service of none. */
+export function addedUndoOf({ records, effects }: Invocation): string | undefined {
+  if (records.stop || records.entries.some(({ hasUndo }) => hasUndo)) return undefined;
+  const { task } = effects.find(({ task }) => task.undo && records.successOf(task.name)) ?? {};
+  if (task === undefined) return undefined;
+  return `the ${task.kind} "${task.name}" has run before it had its undo, and nothing else in the run had one. The run can go on, and a failure runs the new undo, but a cancellation may end it without. If it is cancelled, also with its parent, undo by hand what it lists as remaining`;
 }
 
 /** Whether two invocations have ended in the same way. */

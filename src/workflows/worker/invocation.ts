@@ -163,7 +163,7 @@ export class Invocation {
     const problem =
       this.#kindMismatch ??
       `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
-    return `${problem}. Either a deployment has changed the workflow: put the step or signal back, list the step in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
+    return `${problem}. Either a deployment has changed the workflow: put the step or signal back, list the step in the option removed, or guard a new one with flow.hasPassed. A step that has moved, even under a new name, would then run twice or never: keep its old position for these runs, and choose by a new field of the input. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
   /** Why the run must be stuck: the code does not fit the history, or the rules have no answer. */

@@ -13,7 +13,7 @@ import { problemLimits } from '../problems.ts';
 import { isUndo, noteOf, sizeOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
 import type { StepAttempt } from './attempt.ts';
-import { sequelsOf, untriedUndosOf, unusedEffectsOf } from './history-check.ts';
+import { keptSetbackOf, sequelsOf, untriedUndosOf, unusedEffectsOf } from './history-check.ts';
 import type { Hold } from './hold.ts';
 import type { Invocation } from './invocation.ts';
 import type { Replay } from './replay.ts';
@@ -34,7 +34,10 @@ export const stopLimits = {
 } as const;
 
 /** What a write asks for, beside its changes. */
-export type Next = Pick<Save, 'status' | 'result' | 'error' | 'next' | 'hasLostWork'>;
+export type Next = Pick<
+  Save,
+  'status' | 'result' | 'error' | 'next' | 'hasLostWork' | 'hasThrownAgain'
+>;
 
 /** The other parts of an execution. */
 export interface ExecutionParts {
@@ -50,6 +53,8 @@ export class Planner {
   readonly #parts: ExecutionParts;
   /** Once the function has returned: the unused effects that still lack their note. */
   #unnotedEffects: string[] | undefined;
+  /** The run goes back to the service before any undo, so that its retry drops one more outcome. */
+  #hasThrownAgain = false;
 
   constructor(parts: ExecutionParts) {
     const { replay, unsaved, steps } = parts;
@@ -66,6 +71,7 @@ export class Planner {
     if (this.#stuckReason() !== undefined) return this.#invocation.tasksToStart.clear();
     if (this.#invocation.guards.unnoted.length > 0) this.#recordGuards();
     if (this.#invocation.records.stop === undefined) this.#recordFailure();
+    if (this.#hasThrownAgain) return this.#invocation.tasksToStart.clear();
     if (this.#invocation.records.stop !== undefined) this.#planUndo();
     else if (this.#invocation.isFinished) this.#planReturn();
     this.#recordWaits();
@@ -81,6 +87,7 @@ export class Planner {
   releaseStatus(): Next | undefined {
     const { hold, steps } = this.#parts;
     if (!steps.isIdle) return undefined;
+    if (this.#hasThrownAgain) return { status: 'ready', hasThrownAgain: true };
     const error = this.#stuckReason();
     if (error !== undefined) return { status: 'stuck', error };
     if (this.#invocation.tasksToStart.size > 0)
@@ -113,10 +120,12 @@ export class Planner {
   }
 
   #recordFailure(): void {
-    const { unsaved } = this.#parts;
+    const { hold, unsaved, steps } = this.#parts;
     const { failure } = this.#invocation;
     if (failure === undefined) return;
-    const { error, target } = failure;
+    const setback = keptSetbackOf(this.#invocation, hold.claim.keptLength);
+    const { error, target = setback } = failure;
+    this.#hasThrownAgain = setback !== undefined && steps.isIdle;
     // The function may have reacted to the error, say with a refund in a `catch`. A retry would
     // replace the error, but not revert the refund. So the entry lists such effects (those without
     // an undo), and the service refuses an unforced retry if there are any.

@@ -4,8 +4,9 @@
 
 import { LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
+import type { Link } from '../link.ts';
 import { problemOf } from '../problems.ts';
-import { type Listening, serviceVersion } from '../service/state.ts';
+import { type Listening, type RunName, serviceVersion } from '../service/state.ts';
 import { invalid, type StoredValue, storableCopy } from '../service/values.ts';
 import type { Script } from '../service/views.ts';
 import type { ExtraItems } from './extra-items.ts';
@@ -191,4 +192,19 @@ export class Replay implements Replayed {
         later.tasksToStart.delete(task);
     }
   }
+}
+
+/** Replays a stored run without a lease. Undefined if the run was removed or retried meanwhile. */
+export async function replayOf(
+  link: Link,
+  workflow: Workflow,
+  run: RunName,
+): Promise<Replay | undefined> {
+  const script = await link.service.script({ workflow: run.workflow, id: run.id });
+  const entries = script && (await link.entriesOf(script, 0, script));
+  if (script === undefined || entries === undefined) return undefined;
+  const replay = new Replay(workflow, script);
+  for (const entry of entries) replay.addEntry(entry);
+  await replay.advance();
+  return replay;
 }

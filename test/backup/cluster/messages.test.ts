@@ -4,11 +4,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
+import { commandsIn } from '../../../src/offline/backup/commands.ts';
 import { openSource } from '../../../src/offline/backup/open-backup.ts';
 import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { checkedContents } from '../../../src/offline/backup/source.ts';
 import { decodeMessageStep, messagesType } from '../../../src/services/service/message-formats.ts';
-import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { membersOf } from '../../support/backups.ts';
 import { audit, bankIn } from '../../support/bank.ts';

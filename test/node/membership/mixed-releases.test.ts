@@ -108,6 +108,7 @@ test('the status names the generation of each node, and who holds each feature b
       'backupLosses bcde',
       'statementLimits bcde',
       'workflows4 bcde',
+      'workflows5 bcde',
     ],
   );
 });
@@ -133,6 +134,7 @@ test('the status names every feature whose first use would end the way back', as
       'importCycles',
       'builds',
       'workflows4',
+      'workflows5',
     ],
   );
 });
@@ -264,6 +266,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'builds c:hold',
     'statementLimits c:hold',
     'workflows4 c:hold',
+    'workflows5 c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -291,6 +294,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'builds c:hold',
     'statementLimits c:hold',
     'workflows4 c:hold',
+    'workflows5 c:hold',
   ]);
 });
 

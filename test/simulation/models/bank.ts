@@ -8,6 +8,7 @@ import { isKommanderError } from '../../../src/base/errors.ts';
 import { advance, uniformSpans } from '../../../src/base/hash-spans.ts';
 import { hashOfKey, partitionOfHash } from '../../../src/cluster/hash-ranges.ts';
 import { machinePart } from '../../../src/node/shared/formats/snapshot-descriptor.ts';
+import { commandsIn } from '../../../src/offline/backup/commands.ts';
 import { singleSource } from '../../../src/offline/backup/single-source.ts';
 import { checkedContents, type RestoreSource } from '../../../src/offline/backup/source.ts';
 import { serviceStepCodec, serviceStepType } from '../../../src/ports/service-steps.ts';
@@ -22,7 +23,6 @@ import {
 } from '../../../src/services/service/message-formats.ts';
 import { type OutboxPage, outboxCall } from '../../../src/services/service/messages/outbox.ts';
 import { dataCodec } from '../../../src/services/table/data-codec.ts';
-import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { snapshotDataOf } from '../../../src/testing/snapshot-bytes.ts';
 import { type Account, audit, bankIn } from '../../support/bank.ts';

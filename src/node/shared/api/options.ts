@@ -218,7 +218,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 10. Default: 10.
+   * Range: 1 to 11. Default: 11.
    */
   readonly holdGeneration?: number;
   /**

@@ -68,10 +68,11 @@ function runForEachKey(arrival: Arrival, commandName: string, step: RecoveryStep
   const { store, version, entry } = arrival;
   if (!version.commands.has(commandName)) return;
   const { timeMs } = store.header;
+  const { hasLostWrites, isRestore } = step;
   // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
   const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
   for (const [at, key] of keys.entries()) {
-    const input = encodeValue({ key, hasLostWrites: step.hasLostWrites });
+    const input = encodeValue({ key, hasLostWrites, ...(isRestore && { isRestore }) });
     arrival.run(
       { version, entry, ordinal: step.messages.length + at, key, timeMs },
       { key, id: commandName, dueMs: timeMs, command: commandName, input },

@@ -123,8 +123,8 @@ async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
     case 'saga':
       return await saga(scope, part);
     case 'bug':
-      if (worker.version < part.correctedIn) throw new Error(`${planted} ${part.name}`);
-      return [];
+      if (worker.version >= part.correctedIn) return [];
+      throw new (part.correctedIn % 2 === 0 ? TypeError : Error)(`${planted} ${part.name}`);
     default:
       return unreachable(part);
   }

@@ -113,6 +113,7 @@ function observeSave(
   const [workflow = '', id = ''] = write.run.split('/');
   const name = { workflow, id };
   const before = write.next && sightOf(scene, state, name);
+  const thrownAgain = write.hasThrownAgain && sightOf(scene, state, name);
   const saved = run() as { readonly isHeld: boolean } | undefined;
   const after = saved && sightOf(scene, state, name);
   const version = scene.writers.get(`${write.run} ${write.token}`) ?? 0;
@@ -120,7 +121,17 @@ function observeSave(
   for (const line of after?.history ?? [])
     if (after && line.atMs === timeMs && !after.order.writers.has(idOf(after.member, line)))
       after.order.writers.set(idOf(after.member, line), version);
+  if (after && write.changes.some(({ kind }) => kind === 'failure'))
+    for (const id of new Set(
+      (thrownAgain || after).history.map((line) => idOf(after.member, line)),
+    ))
+      after.order.failureCounts.set(id, (after.order.failureCounts.get(id) ?? 0) + 1);
   if (saved?.isHeld !== false) return saved;
+  if (thrownAgain && after && after.stamp !== thrownAgain.stamp) {
+    scene.run.count('retriesJudged');
+    const history = [...thrownAgain.history, ...write.changes];
+    judgeDropped(scene, { ...thrownAgain, history }, after);
+  }
   const { status = '', error = '' } = ask<RunDetails>(state, 'inspect', name) ?? {};
   if (before !== undefined)
     judge(scene, { ...before, history: [...before.history, ...write.changes] }, 'continued', '');
@@ -179,7 +190,13 @@ function observeRetry(scene: Scene, state: object, given: Retry, run: () => unkn
   const isStopping = ask<RunDetails>(state, 'inspect', name)?.isStopping;
   if (after === undefined || after.stamp === stamp || isStopping || order.isForced) return result;
   scene.run.count('retriesJudged');
-  for (const each of judgeRetry(caseOf(before), after.history))
-    report(scene, before, { ...each, what: `${keyOf(name)}: ${each.what}` });
+  judgeDropped(scene, before, after);
   return result;
+}
+
+function judgeDropped(scene: Scene, before: Sight, after: Sight): void {
+  const { order, member } = before;
+  const wasKept = (line: Line): boolean => (order.failureCounts.get(idOf(member, line)) ?? 0) > 1;
+  for (const each of judgeRetry(caseOf(before), after.history, wasKept))
+    report(scene, before, { ...each, what: `${keyOf(member)}: ${each.what}` });
 }

@@ -72,6 +72,7 @@ async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
     usedUp: new Set(),
     writers: new Map(),
     judged: new Set(),
+    failureCounts: new Map(),
     keys: new Map(),
     passed: new Set(),
     retriedAlone: new Set(),

@@ -15,7 +15,7 @@ export interface Line {
   readonly state: string;
   readonly target?: string | undefined;
   readonly value?: unknown;
-  readonly error?: { readonly message: string } | undefined;
+  readonly error?: { readonly name: string; readonly message: string } | undefined;
   readonly hasUndo?: boolean | undefined;
   /** A retry has kept it, after something that it has dropped. */
   readonly isOptional?: boolean;
@@ -74,7 +74,7 @@ export const rules = {
   replaced: 'A run that returns has done a replaced step or its replacement',
   replacedOnce: 'No run has the effects of both a replaced step and its replacement',
   effects: 'A run has only the effects that its program and its history permit',
-  retry: 'A retry drops an outcome only for its own error, or for an undone step',
+  retry: 'A retry drops an outcome only for its own error, a repeated error, or an undone step',
   refusal: 'A stray unread signal does not make a retry unsafe',
   outdated: 'No wait takes a signal that came after a step which was then undone',
   unsettled: 'A run that has left an effect with an undo is unsettled',
@@ -97,8 +97,15 @@ export function listedIn({ signals, added }: WaitPart, version: number): readonl
   return added !== undefined && version >= added.version ? [...signals, added.signal] : signals;
 }
 
-/** The names whose outcomes a retry must keep, and the one whose outcome it must drop. */
-export function judgeRetry(given: Case, after: readonly Line[]): Breach[] {
+/**
+ * The names whose outcomes a retry must keep, and the one whose outcome it must drop.
+ * @param wasKept whether an outcome has outlasted an earlier failure of the run
+ */
+export function judgeRetry(
+  given: Case,
+  after: readonly Line[],
+  wasKept: (line: Line) => boolean,
+): Breach[] {
   const { history } = given;
   const { asked, received, end } = interpret(given);
   // A child undoes its own steps, and a lost step may have been undone in an earlier retry.
@@ -115,6 +122,10 @@ export function judgeRetry(given: Case, after: readonly Line[]): Breach[] {
     if (!isOutcome(line) || !asked.has(name)) return [];
     const isUnstorable = name === stop?.target && line.kind === 'step' && received.has(name);
     const mustGo = name === end?.culprit && stop?.kind === 'failure';
+    const isSetback =
+      line.state === 'failed' || (line.kind === 'signal' && line.value === undefined);
+    const isOwnError = end?.culprit === undefined && stop?.error?.name !== 'TypeError';
+    if (name === stop?.target && isSetback && isOwnError && wasKept(line)) return [];
     if (isUnstorable || isKept(name) !== mustGo) return [];
     return { rule: rules.retry, what: `${name} is ${mustGo ? 'kept' : 'dropped'}` };
   });

@@ -106,6 +106,8 @@ export interface Order {
   readonly writers: Map<string, number>;
   /** The sites and times of the entries that the oracle has seen. */
   readonly judged: Set<string>;
+  /** For each entry: how many failures of its run have followed it. */
+  readonly failureCounts: Map<string, number>;
   /** The idempotency key with which each site has begun. */
   readonly keys: Map<string, string>;
   /** The sites of added steps that code without them has passed. */
