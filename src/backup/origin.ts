@@ -20,7 +20,7 @@ export interface EntryRange {
 export interface WantedBase {
   readonly partitionId: PartitionId;
   readonly rangeVersion: number;
-  /** The copy must include this entry. */
+  /** The copy includes this entry, unless its node lacks the partition's machine. */
   readonly index: LogIndex;
 }
 

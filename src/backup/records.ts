@@ -220,12 +220,14 @@ function renewBases(chain: Chain, cut: TakenCut): void {
     // Discard a failed or outdated copy. Any other becomes the partition's base once the backup has
     // the entries up to it. The tail then counts from the new base.
     const index = shippedIndex(chain, partitionId);
-    if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
+    // If the copy is earlier than wanted, the entries after it are shipped once more.
+    const isEarly = base !== undefined && base.index < upload.index;
+    if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index && !isEarly))
       unreferenced.delete(key);
     else if (index >= base.index) {
       useAsBase(chain, upload);
       const restartedTail = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
-      if (!tail || index === base.index) chain.tails.delete(partitionId);
+      if (!tail || index === base.index || isEarly) chain.tails.delete(partitionId);
       else chain.tails.set(partitionId, { ...tail, ...restartedTail });
     }
   }
@@ -234,7 +236,10 @@ function renewBases(chain: Chain, cut: TakenCut): void {
   for (const { partitionId, byteLength, fromRunMs } of chain.tails.values()) {
     if (!mayRenew(chain)) return;
     const baseBytes = chain.bases.get(partitionId)?.byteLength ?? 0;
-    const isLong = byteLength >= Math.max(recordLimits.tailBytesMin, 2 * baseBytes);
+    // A partition that is stopped would give the same copy again, with as long a tail.
+    const isStopped =
+      chain.uploads.unreachedIndexes.get(partitionId) === cut.indexes.get(partitionId);
+    const isLong = !isStopped && byteLength >= Math.max(recordLimits.tailBytesMin, 2 * baseBytes);
     if (isLong || runMs - fromRunMs >= tailMsMax) beginUpload(chain, cut, partitionId);
   }
 }

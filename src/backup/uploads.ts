@@ -39,6 +39,8 @@ export interface Uploads {
    * The uploads that the backup does not refer to yet; at most one per partition and range version.
    */
   readonly unreferenced: Map<`${PartitionId} ${number}`, Upload>;
+  /** For a partition whose last copy was earlier than wanted: the index that was wanted. */
+  readonly unreachedIndexes: Map<PartitionId, number>;
   readonly pinLimit: ConcurrencyLimit;
   readonly sendLimit: ConcurrencyLimit;
   /** Called when an upload has ended in any way. */
@@ -49,6 +51,7 @@ export function newUploads(given: Pick<Uploads, 'origin' | 'objects' | 'onEnd'>)
   return {
     ...given,
     unreferenced: new Map(),
+    unreachedIndexes: new Map(),
     pinLimit: concurrencyLimit(uploadsMax),
     sendLimit: concurrencyLimit(uploadsMax),
   };
@@ -79,6 +82,7 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     );
     upload.state = copy === undefined ? 'gone' : 'uploading';
     if (copy === undefined) return;
+    if (copy.index < index) uploads.unreachedIndexes.set(partitionId, index);
     const { chunks: _, release, ...metadata } = copy;
     const name = stateName(wanted.sequence, `p${partitionId}-${origin.uniqueSuffix()}`);
     const sizes = { pieceCount: 0, byteLength: 0 };

@@ -65,6 +65,10 @@ export interface MigrationRequest {
   readonly migrations: readonly OfferedMigration[];
   /** The key column of each of its tables. */
   readonly keys: NumberedBuild['keys'];
+  /** Its id. Release 0.7.0 sends neither this nor `unused`. */
+  readonly build?: string | undefined;
+  /** The command's variable KOMMANDER_UNUSED. */
+  readonly unused?: string | undefined;
 }
 
 /** The next version of a history. */
@@ -119,6 +123,8 @@ export interface BuildFacts extends OfferedBuild {
   readonly dueFiles?: readonly string[];
   /** Why those of the request cannot run now, as a sentence. */
   readonly requestRefusal?: string | undefined;
+  /** While the cluster runs this build: its indexes that other builds' migrations have removed. */
+  readonly missingIndexes?: readonly string[];
 }
 
 /** The bounds of a history. */

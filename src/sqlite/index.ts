@@ -8,7 +8,7 @@ import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
 import { lossIn } from './migrations/losses.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
-import { incompatibilityOf } from './schema-compatibility.ts';
+import { misfitsOf } from './schema-compatibility.ts';
 import { SqliteStore } from './store.ts';
 
 export type {
@@ -53,7 +53,8 @@ export function sqlite(options: SqliteOptions): () => Database {
     canSplit,
     schema,
     tables: schema.tables.map(({ name }) => name),
-    misfitWith: (other, user) => incompatibilityOf(schema, (other as SqliteStorage).schema, user),
+    misfitsWith: (other, user) =>
+      misfitsOf({ expected: schema.sql, present: (other as SqliteStorage).schema.sql }, user),
     lossIn,
     check(versions) {
       checkSqlCalls(versions.newest);

@@ -5,11 +5,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
-import { nextBuilds } from '../../src/cluster/builds.ts';
-import type { BuildHistory } from '../../src/ports/builds.ts';
-import type { AnyDefinition } from '../../src/services/definition.ts';
-import { versionsOf } from '../../src/services/service/versions.ts';
-import { type SqlFile, verdictOf } from '../simulation/models/branches/oracle.ts';
+import {
+  earlyVerdictOf,
+  type SqlFile,
+  trueOfferIn,
+  usageOf,
+  verdictOf,
+} from '../simulation/models/branches/oracle.ts';
 import {
   firstRelease,
   migrationsOf,
@@ -18,38 +20,49 @@ import {
 } from '../simulation/models/branches/project.ts';
 import { TestBuilds } from '../support/builds.ts';
 import { seedsOf } from '../support/test-size.ts';
+import { History } from './history.ts';
 
 /** @returns what has become of each deployment */
 function outcomesOf(seed: number): string[] {
   const project = new Project(seededRandom(seed));
   const builds = new TestBuilds();
-  const store = new Map<string, string>();
-  let history: BuildHistory | undefined;
+  const history = new History();
+  const releases = new Map<string, Release>();
   let ran: SqlFile[] = [];
   let running = firstRelease;
-  const refusalOf = (release: Release, title: string): string | undefined => {
-    const image = builds.image(builds.add(title, { commands: {} }, migrationsOf(release)));
-    const declared = versionsOf(image.definition as object as AnyDefinition).builds;
-    const onNode = declared?.on({ runsSource: false, store }).builds ?? assert.fail();
-    onNode.hear({ space: 0, history });
-    const { problem, proposal } = onNode.facts();
-    if (problem !== undefined) return problem;
-    const before = history && { numberedCount: 0, histories: [history] };
-    const command = { kind: 'numberBuild', space: 0, proposal: proposal ?? assert.fail() } as const;
-    const after = nextBuilds(before, command);
-    history = typeof after === 'object' ? after.histories[0] : assert.fail(after);
-    return undefined;
+  const refusalOf = (release: Release, isEarly: boolean): string | undefined => {
+    const migrations = migrationsOf(release);
+    const title = `release ${project.releases.indexOf(release)}`;
+    const build = builds.add(
+      title,
+      { commands: {} },
+      migrations,
+      usageOf(release).statements.join('; '),
+    );
+    releases.set(build, release);
+    for (let unused = ''; ; ) {
+      const refusal = isEarly
+        ? history.migrate({ migrations, keys: [], build, unused })
+        : history.deploy(builds.image(build), unused);
+      const offer = refusal && trueOfferIn(refusal, (id) => releases.get(id) ?? []);
+      if (offer === undefined) return refusal;
+      assert.notEqual(offer, unused, refusal);
+      unused = offer;
+    }
   };
   return Array.from({ length: 14 }, (_, at) => {
     const release = at === 0 ? firstRelease : project.next(running);
-    const { harm, isHarmless, due } = verdictOf(ran, release);
-    const refusal = refusalOf(release, `release ${at}`);
+    const isEarly = at % 4 === 3;
+    const { harm, isHarmless, due } = isEarly
+      ? earlyVerdictOf(ran, { own: release, running })
+      : verdictOf(ran, release);
+    const refusal = refusalOf(release, isEarly);
     const shown = (files: Release): string => files.map((it) => `${it.name}: ${it.sql}`).join('\n');
     const what = `seed ${seed}: ${harm ?? refusal}\nafter\n${shown(ran)}\ncomes\n${shown(release)}`;
     assert.ok(refusal === undefined ? harm === undefined : !isHarmless, what);
     if (refusal !== undefined) return refusal;
-    [ran, running] = [[...ran, ...due], release];
-    assert.equal(history?.migrations.length, ran.length, what);
+    [ran, running] = [[...ran, ...due], isEarly ? running : release];
+    assert.equal(history.recorded?.migrations.length, ran.length, what);
     const isRenamed = release.some(({ name }) => !ran.some((each) => each.name === name));
     return isRenamed ? 'backported' : 'switched';
   });
@@ -65,6 +78,7 @@ test('a build takes over unless the cluster would lack, lose or misplace somethi
     /would remove DEFAULT/,
     /copies values by position/,
     /it needs the index/,
+    /would be NOT NULL/,
   ])
     assert.match(outcomes, expected);
 });

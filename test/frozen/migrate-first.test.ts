@@ -3,11 +3,12 @@
 // Slow: its nodes have directories and ports, and restart in real time.
 
 import assert from 'node:assert/strict';
-import { rmSync } from 'node:fs';
+import { cpSync, rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { migrationsBytesMax } from '../../src/http/limits.ts';
 import { sqlDriver } from '../../src/sqlite/index.ts';
 import { grpcTransport } from '../../src/transport/grpc.ts';
+import { runCommand } from '../support/command-line.ts';
 import { type Deployed, hostsFor, refused, succeeded } from '../support/deployed-builds.ts';
 import { until } from '../support/until.ts';
 import { importOf, Project } from './project.ts';
@@ -95,7 +96,7 @@ test(
       [
         old,
         'ALTER TABLE users DROP email',
-        /running build could not go on: .* users\.email.* Leave that/,
+        /running build could not go on: .* users\.email.* Deploy without/,
       ],
       [old, '-- kommander: irreversible\nSELECT 1', /2\.sql is irreversible/],
       [inCode, 'SELECT 1', /2\.sql must run after migrate-\w+, which is code/],
@@ -124,7 +125,9 @@ test(
     );
     await a.reached(1);
     await rows(a, "DELETE FROM users WHERE id = 'bob'");
-    succeeded(await migrate(a, unique));
+    const warned = await migrate(a, unique);
+    succeeded(warned);
+    assert.match(warned.stderr, /now fails if it violates the index by_email/);
 
     const rebuild = `CREATE TABLE new (id TEXT PRIMARY KEY, email TEXT); INSERT INTO new SELECT * FROM users;
     DROP TABLE users; ALTER TABLE new RENAME TO users`;
@@ -193,3 +196,24 @@ test('migrate gives up if a member stays down', limit, async (t) => {
   await hosts.stop('c');
   refused(await migrate(a as Deployed, await withFile(old, '2.sql', 'SELECT 1')), /"c" is down/);
 });
+
+test(
+  'migrate skips a new service, and drops a column that is declared unused',
+  limit,
+  async (t) => {
+    const old = await withFile(await frozenProject(t), '2.sql', 'CREATE INDEX by_id ON users (id)');
+    const next = await withFile(old, '3.sql', 'ALTER TABLE users DROP email; DROP INDEX by_id');
+    const hosts = await hostsFor(t, ['a', 'b']);
+    const { shop } = await old.deployed();
+    const [a, b] = await Promise.all([hosts.start('a', shop), hosts.start('b', shop)]);
+    await rows(a, "INSERT INTO users (id) VALUES ('ada')");
+    cpSync(next.path('shop.versions'), next.path('desk.versions'), { recursive: true });
+    const folders = ['desk.versions', 'shop.versions'].map((name) => next.path(name));
+    const words = ['migrate', ...folders, '--url', `${a.node.http?.url}`];
+    const [, value = ''] = /KOMMANDER_UNUSED=(\S+)/.exec((await runCommand(words)).stderr) ?? [];
+    const said = succeeded(await runCommand(words, { KOMMANDER_UNUSED: value }));
+    assert.match(said, /^desk is skipped: .*\nshop has run 3\.sql/);
+    assert.deepEqual(await rows(b, 'SELECT * FROM users'), [{ id: 'ada' }]);
+    await b.finding('index-missing', /by_id/);
+  },
+);

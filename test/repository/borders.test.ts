@@ -165,6 +165,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'frozen/freeze/',
     'sqlite/migration-counters',
     'sqlite/migrations/losses',
+    'sqlite/schema-compatibility',
     'sqlite/migrations/lost-triggers',
     'wal/directory/node-sqlite',
   ],

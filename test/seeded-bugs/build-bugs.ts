@@ -39,7 +39,7 @@ export const buildBugs: readonly SeededBug[] = [
     says: 'A build takes over although an index that it needs is gone.',
     ...onBranches,
     seed: 10,
-    places: [{ function: 'lackOf', change: { returns: 'undefined' } }],
+    places: [{ function: 'lackOf', change: { returns: '[]' } }],
   },
   {
     id: 'backport-runs-again',

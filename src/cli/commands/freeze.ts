@@ -13,6 +13,7 @@ import { badOption } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
 import { jsonOf } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
+import type { Wire } from '../remote/wire.ts';
 import { exitCodes } from '../terminal/failure.ts';
 import { note, show } from '../terminal/output.ts';
 import { linesText } from '../terminal/table.ts';
@@ -76,7 +77,7 @@ export function addFreezeCommand(program: Command): void {
     )
     .option(
       '--replace <MIGRATION>',
-      'accept that this frozen migration was corrected or deleted. With several services: NAME=MIGRATION',
+      'accept that this frozen migration was corrected or deleted; repeat it for more. With several services: NAME=MIGRATION',
       repeated,
     )
     .option(
@@ -142,16 +143,16 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
   const folders = byService('--migrations', flags.migrations, services);
   const replaced = byService('--replace', flags.replace, services);
   return services.map((service) => {
-    const folder = folders.get(service.name);
-    const replacedMigration = replaced.get(service.name);
+    const [folder, second] = folders.get(service.name) ?? [];
+    if (second !== undefined)
+      throw badOption('--migrations', second, `it is given twice for ${service.name}`);
     return {
       ...service,
       migrationsFolder: folder === undefined ? undefined : resolve(folder),
       repeated: flags.repeat,
-      replaced:
-        replacedMigration !== undefined && /^[1-9]\d*$/.test(replacedMigration)
-          ? Number(replacedMigration)
-          : replacedMigration,
+      replaced: replaced
+        .get(service.name)
+        ?.map((each) => (/^[1-9]\d*$/.test(each) ? Number(each) : each)),
     };
   });
 }
@@ -172,16 +173,15 @@ function byService(
   flag: string,
   values: readonly string[] | undefined,
   services: readonly Service[],
-): Map<string, string> {
+): Map<string, string[]> {
   const names = services.map(({ name }) => name);
-  const valuesByService = new Map<string, string>();
+  const valuesByService = new Map<string, string[]>();
   for (const text of values ?? []) {
     const [, named, value = text] = /^([\w$]+)=(.+)$/s.exec(text) ?? [];
     const name = named ?? (names.length === 1 ? names[0] : undefined);
     if (name === undefined || !names.includes(name))
       throw badOption(flag, text, `begin it with one of ${names.join('=, ')}=`);
-    if (valuesByService.has(name)) throw badOption(flag, text, `it is given twice for ${name}`);
-    valuesByService.set(name, value);
+    valuesByService.set(name, [...(valuesByService.get(name) ?? []), value]);
   }
   return valuesByService;
 }
@@ -210,10 +210,10 @@ const missingBuildAdvice =
 /** For `--prune`: asks the cluster which builds it or its backup needs, and drops the others. */
 async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): Promise<Plan[]> {
   const { prunedContents } = await import('../../frozen/freeze/carried-builds.ts');
-  const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
+  const { machines } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
   return plans.map((plan) => {
     const { name } = plan.service;
-    const machine = machines.find((each) => each.machine === name);
+    const machine = machines?.find((each) => each.machine === name);
     if (machine === undefined)
       throw invalidArgument(
         '--prune',
@@ -245,7 +245,7 @@ async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): 
 }
 
 /** The oldest version that the cluster or its backup needs; 0 while that is not known. */
-function neededVersionOf({ neededVersion, backupNeededVersion }: MachineJson): number {
+function neededVersionOf({ neededVersion, backupNeededVersion }: Wire<MachineJson>): number {
   return Math.min(neededVersion ?? 0, backupNeededVersion ?? Number.POSITIVE_INFINITY);
 }
 

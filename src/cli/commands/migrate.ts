@@ -3,7 +3,10 @@
 
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
+import { sqlOfFiles } from '../../base/migration-files.ts';
+import { unusedVariable } from '../../base/unused.ts';
+import type { migrationRequestIn as readRequest } from '../../frozen/freeze/migration-request.ts';
 import type { MigrationJson } from '../../http/operators/json/upgrade.ts';
 import { addClusterCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';
@@ -19,11 +22,15 @@ const waitMs = 86_400_000;
 /** A member that has just been restarted is back within this many polls. */
 const absentPollsMax = 50;
 
+type MigrationRequest = Omit<ReturnType<typeof readRequest>, 'edits'>;
+
 interface ServiceJson {
   readonly service: string;
   readonly build: string;
   /** The files that the cluster had not run before. */
   readonly migrations: readonly string[];
+  /** Present if the cluster does not run the service yet. */
+  readonly isSkipped?: true;
 }
 
 export function addMigrateCommand(program: Command): void {
@@ -50,15 +57,26 @@ async function migrate(folders: readonly string[], _: object, command: Command):
   const orders = folders.map((text) => {
     const [, name, path = text] = /^([^=/\\]+)=(.+)$/s.exec(text) ?? [];
     const folder = resolve(path);
-    return { service: name ?? basename(folder, '.versions'), ...migrationRequestIn(folder) };
+    const service = name ?? basename(folder, '.versions');
+    return { service, isNamed: name !== undefined, ...migrationRequestIn(folder) };
   });
   const services: ServiceJson[] = [];
   try {
-    for (const { build, edits, ...body } of orders) {
-      const { service } = body;
+    for (const { isNamed, edits, ...body } of orders) {
+      const { service, build } = body;
       if (edits.length > 0)
         note(command, `${service} has changes that are not frozen, in ${edits.join(', ')}`);
-      services.push({ service, build, migrations: await run(command, body) });
+      const files = await run(command, { ...body, unused: process.env[unusedVariable] });
+      if (files === undefined && isNamed)
+        throw invalidArgument('service', `the cluster runs no service "${service}"`);
+      services.push({
+        service,
+        build,
+        migrations: files ?? [],
+        ...(!files && { isSkipped: true }),
+      });
+      for (const risk of await risksAfter(body, files ?? []))
+        note(command, `${service}: a statement of the running build now fails if it ${risk}`);
     }
   } catch (error) {
     if (services.length > 0) note(command, ...services.flatMap(resultLines));
@@ -67,19 +85,35 @@ async function migrate(folders: readonly string[], _: object, command: Command):
   show(command, { services }, () => linesText(services.flatMap(resultLines)));
 }
 
+async function risksAfter(
+  { migrations }: MigrationRequest,
+  ran: readonly string[],
+): Promise<string[]> {
+  const files = migrations.flatMap(({ name, sql }) => (sql === undefined ? [] : { name, sql }));
+  const first = files.findIndex(({ name }) => ran.includes(name));
+  if (first === -1) return [];
+  const { risksOf } = await import('../../sqlite/schema-compatibility.ts');
+  return risksOf({ expected: sqlOfFiles(files.slice(0, first)), present: sqlOfFiles(files) });
+}
+
 /**
  * @param body the service, and the migrations and keys of its build
- * @returns the files that were due
+ * @returns the files that were due; undefined if the cluster does not run the service
  */
-function run(command: Command, body: { readonly service: string }): Promise<string[]> {
+function run(
+  command: Command,
+  body: MigrationRequest & { readonly service: string },
+): Promise<string[] | undefined> {
   const target = targetOf(command);
   return withProgress(command, `migrating ${body.service}`, async (progress) => {
     const files = new Set<string>();
     let absentPolls = 0;
+    let isAbsent = false;
     const isDone = async (): Promise<boolean> => {
       const round = await callRoute<MigrationJson>(target, '/v1/upgrade/migrate', { body });
       for (const name of round.dueFiles) files.add(name);
-      const { absence: reason } = round;
+      isAbsent = round.isAbsent === true;
+      const reason = round.absence ?? undefined;
       absentPolls = reason === undefined ? 0 : absentPolls + 1;
       if (reason !== undefined && absentPolls > absentPollsMax)
         throw new KommanderError(`"${body.service}" is not migrated: ${reason}`, {
@@ -89,7 +123,7 @@ function run(command: Command, body: { readonly service: string }): Promise<stri
       progress(reason ?? (round.dueFiles.length > 0 ? 'the dry runs' : 'the switch'));
       return round.isDone;
     };
-    if (await waitUntil(isDone, { waitMs, pollMs })) return [...files];
+    if (await waitUntil(isDone, { waitMs, pollMs })) return isAbsent ? undefined : [...files];
     throw new KommanderError('the migration has not ended; see kommander upgrade status', {
       code: 'WAIT_TIMEOUT',
       details: { timeoutMs: waitMs },
@@ -97,7 +131,11 @@ function run(command: Command, body: { readonly service: string }): Promise<stri
   });
 }
 
-function resultLines({ service, build, migrations }: ServiceJson): string[] {
+function resultLines({ service, build, migrations, isSkipped }: ServiceJson): string[] {
+  if (isSkipped)
+    return [
+      `${service} is skipped: the cluster does not have it yet, so its deployment will run its files`,
+    ];
   return [
     ...migrations.map((name) => `${service} has run ${name}`),
     `${service} has the tables of build ${build}`,

@@ -8,6 +8,7 @@ import type { PlanJson, PlanPart } from '../../http/operators/services/sql.ts';
 import { postOnce } from '../remote/once.ts';
 import { callRoute, graceMs, requestMsMax } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
+import type { Wire } from '../remote/wire.ts';
 import { answerTo, canAsk } from '../terminal/confirmation.ts';
 import { ErrorOfLines } from '../terminal/failure.ts';
 import { note, show } from '../terminal/output.ts';
@@ -30,8 +31,8 @@ export async function writeRows(
   confirmed: number | undefined,
 ): Promise<void> {
   const target = targetOf(command);
-  const plan = (): Promise<PlanJson> =>
-    callRoute(target, '/v1/sql/plan', {
+  const plan = (): Promise<Wire<PlanJson>> =>
+    callRoute<PlanJson>(target, '/v1/sql/plan', {
       body: statement,
       signal: AbortSignal.timeout(statement.timeoutMs + graceMs),
     });
@@ -40,10 +41,10 @@ export async function writeRows(
   const { verb, table, isByRow, parts } = await plan();
   if (rowCountOf(parts) !== expected)
     throw notConfirmed(`the statement would now ${verb} ${rowsIn(parts)}, not ${expected}`);
-  const changed: PlanPart[] = [];
+  const changed: Wire<PlanPart>[] = [];
   let remainingParts = parts;
   for (let planCount = 1; remainingParts.length > 0; ) {
-    const [part, ...later] = remainingParts as [PlanPart, ...PlanPart[]];
+    const [part, ...later] = remainingParts as [Wire<PlanPart>, ...Wire<PlanPart>[]];
     try {
       const body = { service: statement.service, ...part };
       await postOnce(target, '/v1/sql/apply', { body, timeoutMs: requestMsMax });
@@ -70,11 +71,14 @@ export async function writeRows(
   show(command, json, () => linesText([`Changed ${rowsIn(changed)}.`]));
 }
 
-function overlap(one: PlanPart, other: PlanPart): boolean {
+function overlap(one: Wire<PlanPart>, other: Wire<PlanPart>): boolean {
   return one.fromHash < other.endHash && other.fromHash < one.endHash;
 }
 
-async function confirmedCount(command: Command, { verb, table, parts }: PlanJson): Promise<number> {
+async function confirmedCount(
+  command: Command,
+  { verb, table, parts }: Wire<PlanJson>,
+): Promise<number> {
   const count = rowCountOf(parts);
   if (count === 0) return 0;
   const effect = `would ${verb} ${rowsIn(parts)} of the table ${table}; its triggers and foreign keys may change more`;
@@ -90,8 +94,8 @@ async function confirmedCount(command: Command, { verb, table, parts }: PlanJson
 /** @param remainingParts begins with the part that has failed */
 function partialWriteError(
   error: KommanderError,
-  changed: readonly PlanPart[],
-  remainingParts: readonly PlanPart[],
+  changed: readonly Wire<PlanPart>[],
+  remainingParts: readonly Wire<PlanPart>[],
 ): KommanderError {
   const { code, details, mayHaveCommitted } = error;
   const perhapsChanged = mayHaveCommitted ? remainingParts.slice(0, 1) : [];
@@ -120,11 +124,11 @@ function notConfirmed(problem: string): KommanderError {
   return usageError(`${oneLine(problem)}. Nothing was changed`, { option: 'confirm' });
 }
 
-function rowCountOf(parts: readonly PlanPart[]): number {
+function rowCountOf(parts: readonly Wire<PlanPart>[]): number {
   return parts.reduce((sum, { changes }) => sum + changes.rows.length, 0);
 }
 
-function rowsIn(parts: readonly PlanPart[]): string {
+function rowsIn(parts: readonly Wire<PlanPart>[]): string {
   const count = rowCountOf(parts);
   const ids = parts.map(({ partition }) => partition).join(', ');
   const where =

@@ -15,6 +15,7 @@ import { addClusterCommand, addCommand } from '../command.ts';
 import { askedUrl, callRoute, jsonOf } from '../remote/requests.ts';
 import { type Target, targetOf } from '../remote/target.ts';
 import { waitUntil } from '../remote/waiting.ts';
+import type { Wire } from '../remote/wire.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
 import { cancelledText, restartText, upgradeText } from '../text/upgrade.ts';
@@ -85,8 +86,8 @@ async function awaitSafe(
   target: Target,
   { nodeId, waitMs }: { readonly nodeId: string; readonly waitMs: number },
   progress: Progress,
-): Promise<NodeJson> {
-  let last: NodeJson | KommanderError | undefined;
+): Promise<Wire<NodeJson>> {
+  let last: Wire<NodeJson> | KommanderError | undefined;
   const isSafe = async (): Promise<boolean> => {
     try {
       last = nodeIn(await askUpgraded(target), nodeId);
@@ -107,7 +108,7 @@ async function awaitSafe(
 }
 
 /** @throws UNKNOWN_NODE */
-function nodeIn({ nodes }: UpgradeJson, nodeId: string): NodeJson {
+function nodeIn({ nodes }: Wire<UpgradeJson>, nodeId: string): Wire<NodeJson> {
   const found = nodes.find(({ node }) => node === nodeId);
   if (found !== undefined) return found;
   throw new KommanderError(
@@ -120,7 +121,7 @@ function nodeIn({ nodes }: UpgradeJson, nodeId: string): NodeJson {
  * Tries the URLs until a node has the route; nodes of earlier releases do not. @throws
  * UPGRADE_NEEDED, and the errors of `request`
  */
-async function askUpgraded(target: Target): Promise<UpgradeJson> {
+async function askUpgraded(target: Target): Promise<Wire<UpgradeJson>> {
   for (let { urls } = target; urls.length > 0; ) {
     const rest = { ...target, urls };
     try {

@@ -6,6 +6,7 @@ import type { StatusJson } from '../../http/operators/json/status.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetAt } from '../remote/target.ts';
 import { pause, waitUntil } from '../remote/waiting.ts';
+import type { Wire } from '../remote/wire.ts';
 import { ErrorOfLines } from '../terminal/failure.ts';
 import { LeaderTracker } from './leader-tracker.ts';
 import { NodeProcess, type NodeProcessOptions } from './node-process.ts';
@@ -18,7 +19,7 @@ const lagEntriesMax = 2_000;
 export class Cluster {
   readonly nodes: readonly NodeProcess[];
   readonly leaders: LeaderTracker = new LeaderTracker();
-  readonly #statuses = new Map<NodeProcess, StatusJson>();
+  readonly #statuses = new Map<NodeProcess, Wire<StatusJson>>();
   readonly #polling = new AbortController();
   #pollLoop: Promise<void> = Promise.resolve();
 
@@ -35,7 +36,7 @@ export class Cluster {
   }
 
   /** The last status of the node, while it runs. */
-  viewOf(node: NodeProcess): StatusJson | undefined {
+  viewOf(node: NodeProcess): Wire<StatusJson> | undefined {
     return node.state === 'running' ? this.#statuses.get(node) : undefined;
   }
 

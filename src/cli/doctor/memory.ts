@@ -8,6 +8,7 @@ import { listed, sizeText } from '../../base/wording.ts';
 import type { Finding, NodeReport, StateSize } from '../../index.ts';
 import { storedStates } from '../../offline/index.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
+import type { Wire } from '../remote/wire.ts';
 import { memoryText } from '../terminal/memory-text.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
 import type { DirectoryState } from './directory.ts';
@@ -107,7 +108,7 @@ export function judgeSnapshotFit(states: readonly StateSize[], limits: MemoryLim
 /**
  * Checks a running node. The verdict follows the node's own diagnosis of its memory, if it has one.
  */
-export function judgeMemory(report: NodeReport, findings: readonly Finding[]): Check[] {
+export function judgeMemory(report: Wire<NodeReport>, findings: readonly Finding[]): Check[] {
   const { nodeId, memory, largestStates = [] } = report;
   if (!memory)
     return [unchecked('memory', 'the node runs an earlier release, which does not tell')];

@@ -6,6 +6,7 @@ import { durationText, listed, twoVotersAdvice, twoVotersIn } from '../../base/w
 import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
 import { askedUrl, callRoute, textOf } from '../remote/requests.ts';
 import { type Target, targetAt } from '../remote/target.ts';
+import type { Wire } from '../remote/wire.ts';
 import {
   type Check,
   checkNames,
@@ -67,7 +68,7 @@ export async function examineRemotely(target: Target): Promise<Examination> {
 }
 
 function judgeFinding(
-  { severity, summary, evidence: [first], nextStep }: Finding,
+  { severity, summary, evidence: [first], nextStep }: Wire<Finding>,
   name: Check['name'],
 ): Check {
   return (severity === 'critical' ? failed : warning)(
@@ -88,7 +89,7 @@ async function filesMaxOf(target: Target): Promise<number> {
   }
 }
 
-function judgeCertificates(report: NodeReport, findings: readonly Finding[]): Check[] {
+function judgeCertificates(report: Wire<NodeReport>, findings: readonly Wire<Finding>[]): Check[] {
   const { nodeId, certificate, wallMs } = report;
   const found = findings.filter(
     ({ cause, nodeId: subject }) =>
@@ -102,7 +103,7 @@ function judgeCertificates(report: NodeReport, findings: readonly Finding[]): Ch
   ];
 }
 
-function judgeReport(report: NodeReport, findings: readonly Finding[]): Check[] {
+function judgeReport(report: Wire<NodeReport>, findings: readonly Wire<Finding>[]): Check[] {
   const { disk, electionMs, connections } = report;
   return [
     disk.space
@@ -117,7 +118,7 @@ function judgeReport(report: NodeReport, findings: readonly Finding[]): Check[] 
   ];
 }
 
-function judgeRecentSyncs({ syncMs, busyMs }: NodeReport['disk'], electionMs: number): Check {
+function judgeRecentSyncs({ syncMs, busyMs }: Wire<NodeReport>['disk'], electionMs: number): Check {
   if (busyMs >= electionMs)
     return failed(
       'sync',
@@ -133,7 +134,7 @@ function judgeRecentSyncs({ syncMs, busyMs }: NodeReport['disk'], electionMs: nu
       );
 }
 
-function judgeConnection({ peer, endpoint, silentMs, failure }: ConnectionReport): Check {
+function judgeConnection({ peer, endpoint, silentMs, failure }: Wire<ConnectionReport>): Check {
   const who = `${peer} at ${endpoint ?? 'an unknown address'}`;
   if (silentMs === 0) return ok('peers', `in contact with ${who}`);
   // A refusal quotes the other side's error, which says the same again.
@@ -143,7 +144,7 @@ function judgeConnection({ peer, endpoint, silentMs, failure }: ConnectionReport
 }
 
 /** The trouble of other nodes fails the check of this node only when it takes the quorum away. */
-function judgeOthers(findings: readonly Finding[]): Check {
+function judgeOthers(findings: readonly Wire<Finding>[]): Check {
   const fatal = findings.find(({ cause }) => cause.startsWith('quorum-'));
   const first = fatal ?? findings[0];
   if (first === undefined)
@@ -152,13 +153,13 @@ function judgeOthers(findings: readonly Finding[]): Check {
   return (fatal ? failed : warning)('cluster', first.summary + more, 'Run `kommander explain`.');
 }
 
-function judgeVoters(partitions: ClusterOverview['partitions']): Check[] {
+function judgeVoters(partitions: Wire<ClusterOverview>['partitions']): Check[] {
   const pairs = partitions.filter(({ voters }) => voters.length === 2);
   const found = twoVotersIn(pairs.map(({ partitionId }) => partitionId));
   return found === undefined ? [] : [warning('cluster', found, twoVotersAdvice)];
 }
 
-function judgeReleases(nodes: ClusterOverview['nodes']): Check[] {
+function judgeReleases(nodes: Wire<ClusterOverview>['nodes']): Check[] {
   const known = nodes.filter(({ report, absence }) => report || absence === 'earlier-release');
   const silent = nodes.flatMap((node) => (known.includes(node) ? [] : node.nodeId));
   return [

@@ -20,6 +20,7 @@ import {
 import { describeFacts } from '../../tools.ts';
 import { jsonOf } from '../remote/requests.ts';
 import { type Target, targetAt, targetOf } from '../remote/target.ts';
+import type { Wire } from '../remote/wire.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
@@ -112,7 +113,7 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
   return problems.length === 0 ? checks : [...checks, { subject: 'cluster', problems }];
 }
 
-function nodeProblems(plan: Plan, { state, partitions }: StatusJson): string[] {
+function nodeProblems(plan: Plan, { state, partitions }: Wire<StatusJson>): string[] {
   if (state !== 'running')
     return [`the node is ${state}${state === 'forming' ? ': start all new members' : ''}`];
   const planned = new Set(plan.partitions.map(({ partitionId }) => partitionId));

@@ -7,6 +7,7 @@ import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { callRoute } from './requests.ts';
 import type { Target } from './target.ts';
+import type { Wire } from './wire.ts';
 
 const pauseMs = 250;
 /** The timeout of one attempt: longer than the node's own timeout for a write. */
@@ -44,7 +45,7 @@ export async function postOnce<Json>(
   target: Target,
   path: string,
   request: OnceRequest,
-): Promise<Json> {
+): Promise<Wire<Json>> {
   const { body, idempotencyKey = randomUUID(), timeoutMs, waitsForSwitch = false } = request;
   const startMs = systemClock.monotonicMs();
   const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);

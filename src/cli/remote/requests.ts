@@ -18,6 +18,7 @@ import { ErrorOfLines } from '../terminal/failure.ts';
 import { oneLine } from '../terminal/table.ts';
 import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
 import type { Target } from './target.ts';
+import type { Wire } from './wire.ts';
 
 /** Milliseconds for one of several nodes to show that it is alive. */
 const probeMsMax = 3_000;
@@ -206,10 +207,10 @@ export async function jsonOf<Json>(
   target: Target,
   path: string,
   init?: RequestInput,
-): Promise<Json> {
+): Promise<Wire<Json>> {
   const text = await textOf(target, path, init);
   try {
-    return JSON.parse(text) as Json;
+    return JSON.parse(text) as Wire<Json>;
   } catch (error) {
     throw error instanceof SyntaxError ? unexpectedAnswerError(askedUrl(target), 200) : error;
   }
@@ -223,7 +224,7 @@ export async function callRoute<Json>(
   target: Target,
   path: string,
   { body, ...init }: { readonly body?: object; readonly signal?: AbortSignal } = {},
-): Promise<Json> {
+): Promise<Wire<Json>> {
   try {
     const post = body && { method: 'POST', body: JSON.stringify(body) };
     return await jsonOf<Json>(target, path, { ...init, ...post });
@@ -244,8 +245,8 @@ export function newRouteError(target: Target, error: unknown): unknown {
 }
 
 /** All pages of `GET /v1/partitions`, with the version and the changes of the last one. */
-export async function fetchPartitions(target: Target): Promise<PartitionsJson> {
-  const partitions: PartitionsJson['partitions'][number][] = [];
+export async function fetchPartitions(target: Target): Promise<Wire<PartitionsJson>> {
+  const partitions: Wire<PartitionsJson>['partitions'][number][] = [];
   for (let from = 0; ; ) {
     const page = await callRoute<PartitionsJson>(target, `/v1/partitions?from=${from}`);
     partitions.push(...page.partitions);

@@ -3,6 +3,7 @@
 
 import { sizeText } from '../../base/wording.ts';
 import type { MemoryLimit, MemoryStatus } from '../../index.ts';
+import type { Wire } from '../remote/wire.ts';
 
 const limitNames: Readonly<Record<MemoryLimit, string>> = {
   heap: 'heap',
@@ -11,7 +12,10 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 };
 
 /** There are no lines for a node of an earlier release, which does not report its memory. */
-export function memoryLines(nodeId: string, memory: MemoryStatus | undefined): string[] {
+export function memoryLines(
+  nodeId: string,
+  memory: Wire<MemoryStatus> | null | undefined,
+): string[] {
   if (!memory) return [];
   const refusal = `node ${nodeId} is full: puts to its partitions are refused; see kommander explain`;
   return [`memory of ${nodeId}: ${memoryText(memory)}`, ...(memory.isRefusing ? [refusal] : [])];
@@ -21,7 +25,7 @@ export function memoryLines(nodeId: string, memory: MemoryStatus | undefined): s
  * Each use against its limit. At 100 % puts are refused, which is before the process has used all
  * of its memory.
  */
-export function memoryText(memory: MemoryStatus): string {
+export function memoryText(memory: Wire<MemoryStatus>): string {
   const { process, stateBytes, quotaBytes, nearestLimit, fullness } = memory;
   const uses = [
     process && `heap ${sizeText(process.heapBytes)} of ${sizeText(process.heapLimitBytes)}`,

@@ -3,6 +3,7 @@
 
 import { durationText } from '../../base/wording.ts';
 import type { BackupStatus, RestoreResult } from '../../index.ts';
+import type { Wire } from '../remote/wire.ts';
 import { linesText } from '../terminal/table.ts';
 
 /** While there are writes, a cut is at most this old. */
@@ -86,7 +87,7 @@ export function lagText({ time }: RestoreResult, atMs: number | undefined): stri
 }
 
 /** For the status of a node, whose JSON has `null` for what is unknown. */
-export function backupLines(backup: BackupStatus | undefined): string[] {
+export function backupLines(backup: Wire<BackupStatus> | undefined): string[] {
   if (backup === undefined) return [];
   const { to, ageMs, newestCutMs, failure, loss } = backup;
   const cut = newestCutMs

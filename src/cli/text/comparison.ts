@@ -7,6 +7,7 @@ import type {
   VerificationJson,
 } from '../../http/operators/json/comparison.ts';
 import type { ComparisonOutcome } from '../../index.ts';
+import type { Wire } from '../remote/wire.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 
 const conclusions: Readonly<Record<ComparisonOutcome, string>> = {
@@ -17,11 +18,11 @@ const conclusions: Readonly<Record<ComparisonOutcome, string>> = {
 };
 
 /** A row for each partition, the details of what is not equal, and the conclusion. */
-export function verificationText({ outcome, partitions }: VerificationJson): string {
+export function verificationText({ outcome, partitions }: Wire<VerificationJson>): string {
   return linesText([...comparisonLines(partitions), conclusions[outcome]]);
 }
 
-export function rebuildText(json: RebuildJson): string {
+export function rebuildText(json: Wire<RebuildJson>): string {
   const { partition, node, from, outcome } = json;
   const done = `the replica of partition ${partition} on ${node} was rebuilt from ${from}`;
   return linesText([done]) + verificationText({ outcome, partitions: [json] });
@@ -29,14 +30,14 @@ export function rebuildText(json: RebuildJson): string {
 
 /** What a person reads before a replica is overwritten. It ends where the answer is typed. */
 export function rebuildPrompt(
-  { partitions }: VerificationJson,
-  { partition, node, from }: Pick<RebuildJson, 'partition' | 'node' | 'from'>,
+  { partitions }: Wire<VerificationJson>,
+  { partition, node, from }: Pick<Wire<RebuildJson>, 'partition' | 'node' | 'from'>,
 ): string {
   const loss = `This overwrites partition ${partition} on ${node} with the state of ${from}. What only ${node} has is lost.`;
   return `${linesText([...comparisonLines(partitions), '', loss])}To accept this, type the id of the node that is overwritten: `;
 }
 
-function comparisonLines(partitions: readonly ComparisonJson[]): string[] {
+function comparisonLines(partitions: readonly Wire<ComparisonJson>[]): string[] {
   const rows = partitions.map(({ partition, outcome, index, groups }) => [
     `${partition}`,
     outcome,
@@ -53,7 +54,7 @@ function comparisonLines(partitions: readonly ComparisonJson[]): string[] {
 /**
  * A node that is down is missing in all its partitions, so one line covers all of those partitions.
  */
-function skippedLines(partitions: readonly ComparisonJson[]): string[] {
+function skippedLines(partitions: readonly Wire<ComparisonJson>[]): string[] {
   const all = partitions.flatMap(({ partition, skipped }) =>
     skipped.map((each) => ({ partition, ...each })),
   );
@@ -66,7 +67,7 @@ function skippedLines(partitions: readonly ComparisonJson[]): string[] {
   });
 }
 
-function differenceLines({ partition, groups, agreedIndex, path }: ComparisonJson): string[] {
+function differenceLines({ partition, groups, agreedIndex, path }: Wire<ComparisonJson>): string[] {
   const [[trusted, ...alike] = [], odd = []] = groups;
   // A majority is no proof, but a single replica that differs from all the others is the first
   // suspect.

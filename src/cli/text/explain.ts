@@ -1,13 +1,14 @@
 // An explanation as `kommander explain` prints it.
 
 import type { Explanation, Finding, PartitionExplanation } from '../../index.ts';
+import type { Wire } from '../remote/wire.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 
 const labelColumns = 10;
 
 /** @param columns at which lines are broken; by default they are not */
 export function explanationText(
-  { nodeId, reportedBy, findings, leaders, partition }: Explanation,
+  { nodeId, reportedBy, findings, leaders, partition }: Wire<Explanation>,
   columns: number = Number.POSITIVE_INFINITY,
 ): string {
   const scope = findings.some(({ cause }) => cause === 'no-report') ? ' on the other nodes' : '';
@@ -26,7 +27,7 @@ export function explanationText(
   return paragraphs.map(linesText).join('\n');
 }
 
-function findingLines(finding: Finding, columns: number): string[] {
+function findingLines(finding: Wire<Finding>, columns: number): string[] {
   const { severity, summary, cause, evidence, nextStep } = finding;
   return [
     ...labelled(severity.toUpperCase(), `${summary} [${cause}]`, columns),
@@ -36,7 +37,7 @@ function findingLines(finding: Finding, columns: number): string[] {
 }
 
 function partitionLines(
-  { partitionId, answers, replicas }: PartitionExplanation,
+  { partitionId, answers, replicas }: Wire<PartitionExplanation>,
   columns: number,
 ): string[] {
   const heading = ['node', 'role', 'term', 'lastIndex', 'commitIndex', 'lastApplied', 'waiting'];

@@ -10,6 +10,7 @@ import type {
   PlacementJson,
 } from '../../http/operators/json/partitions.ts';
 import { hashEnd } from '../../server/keys/store/command.ts';
+import type { Wire } from '../remote/wire.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
 
@@ -18,7 +19,7 @@ import { notRunningLine, stepsTable } from './members.ts';
  * table.
  */
 export function partitionsTable(
-  { version, keyRouting, partitions, changes, node, state }: PartitionsJson,
+  { version, keyRouting, partitions, changes, node, state }: Wire<PartitionsJson>,
   remarks: readonly string[] = [],
 ): string {
   const caveats = state === undefined ? [] : [notRunningLine(node, state)];
@@ -69,7 +70,7 @@ export function rangeChangeLine({
   source,
   target,
   phase,
-}: PartitionsJson['changes'][number]): string {
+}: Wire<PartitionsJson>['changes'][number]): string {
   return kind === 'split'
     ? `partition ${target} is being split off ${source} (${phase})`
     : `partition ${source} is being merged into ${target} (${phase})`;
@@ -77,7 +78,7 @@ export function rangeChangeLine({
 
 /** @param source the partition that a merge removes */
 export function changeText(
-  { kind, partition, partitions, voters, steps }: ChangeJson,
+  { kind, partition, partitions, voters, steps }: Wire<ChangeJson>,
   source?: number,
 ): string {
   if (kind === 'remove') return `partition ${partition} is removed, with its data\n`;
@@ -95,7 +96,7 @@ export function placementText({
   replicationFactor,
   candidates,
   balancer,
-}: PlacementJson): string {
+}: Wire<PlacementJson>): string {
   const count = Math.min(replicationFactor, candidates.length) || 'all';
   const lines = [`partition ${partition} belongs on ${count} of the nodes ${listText(candidates)}`];
   if (balancer === 'off' || balancer === 'paused')
@@ -103,18 +104,18 @@ export function placementText({
   return linesText(lines);
 }
 
-const balancerStates: Readonly<Record<BalanceJson['state'], string>> = {
+const balancerStates: Readonly<Record<Wire<BalanceJson>['state'], string>> = {
   off: 'the balancer is off until `kommander balance resume`',
   paused: 'the balancer is paused',
   moving: 'the balancer has moves to make',
   balanced: 'the cluster is balanced',
 };
 
-export function balancerLine({ state, replicationFactor }: BalanceJson): string {
+export function balancerLine({ state, replicationFactor }: Wire<BalanceJson>): string {
   return `${balancerStates[state]}; replication factor: ${replicationFactor || 'all nodes'}`;
 }
 
-export function balanceText(json: BalanceJson, explains: boolean): string {
+export function balanceText(json: Wire<BalanceJson>, explains: boolean): string {
   const columns = ['node', 'state', 'zone', 'labels', 'replicas', 'leaders', 'writes/s', 'bytes/s'];
   const rows = json.nodes.map((each) => [
     each.node,
@@ -133,7 +134,7 @@ export function balanceText(json: BalanceJson, explains: boolean): string {
   ]);
 }
 
-function movesLines(which: string, moves: readonly MoveJson[]): string[] {
+function movesLines(which: string, moves: readonly Wire<MoveJson>[]): string[] {
   if (moves.length === 0) return ['', `${which} moves: none`];
   const rows = moves.map(({ partition, kind, from, to, reason }) => [
     `${partition}`,
@@ -150,7 +151,7 @@ function movesLines(which: string, moves: readonly MoveJson[]): string[] {
 }
 
 /** Both ends are inclusive. */
-function hashesText({ range }: PartitionJson): string {
+function hashesText({ range }: Wire<PartitionJson>): string {
   return range ? `${range.fromHash}-${range.endHash - 1}` : '-';
 }
 

@@ -1,11 +1,12 @@
 // The status of a node on a terminal.
 
 import type { StatusJson } from '../../http/operators/json/status.ts';
+import type { Wire } from '../remote/wire.ts';
 import { memoryLines } from '../terminal/memory-text.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 import { backupLines } from './backup.ts';
 
-export function statusTable(status: StatusJson): string {
+export function statusTable(status: Wire<StatusJson>): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
   const hasVersions = status.partitions.some((each) => typeof each.machineVersion === 'number');
   const hasNames = status.partitions.some(({ machine }) => machine !== undefined);

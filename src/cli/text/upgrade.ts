@@ -10,9 +10,10 @@ import type {
   RunningJson,
   UpgradeJson,
 } from '../../http/operators/json/upgrade.ts';
+import type { Wire } from '../remote/wire.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 
-export function upgradeText(status: UpgradeJson): string {
+export function upgradeText(status: Wire<UpgradeJson>): string {
   const nodes = status.nodes.map((each) => [
     each.isUp ? each.node : `${each.node} (down)`,
     each.version ?? '-',
@@ -35,18 +36,18 @@ export function upgradeText(status: UpgradeJson): string {
   ]);
 }
 
-export function restartText(node: NodeJson): string {
+export function restartText(node: Wire<NodeJson>): string {
   return linesText([`a restart of ${node.node} is ${verdictOf(node)}`]);
 }
 
-export function cancelledText({ service, command, build }: CancelledTimersJson): string {
+export function cancelledText({ service, command, build }: Wire<CancelledTimersJson>): string {
   return linesText([
     `the next switch of ${service} to build ${build} cancels all timers of ${command}, also those that are set until then`,
     'this cannot be undone; to follow the switch, run: kommander upgrade status',
   ]);
 }
 
-function verdictOf({ restart: { isSafe, reason, unverified } }: NodeJson): string {
+function verdictOf({ restart: { isSafe, reason, unverified } }: Wire<NodeJson>): string {
   if (!isSafe) return `not safe: ${reason}`;
   return unverified.length === 0 ? 'safe' : `safe, unless ${unverified.join(' or ')} lags`;
 }
@@ -57,7 +58,7 @@ const reasonTexts = {
   hold: '--hold-generation',
 } as const;
 
-function stateOf({ state, heldBackBy }: FeatureJson): string {
+function stateOf({ state, heldBackBy }: Wire<FeatureJson>): string {
   const who = [...Map.groupBy(heldBackBy, ({ reason }) => reason)]
     .map(([reason, all]) => `${all.map(({ node }) => node).join(', ')} (${reasonTexts[reason]})`)
     .join('; ');
@@ -65,7 +66,7 @@ function stateOf({ state, heldBackBy }: FeatureJson): string {
   return state === 'heldBack' ? `held back by ${who}` : state;
 }
 
-function downgradeLines({ wayBack, features }: UpgradeJson): string[] {
+function downgradeLines({ wayBack, features }: Wire<UpgradeJson>): string[] {
   const { generation, endedBy, isCertain, waitsFor } = wayBack;
   const ending = features.find(({ name }) => name === endedBy.at(-1));
   const featuresEndingDowngrade = features.filter(
@@ -82,12 +83,19 @@ function downgradeLines({ wayBack, features }: UpgradeJson): string[] {
   ].filter((line) => line !== false);
 }
 
-function runningLine({ node, partition, version, stage, elapsedMs, step }: RunningJson): string {
+function runningLine({
+  node,
+  partition,
+  version,
+  stage,
+  elapsedMs,
+  step,
+}: Wire<RunningJson>): string {
   const doing = stage === 'trial' ? 'tries the migration of' : 'migrates';
   return `  ${node} ${doing} partition ${partition} to version ${version}, for ${durationText(elapsedMs)} so far${step === undefined ? '' : `; ${step}`}`;
 }
 
-function machineLines(json: MachineJson): string[] {
+function machineLines(json: Wire<MachineJson>): string[] {
   const { machine, nodes, versions, heldBackBy, progress, builds = [], isBuiltIn } = json;
   const shares = versions.map(({ version, partitions: { length } }) => {
     const { build } = builds.find((each) => each.version === version) ?? {};
@@ -116,25 +124,29 @@ function machineLines(json: MachineJson): string[] {
 }
 
 /** A node keeps the builds that it needs, so only a restore depends on what an image carries. */
-function neededBuildLines({ builds = [], backupNeededVersion = 0 }: MachineJson): string[] {
+function neededBuildLines({ builds = [], backupNeededVersion = 0 }: Wire<MachineJson>): string[] {
   const needed = builds.filter(({ version }) => version >= backupNeededVersion);
   if (backupNeededVersion === 0 || needed.length === 0) return [];
   const names = needed.map(({ version, build }) => `${build} (version ${version})`);
   return [`  the recovery points of the continuous backup need the builds ${names.join(', ')}`];
 }
 
-function neededCodeLines({ nodes, neededVersion, backupNeededVersion }: MachineJson): string[] {
+function neededCodeLines({
+  nodes,
+  neededVersion,
+  backupNeededVersion,
+}: Wire<MachineJson>): string[] {
   const isDeletable = nodes.some(({ oldestVersion }) => oldestVersion < (neededVersion ?? 0));
   const advice = isDeletable
     ? `the code before version ${neededVersion} may be deleted; only backups from before the switch need it`
     : `keep the code from version ${neededVersion} on`;
   return [
     `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
-    ...backupLines(backupNeededVersion, neededVersion),
+    ...backupLines(backupNeededVersion, neededVersion ?? Infinity),
   ];
 }
 
-function backupLines(backupVersion: number | undefined, neededVersion = Infinity): string[] {
+function backupLines(backupVersion: number | undefined, neededVersion: number): string[] {
   if (backupVersion === undefined) return [];
   if (backupVersion === 0) return ['  which versions the continuous backup needs is not known yet'];
   return backupVersion < neededVersion

@@ -11,7 +11,7 @@
 // - `stepOf`: the same, plus the migration that brings the state there from an earlier version.
 
 import { must } from '../../base/assert.ts';
-import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
+import { sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild, OfferedMigration } from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { canSplit, type Storage, storageOf } from '../../services/service/store.ts';
@@ -26,7 +26,7 @@ import {
   withCodecs,
 } from '../chain.ts';
 import type { Migration } from '../record.ts';
-import { counterpartsOf, dueOf } from './counterparts.ts';
+import { counterpartsOf } from './counterparts.ts';
 import { filesOf } from './format.ts';
 import { idOf } from './next-version.ts';
 import type { LoadedBuild, Require } from './script.ts';
@@ -42,11 +42,6 @@ export interface VersionHistory {
   readonly version: NumberedBuild;
   readonly migrations: readonly KnownMigration[];
 }
-
-const restoringAdvice =
-  'Put its source beside the migrations that the cluster has run, add one that restores what it needs, and freeze that';
-const waitingAdvice =
-  'Leave that migration to a deployment, or to a release after one that does not need this';
 
 type Keys = Readonly<Record<string, string>>;
 type Initial = AnyDefinition['initial'];
@@ -92,21 +87,26 @@ function initialOf(
   { build, sourceDefinition }: LoadedBuild,
   history: VersionHistory,
 ): Initial {
-  const schema = sqlOfFiles(appliedFilesOf(build.migrations, history.migrations));
+  const files = appliedFilesOf(build.migrations, history.migrations);
+  const schema = sqlOfFiles(files);
   const isOwn = schema === sqlOfFiles(filesOf(build.migrations));
   if (!build.hasFolder || (isOwn && sourceDefinition.initial !== undefined))
     return sourceDefinition.initial as Initial;
   const ownKeys = keysOf(sourceDefinition.initial);
+  if (ownKeys === undefined) return tablesOf(linker, schema);
+  // A table that the build does not use may be gone.
+  const tables = new Set(storageFor(linker, files).tables?.map((name) => name.toLowerCase()));
+  const keptKeys = Object.entries(ownKeys).filter(([table]) => tables.has(table.toLowerCase()));
   // The history has the routing keys of the tables that only other builds know.
   const otherKeys = history.version.keys.map(({ table, column }) => [table, column] as const);
-  return tablesOf(linker, schema, ownKeys && { ...Object.fromEntries(otherKeys), ...ownKeys });
+  return tablesOf(linker, schema, Object.fromEntries([...otherKeys, ...keptKeys]));
 }
 
 /**
  * All applied migration files, in the order in which the cluster has run them. A file's name and
  * text come from the build if it has that file, and otherwise from the cluster's history.
  */
-function appliedFilesOf(
+export function appliedFilesOf(
   migrations: readonly OfferedMigration[],
   applied: readonly KnownMigration[],
 ): Migration[] {
@@ -125,82 +125,30 @@ export function keysOf(initial: object | undefined): Keys | undefined {
   return (JSON.parse(_shape) as SqliteOptions).keys;
 }
 
-function storageFor(linker: Linker, files: readonly Migration[]): Storage {
+/** The tables that these files make. */
+export function storageFor(linker: Linker, files: readonly Migration[]): Storage {
   return must(storageOf({ initial: tablesOf(linker, sqlOfFiles(files)) }), 'SQLite is a storage');
 }
 
 /**
- * Checks that the due migrations lose nothing where they run after other ones than in their build.
+ * The routing key column of each table that only other builds know, as after a rollback.
  *
- * @param migrations those of the build that brings the due ones
- * @param running those of a build that has the SQL which the history does not store
- * @throws what they would lose
+ * @param given `otherKeys` gives the key columns that those builds name
  */
-export function checkLosses(
-  linker: Linker,
-  applied: readonly KnownMigration[],
-  { migrations, running }: Record<'migrations' | 'running', readonly OfferedMigration[]>,
-): void {
-  const due = new Set(dueOf(applied, migrations).map(({ name }) => name));
-  const own = filesOf(migrations).map((each) => ({ ...each, isDue: due.has(each.name) }));
-  const course = { applied: appliedFilesOf(running, applied), own };
-  const isOwnOrder = course.applied.every(({ sql }, at) => own[at]?.sql === sql && !own[at].isDue);
-  const loss = isOwnOrder ? undefined : storageFor(linker, []).lossIn?.(course);
-  if (loss !== undefined) throw new Error(loss);
-}
-
-/**
- * Checks that a build which is not deployed yet will find what it needs. Its code is not known.
- *
- * @param running as for `checkLosses`
- * @throws what it would lack
- */
-export function checkLaterBuild(
-  linker: Linker,
-  applied: readonly KnownMigration[],
-  { migrations, running }: Record<'migrations' | 'running', readonly OfferedMigration[]>,
-): void {
-  const [own, files] = [filesOf(migrations), appliedFilesOf(running, applied)];
-  if (sqlOfFiles(own) === sqlOfFiles(files)) return;
-  const misfit = storageFor(linker, own).misfitWith?.(storageFor(linker, files), {
-    code: '',
-    advice: restoringAdvice,
-  });
-  if (misfit !== undefined) throw new Error(`the new build could not be deployed: ${misfit}`);
-}
-
-/**
- * Checks that a build can work on tables that other builds' migrations have changed, as after a
- * rollback. ("Foreign" means "of other builds" here, not SQL foreign keys.)
- *
- * @param given `otherKeys` gives the key columns that other builds name, and `isEarly` says
- * that the build is running, and the last migrations are those of `kommander migrate`
- * @returns the routing key column of each table that the build does not know
- * @throws why the build cannot work on those tables
- */
-export function foreignKeysOf(
+export function keysOfOtherTables(
   linker: Linker,
   { build, sourceDefinition }: LoadedBuild,
   given: {
     readonly migrations: VersionHistory['migrations'];
-    readonly isEarly: boolean;
     otherKeys(): Keys;
   },
 ): NumberedBuild['keys'] {
   const files = appliedFilesOf(build.migrations, given.migrations);
   const ownFiles = filesOf(build.migrations);
   if (!build.hasFolder || sqlOfFiles(files) === sqlOfFiles(ownFiles)) return [];
-  const presentStorage = storageFor(linker, files);
-  // The bundle may embed the SQL files as its `schema`. Those lines are not code, so skip them.
-  const code = build.text.split('\n').filter((line) => !hasFiles(line));
-  const misfit = storageFor(linker, ownFiles).misfitWith?.(presentStorage, {
-    code: code.join('\n'),
-    advice: given.isEarly ? waitingAdvice : restoringAdvice,
-  });
-  if (misfit !== undefined)
-    throw new Error(given.isEarly ? `the running build could not go on: ${misfit}` : misfit);
   const ownKeys = keysOf(sourceDefinition.initial);
   if (ownKeys === undefined) return [];
+  const presentStorage = storageFor(linker, files);
   return Object.entries(given.otherKeys()).flatMap(([table, column]) =>
     presentStorage.tables?.includes(table) && !Object.hasOwn(ownKeys, table)
       ? { table, column }

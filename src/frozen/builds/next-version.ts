@@ -22,6 +22,10 @@ import type { Build } from './format.ts';
  */
 const irreversible = /^--\s*kommander:\s*irreversible\s*$/m;
 
+/** The way out for files that cannot run before their deployment. */
+export const deployingAdvice =
+  'Deploy without kommander migrate; the files then run when the last node has the new build';
+
 const rollbackAdvice =
   'To undo a deployment, keep its migrations and its folder of builds, put the earlier source back, and freeze that';
 
@@ -39,7 +43,7 @@ export function refusalOf(
     if (own === undefined && !known.isReversible)
       return `lacks the migration ${known.name}, which has changed the data in a way that this build does not know. ${rollbackAdvice}`;
     if (own !== undefined && !hasTextOf(own, known))
-      return `has another ${known.name} than the cluster has run. Put that back, and make the change in a new migration`;
+      return `has another ${known.name} than the cluster has run. Put that back, make the change in a new migration, and freeze with --replace ${own.name}`;
   }
   return undefined;
 }
@@ -60,10 +64,12 @@ export function earlyFilesOf(
   for (const [at, file] of files.entries()) {
     if (file !== due[at])
       throw new Error(
-        `${file.name} must run after ${due[at]?.name}, which is code of the new build`,
+        `${file.name} must run after ${due[at]?.name}, which is code of the new build. ${deployingAdvice}`,
       );
     if (!knownOf(file).isReversible)
-      throw new Error(`${file.name} is irreversible, so the running build cannot work after it`);
+      throw new Error(
+        `${file.name} is irreversible, so the running build cannot work after it. ${deployingAdvice}`,
+      );
   }
   return files;
 }

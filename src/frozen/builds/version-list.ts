@@ -31,19 +31,19 @@ import { define } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { counterpartsOf, dueOf } from './counterparts.ts';
 import {
-  checkLaterBuild,
-  checkLosses,
   type DueMigration,
   definitionOf,
-  foreignKeysOf,
   keysOf,
+  keysOfOtherTables,
   type Linker,
   stepOf,
   type VersionHistory,
 } from './definitions.ts';
+import { checkFit, checkLosses, missingIndexesOf, type Tables, withDifferingFiles } from './fit.ts';
 import type { Image, Library } from './library.ts';
 import {
   cancelledFor,
+  deployingAdvice,
   earlyFilesOf,
   idOf,
   knownOf,
@@ -58,6 +58,8 @@ export interface Setting {
   readonly image: Image;
   readonly library: Library;
   readonly linker: Linker;
+  /** The node's variable KOMMANDER_UNUSED. */
+  readonly unused: string | undefined;
   /** Adds to the definition of the node's own build the parts that come from the live source. */
   readonly withSource: (frozen: AnyDefinition) => AnyDefinition;
   /** A cache of versions, keyed by everything that defines one: number, build, keys, migrations. */
@@ -128,7 +130,11 @@ export class Numbering {
     } catch (error) {
       // A refused request is no fault of this node's build.
       if (isNumbered) this.candidate = undefined;
-      this.requestRefusal = messageOf(error);
+      this.requestRefusal = withDifferingFiles(
+        messageOf(error),
+        request?.migrations ?? [],
+        history,
+      );
     }
     const newestNumber = this.lastNumber + Number(this.candidate !== undefined);
     this.newest = must(this.at(newestNumber), 'a node has its own build');
@@ -141,6 +147,18 @@ export class Numbering {
       this.history?.migrations ??
       migrations.filter(({ name }) => this.base?.migrationNames.includes(name) ?? true);
     return dueOf(applied, migrations).flatMap(({ name, sql }) => (sql === undefined ? [] : name));
+  }
+
+  /** The indexes of this node's build that the tables lack, if the cluster runs that build. */
+  get missingIndexes(): string[] {
+    const { build } = this.#setting.image.deployedBuild;
+    if (this.history?.versions.at(-1)?.build !== build.id) return [];
+    return missingIndexesOf(this.#tablesAfter(this.history.migrations), build);
+  }
+
+  #tablesAfter(applied: Tables['applied']): Tables {
+    const { linker, image } = this.#setting;
+    return { linker, history: this.history, applied, own: image.deployedBuild.build.migrations };
   }
 
   recordAt(number: number): NumberedBuild | undefined {
@@ -279,9 +297,19 @@ export class Numbering {
       migrations: build.migrations.map(knownOf),
     };
     const refusal = history && refusalOf(build.migrations, history);
-    if (refusal !== undefined) return { history: unproposed, refusal };
+    if (refusal !== undefined)
+      return {
+        history: unproposed,
+        refusal: withDifferingFiles(refusal, build.migrations, history),
+      };
     try {
-      return this.#proposed({ migrations: build.migrations, keys: [] }) ?? { history: unproposed };
+      return (
+        this.#proposed({
+          migrations: build.migrations,
+          keys: [],
+          unused: this.#setting.unused,
+        }) ?? { history: unproposed }
+      );
     } catch (error) {
       return this.#refusedCandidate(unproposed, error);
     }
@@ -296,13 +324,14 @@ export class Numbering {
     if (candidate !== undefined && earlyFiles.length === 0) return undefined;
     if (candidate !== undefined)
       throw new Error(
-        `a deployment is under way: this node has build ${build.id}, and the cluster runs ${lastBuild}`,
+        `a deployment is under way: this node has build ${build.id}, and the cluster runs ${lastBuild}. Finish it, or roll it back`,
       );
     if (earlyFiles.length > 0 && !build.hasFolder)
-      throw new Error('the running build has no folder of migrations');
+      throw new Error(`the running build has no folder of migrations. ${deployingAdvice}`);
     const early = earlyFiles.length === 0 ? undefined : this.#proposed(request, earlyFiles);
-    const builds = { migrations: request.migrations, running: build.migrations };
-    checkLaterBuild(this.#setting.linker, (early?.history ?? history).migrations, builds);
+    const { build: id, migrations, unused } = request;
+    const tables = this.#tablesAfter((early?.history ?? history).migrations);
+    checkFit(tables, { id, migrations }, { role: 'later', unused });
     return early;
   }
 
@@ -327,17 +356,15 @@ export class Numbering {
     // build is needed, for the routing keys of the tables that this build does not know.
     const hasForeignMigrations = migrations.length > build.migrations.length;
     if (draft === undefined || (hasForeignMigrations && !this.#hasLastBuild())) return undefined;
-    const applied = migrations.slice(0, history?.migrations.length ?? 0);
-    checkLosses(linker, applied, { migrations: target.migrations, running: build.migrations });
+    const tables = this.#tablesAfter(migrations);
+    checkLosses(tables, target.migrations);
+    const role = earlyFiles.length > 0 ? 'running' : 'deployed';
+    checkFit(tables, build, { role, unused: target.unused });
     const otherKeys = () => ({
       ...keysOf(this.at(lastNumber)?.definition.initial),
       ...Object.fromEntries(target.keys.map(({ table, column }) => [table, column])),
     });
-    const keys = foreignKeysOf(linker, image.deployedBuild, {
-      migrations,
-      isEarly: earlyFiles.length > 0,
-      otherKeys,
-    });
+    const keys = keysOfOtherTables(linker, image.deployedBuild, { migrations, otherKeys });
     const proposal = { ...draft, version: { ...draft.version, keys } };
     const meaning = { version: proposal.version, migrations };
     // Throws if the definition is invalid with these tables.
@@ -346,7 +373,8 @@ export class Numbering {
   }
 
   #refusedCandidate(history: VersionHistory, error: unknown): Candidate {
-    const reason = messageOf(error);
+    const { migrations } = this.#setting.image.deployedBuild.build;
+    const reason = withDifferingFiles(messageOf(error), migrations, this.history);
     return {
       history,
       cause: error,

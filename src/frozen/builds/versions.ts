@@ -48,6 +48,7 @@ export class BuildVersions implements Versions, Builds {
     oldest?: Versions['oldest'];
     ids?: string[];
     dueFiles?: string[];
+    missingIndexes?: string[];
   } = {};
 
   /**
@@ -72,6 +73,7 @@ export class BuildVersions implements Versions, Builds {
       image,
       library: new Library(image),
       linker,
+      unused: home?.unused,
       withSource,
       versionCache: new Map(),
     };
@@ -165,6 +167,7 @@ export class BuildVersions implements Versions, Builds {
     const { id: build } = this.#setting.image.deployedBuild.build;
     const { number: oldest } = this.oldest;
     this.#derived.dueFiles ??= this.#numbering.dueFiles;
+    this.#derived.missingIndexes ??= this.#numbering.missingIndexes;
     const unrecordedFirst = history?.versions.length ? undefined : base?.history;
     return {
       build,
@@ -177,6 +180,7 @@ export class BuildVersions implements Versions, Builds {
       proposal: candidate?.proposal,
       adoption: unrecordedFirst && { after: 0, ...unrecordedFirst },
       dueFiles: this.#derived.dueFiles,
+      missingIndexes: this.#derived.missingIndexes,
       requestRefusal,
     };
   }

@@ -23,10 +23,10 @@ export interface Order extends Service {
   /** Default: the folder that the service has had so far. */
   readonly migrationsFolder?: string | undefined;
   /**
-   * The value of `--replace`: the name of a frozen migration that may change or be removed, or a
-   * build's `serial`, which stands for all migrations frozen with that build or later.
+   * The values of `--replace`. Each names a frozen migration that may change or be removed,
+   * or a build's `serial`, which stands for all migrations frozen with that build or later.
    */
-  readonly replaced?: string | number | undefined;
+  readonly replaced?: readonly (string | number)[] | undefined;
   /** The values of `--repeat`: frozen migrations in code that may run once more. */
   readonly repeated?: readonly string[] | undefined;
 }
@@ -59,11 +59,14 @@ export function freezeBaselineOf(order: Order): FreezeBaseline {
     folderContents.record?.versions.at(-1)?.number ?? 0,
     ...heads.map((it) => it.serial),
   );
-  const replaced = replacedOf(order, { frozen, lastSerial, isNumbered: heads.length === 0 });
-  const isReplaced = (each: BuildMigration): boolean =>
-    typeof replaced === 'number' ? each.serial >= replaced : each.name === replaced;
+  const known = { frozen, lastSerial, isNumbered: heads.length === 0 };
+  const replaced = (order.replaced ?? []).map((each) => replacedOf(order, each, known));
+  const isReplaced = (migration: BuildMigration): boolean =>
+    replaced.some((each) =>
+      typeof each === 'number' ? migration.serial >= each : migration.name === each,
+    );
   // With `--replace N`, the new build takes the place of build N and of all later ones.
-  const serial = typeof replaced === 'number' ? replaced : lastSerial + 1;
+  const serial = Math.min(lastSerial + 1, ...replaced.filter((each) => typeof each === 'number'));
   const stored = {
     ...folderContents,
     record: folderContents.record && recordBefore(order, folderContents.record, serial),
@@ -113,13 +116,14 @@ function currentsOf({ heads, builds }: FolderContents): Build[] {
  * version: that version would still run the old file, so it must be replaced too.
  */
 function replacedOf(
-  { name, replaced }: Order,
+  { name }: Order,
+  replaced: string | number,
   known: {
     readonly frozen: readonly BuildMigration[];
     readonly lastSerial: number;
     readonly isNumbered: boolean;
   },
-): Order['replaced'] {
+): string | number {
   if (typeof replaced === 'number' && replaced > known.lastSerial)
     throw refusal(`"${name}" has no frozen version ${replaced} to replace`);
   if (typeof replaced !== 'string') return replaced;

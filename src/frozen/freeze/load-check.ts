@@ -18,6 +18,9 @@ import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { storageOf } from '../../services/service/store.ts';
+import { counterpartsOf } from '../builds/counterparts.ts';
+import type { Build } from '../builds/format.ts';
+import type { Image } from '../builds/library.ts';
 import { knownOf, plainVersion } from '../builds/next-version.ts';
 import { imageOf } from '../builds/open-versions.ts';
 import { BuildVersions, historyWith } from '../builds/versions.ts';
@@ -112,26 +115,15 @@ export async function tryBuild(
   const versions = currentBuilds.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
   const bundles = await bundlesOf(order, versions);
   const numbered = record && { record: { ...record, versions }, bundles };
-  const folder = { builds: [...currentBuilds, ...builds.values()], numbered };
+  const folder = { builds: [...baseline.stored.builds.values(), ...builds.values()], numbered };
   const { current } = must(head, 'a folder with a new build has a head');
   // `first` is the build that a cluster is assumed to run if it has recorded none.
   const first = isFirst ? current : undefined;
   try {
     const image = imageOf(folder, { current, first }, createRequire(order.module));
-    // Tell the new build that the cluster runs the previous one as version 1, and check that it can
-    // follow. This is skipped with `--replace`: the build is not meant for a cluster that has run
-    // the old migration.
-    for (const previousBuild of order.replaced === undefined ? currentBuilds : []) {
-      const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
-      const migrations = previousBuild.migrations.map(knownOf);
-      const history = historyWith({
-        after: 0,
-        version: plainVersion(previousBuild, 1),
-        migrations,
-      });
-      opened.hear({ space: 0, history });
-      opened.check();
-    }
+    // With `--replace`, the build is not meant for a cluster that has run the old migration.
+    if (order.replaced === undefined) for (const each of currentBuilds) checkFollows(image, each);
+    else if (!isFirst) checkNotSquashed(baseline, image);
     // Also open the build without any history from a cluster. If it follows the versions of release
     // 0.5.0, `between` throws unless a state can migrate from the last of them.
     const withoutHistory = new BuildVersions(image);
@@ -139,6 +131,37 @@ export async function tryBuild(
       withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
   } catch (cause) {
     throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);
+  }
+}
+
+/** Tells the new build that the cluster runs an earlier one. @throws why it cannot follow that */
+function checkFollows(image: Image, earlier: Build): void {
+  const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
+  const migrations = earlier.migrations.map(knownOf);
+  const history = historyWith({ after: 0, version: plainVersion(earlier, 1), migrations });
+  opened.hear({ space: 0, history });
+  opened.check();
+}
+
+/**
+ * Other files may never have been deployed, but every cluster has run the first. So if that one is
+ * replaced, and files are gone, the build must be able to follow the builds that had them.
+ */
+function checkNotSquashed({ frozen, isReplaced, stored }: FreezeBaseline, image: Image): void {
+  const first = frozen.find(({ sql }) => sql !== undefined);
+  const { migrations } = image.deployedBuild.build;
+  if (first === undefined || !isReplaced(first)) return;
+  try {
+    for (const earlier of stored.builds.values()) {
+      const files = earlier.migrations.filter(({ sql }) => sql !== undefined);
+      if (files.length > 1 && counterpartsOf(files, migrations).size < files.length)
+        checkFollows(image, earlier);
+    }
+  } catch (cause) {
+    throw new Error(
+      'migrations cannot be squashed, because no node of an existing cluster would start. Put the files back. Only if no cluster has run the service, delete its folder of builds, and freeze with --migrations',
+      { cause },
+    );
   }
 }
 

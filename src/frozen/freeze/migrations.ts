@@ -5,6 +5,7 @@
 
 import { join } from 'node:path';
 import { failedAfter, sqlOfFiles } from '../../base/migration-files.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { MigrationCourse } from '../../services/service/store.ts';
 import { counterpartsOf, dueOf } from '../builds/counterparts.ts';
@@ -65,11 +66,15 @@ export function withFiles(
 ): BuildMigration[] {
   const kept = filesOf(frozen.filter((each) => !isReplaced(each)));
   const { added, changed, missing } = differenceIn(folder, kept);
-  for (const migration of kept) {
-    if (!changed.includes(migration) && !missing.includes(migration)) continue;
+  const edited = kept.filter((each) => changed.includes(each) || missing.includes(each));
+  const [migration] = edited;
+  if (migration !== undefined) {
+    const flags = [...frozen.filter(isReplaced), ...edited].map(
+      ({ name }) => `--replace ${shellWord(name)}`,
+    );
     const problem = missing.includes(migration) ? 'is missing' : 'has changed';
     throw refusal(
-      `${shown(join(folder, migration.name))} ${problem}, but it is frozen. Put it back, and make the change in a new migration. Only if it has failed or was never deployed, freeze with --replace ${migration.name}`,
+      `${shown(join(folder, migration.name))} ${problem}, but it is frozen. Put it back, and make the change in a new migration. Only if it has failed or was never deployed, freeze with ${flags.join(' ')}`,
     );
   }
   for (const { name, problem } of added)

@@ -130,7 +130,8 @@ async function* followedEntries(
     if (log === undefined) continue;
     const throughIndex = ends.get(partitionId) ?? 0;
     for await (const run of decodeRecordEntries(runs, record.sequence)) {
-      const entries = run.filter(({ index }) => index <= throughIndex);
+      // The entries of a stopped partition are stored again with each new base.
+      const entries = run.filter(({ index }) => index > log.index && index <= throughIndex);
       if (entries.length === 0) continue;
       if (entries[0]?.index !== log.index + 1)
         throw corruptBackup(`${log.copy.file} has a gap after entry ${log.index}`);

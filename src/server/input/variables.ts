@@ -11,6 +11,8 @@ export const clientVariables = {
   url: 'KOMMANDER_URL',
   profile: 'KOMMANDER_PROFILE',
   profileFile: 'KOMMANDER_PROFILE_FILE',
+  /** The library reads this one in a node too. */
+  unused: 'KOMMANDER_UNUSED',
   /** Set for a program that runs under a lease, which may be `kommander` again. */
   fencingToken: 'KOMMANDER_FENCING_TOKEN',
   jobId: 'KOMMANDER_JOB_ID',

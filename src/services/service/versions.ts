@@ -69,6 +69,8 @@ export interface BuildsHome {
   readonly runsSource: boolean;
   /** Where the node keeps builds: a directory, or else their sources by their names. */
   readonly store: string | Map<string, string>;
+  /** The node's variable KOMMANDER_UNUSED. */
+  readonly unused?: string | undefined;
 }
 
 /**

@@ -2,8 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkedSchema } from '../schema.ts';
-import { incompatibilityOf } from '../schema-compatibility.ts';
+import { misfitsOf, risksOf } from '../schema-compatibility.ts';
 import { lossIn } from './losses.ts';
 
 const first = 'CREATE TABLE t (id INTEGER PRIMARY KEY, a TEXT, b TEXT); CREATE TABLE p (id UNIQUE)';
@@ -27,6 +26,7 @@ function lossOf(applied: readonly string[], own: readonly string[]): string {
 
 const [addC, addD] = ['ALTER TABLE t ADD c', 'ALTER TABLE t ADD d'] as const;
 const index = 'CREATE UNIQUE INDEX i ON t (a)';
+const plainIndex = 'CREATE INDEX i ON t (a)';
 const trigger = (text: string): string =>
   `DROP TRIGGER IF EXISTS g; CREATE TRIGGER g AFTER DELETE ON t BEGIN SELECT '${text}'; END`;
 
@@ -112,6 +112,7 @@ const losses: Readonly<Record<string, Case>> = {
     [
       'CREATE TABLE u (id, a, b, c, d); INSERT INTO u SELECT * FROM t',
       'CREATE TABLE u (id, a, b, c, d); INSERT INTO u (id, a, b, c, d) SELECT t.* FROM t',
+      'DELETE FROM p WHERE (id, 1, 2, 3, 4) IN (SELECT * FROM t)',
       "INSERT INTO main.t VALUES (1, 'a', 'b', 'c', 'd')",
       "INSERT OR IGNORE INTO `t` AS row SELECT 1, 'a', 'b', 'c', 'd'",
     ].map((sql): [string, Case] => [
@@ -139,6 +140,14 @@ const harmless: Readonly<Record<string, readonly [readonly string[], readonly st
     [addC],
     ["INSERT INTO t (a) VALUES ('x'); DELETE FROM t WHERE a = ''; REPLACE INTO p VALUES (1)"],
   ],
+  'loses an unknown index that is not unique': [[plainIndex], [rebuild()]],
+  'deletes or updates rows that a subquery with * chooses': [
+    [addD],
+    [
+      `DELETE FROM t WHERE id IN (SELECT id FROM (SELECT * FROM t));
+      UPDATE t SET a = '' WHERE id IN (SELECT * FROM p)`,
+    ],
+  ],
   'gives up a table with an unknown index': [[index], ['DROP TABLE t']],
   'creates the lost index again': [[index], [rebuild(), index.replace('X', 'X IF NOT EXISTS')]],
   'drops the lost index by its name': [[index], [rebuild(), 'DROP INDEX IF EXISTS "I"']],
@@ -161,19 +170,24 @@ const harmless: Readonly<Record<string, readonly [readonly string[], readonly st
 for (const [what, [applied, own]] of Object.entries(harmless))
   test(`a migration may run if it ${what}`, () => assert.equal(lossOf(applied, own), ''));
 
-function lackOf(own: readonly string[], present: readonly string[]): string {
-  const schemaOf = (all: readonly string[]) =>
-    checkedSchema({ schema: [first, ...all].join(';') }, true);
-  return incompatibilityOf(schemaOf(own), schemaOf(present), { code: '', advice: '' }) ?? '';
+const schemasOf = (own: readonly string[], present: readonly string[]) => ({
+  expected: [first, ...own].join(';'),
+  present: [first, ...present].join(';'),
+});
+
+function lackOf(own: readonly string[], present: readonly string[], user = {}): string {
+  return misfitsOf(schemasOf(own, present), { code: '', isRunning: false, ...user })
+    .flatMap(({ problem, missingIndex }) => (missingIndex ? [] : problem))
+    .join('\n');
 }
 
-test('a build needs its indexes as they are, and its triggers and views in any revision', () => {
+test('a build needs its unique indexes as they are, and its triggers and views in any revision', () => {
   const view = 'CREATE VIEW v (one) AS SELECT 1';
   assert.match(lackOf([index], []), /needs the index i/);
   assert.match(lackOf([index], [index.replace('UNIQUE', '')]), /needs the index i/);
   assert.match(lackOf([rebuild('a UNIQUE, b')], []), /needs UNIQUE \(a\) of t/);
   assert.match(lackOf([trigger('x')], []), /needs the trigger g/);
-  assert.match(lackOf([view], []), /needs the column v\.one/);
+  assert.match(lackOf([view], []), /needs the view v/);
   assert.equal(lackOf([trigger('x'), view], [trigger('y'), `${view} + 1`]), '');
   assert.equal(lackOf([rebuild("a DEFAULT 'x' NOT NULL, b")], [index]), '');
 });
@@ -182,4 +196,40 @@ test('a trigger that inserts by position needs its order of the columns', () => 
   const copying = 'CREATE TRIGGER g AFTER DELETE ON p BEGIN INSERT INTO t VALUES (1,2,3,4,5); END';
   assert.match(lackOf([addC, addD, copying], [addD, addC, copying]), /^the trigger g copies/);
   assert.equal(lackOf([addC, addD, copying], [addC, addD, copying, index]), '');
+});
+
+test('a build needs an index that is not unique only if a statement names it', () => {
+  assert.equal(lackOf([plainIndex], []), '');
+  assert.equal(lackOf([plainIndex], ['CREATE INDEX i ON t (a, b)'], { code: 'INDEXED BY i' }), '');
+  assert.match(lackOf([plainIndex], [], { code: 'FROM t\\nINDEXED BY \\"I\\"' }), /the index i/);
+});
+
+test('a running build must be able to write what it could, but a rollback need not', () => {
+  const own = [rebuild("a DEFAULT 'x', b")];
+  for (const [present, problem] of [
+    [rebuild("a DEFAULT 'x' NOT NULL, b"), /write NULL to t\.a/],
+    [rebuild("a DEFAULT 'x', b NOT NULL"), /without t\.b, which would be NOT NULL/],
+    [rebuild('a, b'), /t\.a, which would lose its default/],
+    [rebuild("a DEFAULT 'x', b CHECK (b > 0)"), /violate CHECK/],
+    [rebuild("a DEFAULT 'x', b REFERENCES p (id)"), /violate the foreign key/],
+    [rebuild("a DEFAULT 'x', b").replace('INTEGER', 'INT'), /t\.id, which would lose/],
+    ['ALTER TABLE t DROP b; ALTER TABLE t ADD b AS (a)', /t\.b, which would be generated/],
+    ['ALTER TABLE t RENAME TO u; CREATE VIEW t AS SELECT * FROM u', /become a view/],
+    [`${addC} DEFAULT ''; CREATE UNIQUE INDEX i ON t (c)`, /violate the index i/],
+    [rebuild("a DEFAULT 'y', b").replace('KEY', 'KEY NOT NULL'), /^$/],
+    [`${addC} CHECK (c > 0) REFERENCES p (id); CREATE UNIQUE INDEX i ON t (c)`, /^$/],
+  ] as const) {
+    assert.match(lackOf(own, [...own, present], { isRunning: true }), problem);
+    assert.equal(lackOf(own, [...own, present]), '');
+  }
+});
+
+test('a unique index and a revised CHECK are risks, and no reason to refuse', () => {
+  const [own, present] = [[rebuild('a, b CHECK (b < 2)')], [rebuild('a, b CHECK (b < 3)'), index]];
+  assert.equal(lackOf(own, present, { isRunning: true }), '');
+  assert.deepEqual(risksOf(schemasOf(own, present)), [
+    'violates CHECK ( b < 3 ) of t',
+    'violates the index i',
+  ]);
+  assert.deepEqual(risksOf(schemasOf([], [addC, plainIndex])), []);
 });

@@ -9,12 +9,15 @@
 import { sqlOfFiles } from '../../base/migration-files.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { MigrationCourse } from '../../services/service/store.ts';
-import { isSign, type SqlStatement, statementsOf, wordOf } from '../sql.ts';
+import { isSign, quoted, type SqlStatement, statementsOf, wordOf } from '../sql.ts';
 import {
+  identitiesOf,
+  identityOf,
+  isPlainIndex,
   misplacementBy,
   type SchemaObject,
-  type SchemaObjects,
   type ScratchSchema,
+  tokensOf,
   withTwoSchemas,
 } from './scratch-schema.ts';
 
@@ -33,34 +36,48 @@ interface Rehearsal {
   readonly expected: ScratchSchema;
   /** By the keys of the objects. */
   readonly losses: Map<string, Loss>;
-  /** The titles of the objects that a `DROP` has named. */
-  readonly named: Set<string>;
+  /** For the identity of each object that a `DROP` has named, the file with that statement. */
+  readonly named: Map<string, string>;
+  /** Whether it is worth a refusal that the object goes or comes back. */
+  readonly matters: (object: SchemaObject) => boolean;
 }
 
 /** What the due files would lose or misplace, or why they would fail, and what to do about it. */
-export function lossIn({ applied, own, later = [] }: MigrationCourse): string | undefined {
+export function lossIn({ applied, own, later }: MigrationCourse): string | undefined {
   if (!own.some(({ isDue }) => isDue)) return undefined;
   return withTwoSchemas((present, expected) => {
-    const rehearsal: Rehearsal = { present, expected, losses: new Map(), named: new Set() };
+    // A cluster reports an index that it lacks. After a merge, nothing but `freeze` could tell.
+    const matters = (object: SchemaObject): boolean => later !== undefined || !isPlainIndex(object);
+    const rehearsal: Rehearsal = {
+      present,
+      expected,
+      matters,
+      losses: new Map(),
+      named: new Map(),
+    };
     present.run(sqlOfFiles(applied));
-    const before = titlesOf(present.objects());
+    const before = identitiesOf(present.objects());
     const rowCounts = present.rowCounts();
     for (const file of own) {
       const problem = file.isDue ? problemOfRun(rehearsal, file) : expected.run(file.sql);
       if (problem !== undefined) return problem;
       reviewLosses(rehearsal);
     }
-    const wanted = titlesOf(expected.objects());
+    const wanted = identitiesOf(expected.objects());
     const revived = [...present.objects().values()].filter(
-      ({ sql, title }) => sql !== null && !before.has(title) && !wanted.has(title),
+      (it) =>
+        it.sql !== null &&
+        matters(it) &&
+        !before.has(identityOf(it)) &&
+        !wanted.has(identityOf(it)),
     );
-    for (const file of later) {
+    for (const file of later ?? []) {
       present.run(sqlOfFiles([file]));
-      noteNames(rehearsal, statementsOf(file.sql));
+      noteNames(rehearsal, file);
       reviewLosses(rehearsal);
     }
-    const after = titlesOf(present.objects());
-    const surplus = revived.find(({ title }) => after.has(title));
+    const after = identitiesOf(present.objects());
+    const surplus = revived.find((it) => after.has(identityOf(it)));
     if (surplus === undefined)
       return remainingLoss(rehearsal) ?? brokenUser(rehearsal) ?? lostRows(rehearsal, rowCounts);
     return `its migrations would bring back ${surplus.title}, which one that has run already removes. Add a migration with \`${dropOf(surplus)}\`, and freeze that`;
@@ -88,17 +105,17 @@ function problemOfRun(rehearsal: Rehearsal, { name, sql }: File): string | undef
     try {
       present.run(step);
     } catch (error) {
-      return `${messageOf(error)}. The cluster has run other migrations than that file expects. If it is a backport, give it exactly the text of the original, and freeze with --replace ${name}. Otherwise: ${adviceToRewrite(name)}`;
+      return `${messageOf(error)}. The cluster has run other migrations than that file expects. ${adviceForFailure(statement, name)}`;
     }
     const rows = isDrop(statement) ? present.rows() : undefined;
     for (const [key, object] of unknown)
       if (rows?.has(object.row) === false) dropped.set(key, object);
   }
-  noteNames(rehearsal, statements);
+  noteNames(rehearsal, { name, sql });
   for (const [key, object] of dropped) {
     if (object.kind === 'table' || object.kind === 'column')
       return `${name} would delete ${object.title} with its values, which it does not know. ${adviceToRewrite(name)}`;
-    if (!isGivenUp(present, object.table, statements))
+    if (rehearsal.matters(object) && !isGivenUp(present, object.table, statements))
       losses.set(key, { object, file: name, isKnown: false });
   }
   return undefined;
@@ -122,11 +139,8 @@ function rewrittenColumn(
   const at = words.indexOf('into');
   const table = nameAfter(at);
   if (at === -1 || (words[at - 1] !== 'replace' && !emptied.has(table))) return undefined;
-  const known = expected.columnsOf(table).split(', ');
-  const column = present
-    .columnsOf(table)
-    .split(', ')
-    .find((each) => !known.includes(each));
+  const known = expected.columnsOf(table);
+  const column = present.columnsOf(table).find((each) => !known.includes(each));
   return column && `${table}.${column}`;
 }
 
@@ -139,12 +153,12 @@ function isGivenUp(
   const copies = ({ tokens }: SqlStatement): boolean =>
     tokens.some((token) => wordOf(token) === 'select') &&
     tokens.some(({ value }) => value === table);
-  return present.columnsOf(table) === '' && !statements.some(copies);
+  return present.columnsOf(table).length === 0 && !statements.some(copies);
 }
 
-function noteNames({ named }: Rehearsal, statements: readonly SqlStatement[]): void {
-  for (const { tokens } of statements.filter(isDrop))
-    named.add(`the ${wordOf(tokens[1])} ${tokens.at(-1)?.value}`);
+function noteNames({ named }: Rehearsal, file: File): void {
+  for (const { tokens } of statementsOf(file.sql).filter(isDrop))
+    named.set(identityOf({ kind: wordOf(tokens[1]), name: tokens.at(-1)?.value ?? '' }), file.name);
 }
 
 function reviewLosses({ present, expected, losses }: Rehearsal): void {
@@ -159,14 +173,15 @@ function reviewLosses({ present, expected, losses }: Rehearsal): void {
 /** A loss is meant if the build has had the object and has removed it, or drops it by its name. */
 function remainingLoss({ expected, losses, named }: Rehearsal): string | undefined {
   const wants = expected.objects();
-  const wantedTitles = titlesOf(wants);
+  const wanted = identitiesOf(wants);
   for (const [key, { object, file, isKnown }] of losses) {
     const { title, sql } = object;
+    const identity = identityOf(object);
     // A build that needs an index refuses another of its name, but would take another trigger.
-    const isReplaceable = object.kind === 'index' || !wantedTitles.has(title);
-    if (!wants.has(key) && (isKnown || (named.has(title) && isReplaceable))) continue;
+    const isReplaceable = object.kind === 'index' || !wanted.has(identity);
+    if (!wants.has(key) && (isKnown || (named.has(identity) && isReplaceable))) continue;
     const advice =
-      sql === null || (wantedTitles.has(title) && !wants.has(key))
+      sql === null || (wanted.has(identity) && !wants.has(key))
         ? adviceToRewrite(file)
         : `Add a migration that creates it again with IF NOT EXISTS, or that has \`${dropOf(object)}\`, and freeze that`;
     return `${file} would remove ${title}, which it does not know. ${advice}`;
@@ -180,18 +195,20 @@ function remainingLoss({ expected, losses, named }: Rehearsal): string | undefin
  */
 function brokenUser({ present, expected, named }: Rehearsal): string | undefined {
   const wants = expected.objects();
-  for (const [key, { title, sql }] of present.objects()) {
-    const tokens = statementsOf(sql ?? title)[0]?.tokens ?? [];
-    const gone = tokens.find(
-      ({ value }, at) =>
-        ['from', 'join', 'into', 'update', 'to'].includes(wordOf(tokens[at - 1])) &&
-        named.has(`the table ${value}`) &&
-        present.columnsOf(value) === '',
-    );
-    if (gone !== undefined && !wants.has(key))
-      return `its migrations would drop the table ${gone.value}, and so break ${title}, which they do not know. ${adviceToRewrite('FILE')}`;
-  }
+  for (const [key, object] of present.objects())
+    for (const name of wants.has(key) ? [] : tablesUsedBy(object)) {
+      const file = named.get(identityOf({ kind: 'table', name }));
+      if (file !== undefined && present.columnsOf(name).length === 0)
+        return `${file} would drop the table ${name}, and so break ${object.title}, which it does not know. ${adviceToRewrite(file)}`;
+    }
   return undefined;
+}
+
+function tablesUsedBy(object: SchemaObject): string[] {
+  if (object.kind === 'foreignKey') return [object.name];
+  return tokensOf(object).flatMap(({ value }, at, tokens) =>
+    ['from', 'join', 'into', 'update'].includes(wordOf(tokens[at - 1])) ? value : [],
+  );
 }
 
 /** Rows that a backported file has inserted, and that a file before it in the build deletes. */
@@ -206,18 +223,19 @@ function lostRows(
   return undefined;
 }
 
+function adviceForFailure(statement: SqlStatement, file: string): string {
+  if (isDrop(statement)) return `Add IF EXISTS to that DROP, and freeze with --replace ${file}`;
+  return `If it is a backport, give it exactly the text of the original, and freeze with --replace ${file}. Otherwise: ${adviceToRewrite(file)}`;
+}
+
 function adviceToRewrite(file: string): string {
   return `Delete that file, add the migrations of the other branch, write it anew behind them under another name, and freeze with --replace ${file}`;
 }
 
-function dropOf({ kind, title }: SchemaObject): string {
-  return `DROP ${kind.toUpperCase()} IF EXISTS ${title.slice(`the ${kind} `.length)}`;
+function dropOf({ kind, name }: SchemaObject): string {
+  return `DROP ${kind.toUpperCase()} IF EXISTS ${/^[a-z_]\w*$/.test(name) ? name : quoted(name)}`;
 }
 
 function isDrop({ tokens }: SqlStatement): boolean {
   return wordOf(tokens[0]) === 'drop';
-}
-
-function titlesOf(objects: SchemaObjects): Set<string> {
-  return new Set(Array.from(objects.values(), ({ title }) => title));
 }

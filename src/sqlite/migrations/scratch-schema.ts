@@ -17,12 +17,27 @@ import {
 
 /** One thing that a schema has. */
 export interface SchemaObject {
-  /** `unique` is a primary key or a UNIQUE constraint, and `constraint` any other, or a default. */
-  readonly kind: 'table' | 'column' | 'index' | 'trigger' | 'view' | 'unique' | 'constraint';
-  /** Its name in a message, such as `the index by_title`. */
+  /**
+   * `unique` is a primary key or a UNIQUE constraint, `check` a CHECK or STRICT, and `constraint`
+   * any other, or a default.
+   */
+  readonly kind:
+    | 'table'
+    | 'column'
+    | 'index'
+    | 'trigger'
+    | 'view'
+    | 'unique'
+    | 'check'
+    | 'foreignKey'
+    | 'constraint';
+  /** How a message calls it, such as `the index by_title`. */
   readonly title: string;
-  /** In lower case. */
+  /** In lower case, as all names here. For a foreign key, the table to which it refers. */
+  readonly name: string;
   readonly table: string;
+  /** The columns of its table that an index, `unique`, `check` or `foreignKey` concerns. */
+  readonly columns: readonly string[];
   /** Its row in `sqlite_schema`, or that of its table. A renamed object keeps its row. */
   readonly row: number;
   /** The statement that has created an index, a trigger or a view. */
@@ -41,24 +56,25 @@ const objectsSql = `WITH
   columns AS (SELECT row, "table", "table" || '.' || lower(part.name) AS name, "notnull", dflt_value,
       upper(part.type) AS type
     FROM tables, pragma_table_xinfo("table") part)
-  SELECT type AS kind, 'the ' || type || ' ' || name AS title, "table", row, sql FROM own
-  UNION ALL SELECT 'column', 'the column ' || name, "table", row, NULL FROM columns
-  UNION ALL SELECT 'constraint', 'the type ' || type || ' of ' || name, "table", row, NULL
+  SELECT type AS kind, 'the ' || type || ' ' || name AS title, name, "table", row, sql, '[]' AS columns
+    FROM own
+  UNION ALL SELECT 'column', 'the column ' || name, name, "table", row, NULL, '[]' FROM columns
+  UNION ALL SELECT 'constraint', 'the type ' || type || ' of ' || name, name, "table", row, NULL, '[]'
     FROM columns WHERE type <> ''
-  UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, "table", row, NULL
+  UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, name, "table", row, NULL, '[]'
     FROM columns WHERE "notnull"
-  UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, "table", row, NULL
+  UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, name, "table", row, NULL, '[]'
     FROM columns WHERE dflt_value NOT NULL
   UNION ALL SELECT 'unique', 'UNIQUE (' || group_concat(lower(part.name), ', ') || ') of ' || "table",
-      "table", row, NULL
+      '', "table", row, NULL, json_group_array(lower(part.name))
     FROM tables, pragma_index_list("table") list, pragma_index_info(list.name) part
     WHERE origin <> 'c' GROUP BY list.name
-  UNION ALL SELECT 'constraint',
+  UNION ALL SELECT 'foreignKey',
       'the foreign key from ' || tables.name || '.' || lower("from") || ' to ' || lower(pair."table"),
-      tables.name, row, NULL
+      lower(pair."table"), tables.name, row, NULL, json_array(lower("from"))
     FROM tables, pragma_foreign_key_list(tables.name) pair
   UNION ALL SELECT 'constraint', 'ON DELETE ' || on_delete || ' of ' || tables.name || '.' || lower("from"),
-      tables.name, row, NULL
+      '', tables.name, row, NULL, '[]'
     FROM tables, pragma_foreign_key_list(tables.name) WHERE on_delete <> 'NO ACTION'`;
 
 export class ScratchSchema {
@@ -80,9 +96,19 @@ export class ScratchSchema {
   }
 
   objects(): SchemaObjects {
-    const all = this.all<SchemaObject>(objectsSql).flatMap((each) =>
-      each.kind === 'table' ? [{ ...each, sql: null }, ...clausesOf(each)] : each,
-    );
+    const rows = this.all<Omit<SchemaObject, 'columns'> & { readonly columns: string }>(objectsSql);
+    const all = rows.flatMap((row): SchemaObject[] => {
+      const object = { ...row, columns: JSON.parse(row.columns) as string[] };
+      if (row.kind !== 'table' && row.kind !== 'index') return [object];
+      const columns = this.columnsOf(row.table);
+      if (row.kind === 'table')
+        return [{ ...object, sql: null }, ...clausesOf({ ...object, columns })];
+      const tokens = tokensOf(object);
+      const list = tokens.slice(tokens.findIndex((token) => isSign(token, '(')));
+      return [
+        { ...object, columns: columns.filter((name) => list.some((it) => it.value === name)) },
+      ];
+    });
     return new Map(all.map((each) => [normalized(each.sql ?? each.title), each]));
   }
 
@@ -93,10 +119,10 @@ export class ScratchSchema {
   }
 
   /** The columns of a table or a view, in their order; empty if there is none of this name. */
-  columnsOf(table: string): string {
+  columnsOf(table: string): string[] {
     const sql = 'SELECT lower(name) AS name FROM pragma_table_xinfo(?)';
     const found = this.all<{ readonly name: string }>(sql, table);
-    return found.map(({ name }) => name).join(', ');
+    return found.map(({ name }) => name);
   }
 
   /** How many rows the migrations have put into each table. */
@@ -114,6 +140,32 @@ export class ScratchSchema {
   close(): void {
     this.#connection.close();
   }
+}
+
+/** The tokens of the statement that has created the object, if it has one. */
+export function tokensOf({ sql }: SchemaObject): readonly Token[] {
+  return statementsOf(sql ?? '')[0]?.tokens ?? [];
+}
+
+/** Whether it is an index that is not unique, and so only makes statements faster. */
+export function isPlainIndex(object: SchemaObject): boolean {
+  return object.kind === 'index' && wordOf(tokensOf(object)[1]) !== 'unique';
+}
+
+/** Equal for two revisions of a table, an index, a trigger or a view. */
+export function identityOf({
+  kind,
+  name,
+}: {
+  readonly kind: string;
+  readonly name: string;
+}): string {
+  return `${kind} ${name}`;
+}
+
+/** The identities of all these objects. */
+export function identitiesOf(objects: SchemaObjects): Set<string> {
+  return new Set(Array.from(objects.values(), identityOf));
 }
 
 /** Runs `compare` on two empty databases. */
@@ -137,17 +189,40 @@ export function misplacementBy(
   tokens: readonly Token[],
   { expected, present }: { readonly expected: ScratchSchema; readonly present: ScratchSchema },
 ): string | undefined {
-  for (const table of positionalNames(tokens)) {
-    const [wanted, found] = [expected.columnsOf(table), present.columnsOf(table)];
+  for (const table of partsOf(tokens).flatMap((part) => [...positionalNames(part)])) {
+    const [wanted, found] = [expected, present].map((each) => each.columnsOf(table).join(', '));
     if (wanted !== '' && found !== '' && wanted !== found)
       return `copies values by position, and expects the columns of ${table} as (${wanted}), but they are (${found})`;
   }
   return undefined;
 }
 
+/** The head of a trigger and each statement of its body. Any other statement is one part. */
+function partsOf(tokens: readonly Token[]): Token[][] {
+  const parts: Token[][] = [[]];
+  const isTrigger = wordOf(tokens[0]) === 'create';
+  for (const token of tokens) {
+    const beginsBody = isTrigger && parts.length === 1 && wordOf(token) === 'begin';
+    if (beginsBody || isSign(token, ';')) parts.push([]);
+    else parts.at(-1)?.push(token);
+  }
+  return parts;
+}
+
+/**
+ * Whether the order of the columns of a `*` can matter: in an insert, in a compound that an update
+ * reads, or beside a list of columns, as in `(a, b) IN (SELECT * …)`.
+ */
+function pairsColumns(tokens: readonly Token[]): boolean {
+  const words = tokens.map(wordOf);
+  if (words.includes('into') || (words.includes('update') && words.includes('union'))) return true;
+  const signs = tokens.map((it) => (it.kind === 'text' ? '' : it.value)).join(' ');
+  return /,[^()]*\) (?:not )?(?:in|as|=) \( (?:select|with) /.test(signs);
+}
+
 /** The target of each insert without a list of columns, and all names that a `*` may stand for. */
 function positionalNames(tokens: readonly Token[]): Set<string> {
-  const hasStar = tokens.some((_, at) => isStar(tokens, at));
+  const hasStar = pairsColumns(tokens) && tokens.some((_, at) => isStar(tokens, at));
   const names = new Set<string>();
   for (const [at, { kind, value }] of tokens.entries()) {
     if (kind === 'sign') continue;
@@ -172,24 +247,30 @@ function isStar(tokens: readonly Token[], at: number): boolean {
 
 /** The clauses of a table that no pragma lists. */
 function clausesOf(table: SchemaObject): SchemaObject[] {
-  const tokens = statementsOf(table.sql ?? '')[0]?.tokens ?? [];
-  const titles: string[] = [];
+  const tokens = tokensOf(table);
+  const clauses: SchemaObject[] = [];
+  const add = (kind: SchemaObject['kind'], title: string, columns = table.columns): void =>
+    void clauses.push({ ...table, kind, title, columns, sql: null });
   let [depth, column] = [0, ''];
   for (const [at, token] of tokens.entries()) {
     const [word, next] = [wordOf(token), tokens[at + 1]?.value];
     depth += Number(isSign(token, '(')) - Number(isSign(token, ')'));
     if (depth === 1 && (isSign(token, ',') || isSign(token, '('))) column = next ?? '';
-    if (word === 'check') titles.push(`CHECK ${parenthesisAt(tokens, at + 1)} of ${table.table}`);
+    if (word === 'check') {
+      const parts = parenthesisAt(tokens, at + 1);
+      const columns = table.columns.filter((name) => parts.includes(name));
+      add('check', `CHECK ${parts.join(' ')} of ${table.table}`, columns);
+    }
     if (word === 'collate' && depth === 1)
-      titles.push(`COLLATE ${next} of ${table.table}.${column}`);
-    if (word === 'autoincrement' || (word === 'strict' && depth === 0 && at > 2))
-      titles.push(`${word.toUpperCase()} of ${table.table}`);
+      add('constraint', `COLLATE ${next} of ${table.table}.${column}`);
+    if (word === 'autoincrement') add('constraint', `AUTOINCREMENT of ${table.table}`);
+    if (word === 'strict' && depth === 0 && at > 2) add('check', `STRICT of ${table.table}`);
   }
-  return titles.map((title) => ({ ...table, kind: 'constraint', title, sql: null }));
+  return clauses;
 }
 
-/** The text from a parenthesis to its match. drizzle-kit may put a table before each column. */
-function parenthesisAt(tokens: readonly Token[], start: number): string {
+/** The words from a parenthesis to its match. drizzle-kit may put a table before each column. */
+function parenthesisAt(tokens: readonly Token[], start: number): string[] {
   const parts: string[] = [];
   let depth = 0;
   for (const token of tokens.slice(start)) {
@@ -198,5 +279,5 @@ function parenthesisAt(tokens: readonly Token[], start: number): string {
     else parts.push(token.kind === 'text' ? `'${token.value}'` : token.value);
     if (depth === 0) break;
   }
-  return parts.join(' ');
+  return parts;
 }

@@ -190,6 +190,8 @@ export interface ActiveModel {
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   /** Whether the model expects this error of a start. The node is then started again. */
   readonly expectsRefusal: ((nodeId: NodeId, error: unknown) => boolean) | undefined;
+  /** Whether the model deploys nodes without a machine, whose replicas then stop. */
+  readonly dropsMachines: boolean;
   keyOf(entry: CommittedEntry): string | undefined;
   /** The partitions with a machine in memory that is never split or merged. */
   readonly fixedIds: readonly PartitionId[];

@@ -8,6 +8,7 @@
 import { invalidOption } from '../../base/errors.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { codeHashOf } from '../../node/shared/index.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
@@ -51,7 +52,11 @@ export function sentOptions(channel: ChannelToThread, options: NodeOptions): Sen
     transport: sentBlueprint(channel, 'transport', transport),
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
     hasMachines: stateMachine !== undefined,
-    names: Object.entries(machines).map(([name, each]) => [name, each === stateMachine]),
+    names: Object.entries(machines).map(([name, each]) => [
+      name,
+      each === stateMachine,
+      codeHashOf(each),
+    ]),
     savedIndex: savedIndex && channel.register(async (id: PartitionId) => savedIndex(id)),
     hasLogger: logger !== undefined,
     eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],

@@ -2,13 +2,15 @@
 // come from the branches of generated projects (`branches/project.ts`), and some are migrated
 // before they are deployed. After each deployment, the tables must be those that plain SQLite gets
 // from the same files. A release that would lose something must be refused, and a harmless one must
-// not.
+// not. Where a refusal offers KOMMANDER_UNUSED, the operator sets it if it is true. One
+// release adds a third service, is rolled back, and is deployed again.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { OwnNode } from '../../../src/node/shared/api/node.ts';
 import { keptBuildsKey } from '../../../src/node/shared/frozen-machines.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { defineMachine } from '../../../src/services/machine.ts';
 import { type SqlDriver, sqlCalls, sqlDriver } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { profiles } from '../../../src/testing/simulation/plan/profiles.ts';
@@ -18,9 +20,12 @@ import {
   type Column,
   columnsOf,
   columnsSql,
+  earlyVerdictOf,
   fillingsOf,
   irreversible,
   type SqlFile,
+  trueOfferIn,
+  usageOf,
   type Verdict,
   verdictOf,
   withDatabase,
@@ -36,6 +41,8 @@ const counters = {
   blocked: 'a migration has failed on the rows of one service, and the other has waited',
   migratedFirst: 'files have run before their release was deployed',
   migrationRefused: 'files were refused before their release was deployed',
+  declared: 'the operator has said that a build does not use what is gone',
+  serviceReturned: 'an added service was rolled back, and has continued',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
 
@@ -47,7 +54,14 @@ interface Build {
   readonly title: string;
   readonly files: Release;
 }
-type Image = Readonly<Record<Name, Build>>;
+type Image = Readonly<Record<Name, Build>> & { readonly hasNotes?: true };
+
+/** The service that a later release adds. */
+const notes = defineMachine({
+  initial: () => ({ text: '' }),
+  commands: { write: (state, text: string) => (state.text = text) },
+  queries: { text: (state) => state.text },
+});
 
 /** One service: its project, and what the operator knows of its state. */
 class Service {
@@ -59,19 +73,28 @@ class Service {
   readonly statements: Pick<SqlFile, 'sql'>[] = [...firstRelease];
   readonly #builds = new Map<Release, Build>();
 
-  constructor(project: Project) {
+  readonly #name: Name;
+
+  constructor(name: Name, project: Project) {
+    this.#name = name;
     this.project = project;
   }
 
   buildOf(files: Release): Build {
     const known = this.#builds.get(files);
     if (known !== undefined) return known;
-    const title = `release ${this.#builds.size}`;
+    const title = `${this.#name} ${this.#builds.size}`;
     const { commands, queries } = sqlCalls();
     const definition = { commands, queries: { ...queries, title: () => title } };
-    const build = { id: this.builds.add(title, definition, migrationsOf(files)), title, files };
+    const source = usageOf(files).statements.join('; ');
+    const id = this.builds.add(title, definition, migrationsOf(files), source);
+    const build = { id, title, files };
     this.#builds.set(files, build);
     return build;
+  }
+
+  filesOf(id: string): Release {
+    return [...this.#builds.values()].find((it) => it.id === id)?.files ?? [];
   }
 
   /** A folder that carries every build, since a disk may be lost. */
@@ -95,6 +118,10 @@ interface Platform {
   wanted: Image;
   /** Why a node has not started with the last image. The platform then goes back. */
   refusal: string | undefined;
+  /** The variable KOMMANDER_UNUSED of the nodes. */
+  unused: string;
+  /** Whether any image has had `notes`. When the faults end, all nodes then get it back. */
+  hadNotes: boolean;
 }
 
 /** Ends the operator's step when the faults are over. */
@@ -114,6 +141,7 @@ class Operator {
     const { random } = this.#client;
     for (const name of names) await this.#fill(name);
     if (random.below(6) === 0) return this.#deployFailing();
+    if (!running.hasNotes && random.below(12) === 0) return this.#addService();
     const wanted = { ...running };
     for (const name of oneOf(random, [names, names, ['desk'], ['shop']] as const)) {
       const service = services[name];
@@ -124,13 +152,15 @@ class Operator {
     for (const name of names) await this.#compare(name);
   }
 
-  async #deploy(wanted: Image): Promise<void> {
+  async #deploy(wanted: Image, unused = ''): Promise<void> {
     const platform = this.#platform;
     const { run, services, running } = platform;
     const verdicts = names.map((name) => verdictOf(services[name].ran, wanted[name].files));
-    Object.assign(platform, { wanted, refusal: undefined });
+    Object.assign(platform, { wanted, unused, refusal: undefined });
     await this.#until(async (at) => platform.refusal !== undefined || this.#runs(at, wanted));
     if (platform.refusal !== undefined) {
+      const offer = this.#offerIn(platform.refusal, unused);
+      if (offer !== undefined) return this.#goBack().then(() => this.#deploy(wanted, offer));
       const isHarmless = verdicts.every((each) => each.isHarmless);
       run.check(!isHarmless, 'A harmless release takes over', () => `${platform.refusal}`);
       run.count('refused');
@@ -147,6 +177,15 @@ class Operator {
       if (ran.length > files.length) run.count('rolledBack');
     }
     platform.running = wanted;
+  }
+
+  /** What a refusal tells the operator to declare, if that is true. */
+  #offerIn(refusal: string, declared: string): string | undefined {
+    const { run, services } = this.#platform;
+    const offer = trueOfferIn(refusal, (id) => names.flatMap((name) => services[name].filesOf(id)));
+    run.check(offer !== declared, 'The advice of a refusal helps', () => refusal);
+    if (offer !== undefined) run.count('declared');
+    return offer;
   }
 
   #noteSwitch(name: Name, { harm, due }: Verdict): void {
@@ -178,6 +217,37 @@ class Operator {
     await this.#goBack();
   }
 
+  async #addService(): Promise<void> {
+    const platform = this.#platform;
+    const { run, started, running: without } = platform;
+    const added: Image = { ...without, hasNotes: true };
+    const roll = (image: Image): Promise<void> => {
+      Object.assign(platform, { running: image, wanted: image, hadNotes: true });
+      return this.#until(async () => [...started.values()].every((it) => it.image === image));
+    };
+    await roll(added);
+    await this.#until(({ node }) => node.service(notes).write('kept'));
+    await roll(without);
+    // A node with an emptied disk knows the earlier image only once it has reached a peer.
+    const halted = new Set<string>();
+    const isHalted = (): boolean => halted.size === started.size;
+    await this.#until(({ node }) =>
+      node.waitForReady({ timeoutMs: 1_000 }).then(
+        () => true,
+        (error: unknown) =>
+          isKommanderError(error, 'APPLY_FAILED') && halted.add(node.nodeId) && isHalted(),
+      ),
+    );
+    run.check(!isHalted(), 'An image that the cluster has run becomes ready', () => 'no node is');
+    await roll(added);
+    await this.#until(async ({ node }) => {
+      const text = await node.service(notes).text();
+      run.check(text === 'kept', 'A service that returns has its data', () => `it has "${text}"`);
+      return true;
+    });
+    run.count('serviceReturned');
+  }
+
   async #goBack(): Promise<void> {
     const platform = this.#platform;
     platform.wanted = platform.running;
@@ -185,11 +255,13 @@ class Operator {
   }
 
   /** Asks as `kommander migrate` does, with pauses in which the request expires. */
-  async #migrateFirst(name: Name, { files }: Build): Promise<void> {
+  async #migrateFirst(name: Name, build: Build, unused = ''): Promise<void> {
+    const { id, files } = build;
     const { run, services, running } = this.#platform;
     const service = services[name];
-    const verdict = verdictOf(service.ran, files);
-    const order = { machine: name, request: { migrations: migrationsOf(files), keys: [] } };
+    const verdict = earlyVerdictOf(service.ran, { own: files, running: running[name].files });
+    const request = { migrations: migrationsOf(files), keys: [], build: id, unused };
+    const order = { machine: name, request };
     let refusal: string | undefined;
     await this.#until(async (process) => {
       const { node, random } = process;
@@ -202,15 +274,18 @@ class Operator {
         return true;
       }
     });
-    const afterwards = (): Verdict =>
-      verdictOf([...service.ran, ...verdict.due], running[name].files);
     if (refusal !== undefined) {
-      const isHarmless = verdict.isHarmless && afterwards().isHarmless;
-      run.check(!isHarmless, 'Harmless files run before their deployment', () => `${refusal}`);
+      const offer = this.#offerIn(refusal, unused);
+      if (offer !== undefined) return this.#migrateFirst(name, build, offer);
+      run.check(
+        !verdict.isHarmless,
+        'Harmless files run before their deployment',
+        () => `${refusal}`,
+      );
       return run.count('migrationRefused');
     }
     if (verdict.due.length === 0) return;
-    this.#noteSwitch(name, { ...verdict, harm: verdict.harm ?? afterwards().harm });
+    this.#noteSwitch(name, verdict);
     run.count('migratedFirst');
     await this.#compare(name);
   }
@@ -297,8 +372,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
   }),
   begin(run) {
     const services = {
-      desk: new Service(new Project(run.random)),
-      shop: new Service(new Project(run.random)),
+      desk: new Service('desk', new Project(run.random)),
+      shop: new Service('shop', new Project(run.random)),
     };
     const first = {
       desk: services.desk.buildOf(firstRelease),
@@ -311,18 +386,23 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       running: first,
       wanted: first,
       refusal: undefined,
+      unused: '',
+      hadNotes: false,
     };
     const disks = new Map<object | undefined, Map<string, string>>();
     return {
       stateMachine: () => ({ apply() {}, snapshot: () => new Uint8Array(0), restore() {} }),
+      dropsMachines: true,
       nodeOptions(nodeId) {
-        const { wanted: image } = platform;
+        const { wanted: image, hadNotes } = platform;
         const kept = disks.get(run.diskOf(nodeId)) ?? new Map<string, string>();
         disks.set(run.diskOf(nodeId), kept);
         const machines = {
           desk: services.desk.imageOf(image.desk),
           shop: services.shop.imageOf(image.shop),
+          ...((image.hasNotes || (run.isOver && hadNotes)) && { notes }),
         };
+        process.env.KOMMANDER_UNUSED = platform.unused;
         platform.started.set(nodeId, { image, machines });
         return { machines, [keptBuildsKey]: kept };
       },
@@ -334,12 +414,13 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         return true;
       },
       async actor(process) {
-        const { image } = platform.started.get(process.node.nodeId) ?? {};
+        const { image, machines = {} } = platform.started.get(process.node.nodeId) ?? {};
         while (!run.isOver) {
-          await process.sleep(50 + process.random.below(500));
+          await Promise.race([process.over, process.sleep(50 + process.random.below(500))]);
           if (image !== platform.wanted && !run.isOver)
             return process.restart(process.random.below(100));
         }
+        if (platform.hadNotes && !('notes' in machines)) process.restart(0);
       },
       async client(client) {
         if (client.id === 0)

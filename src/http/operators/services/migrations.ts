@@ -28,6 +28,8 @@ const key = v.object({ table: text, column: text }, 'a list of objects with tabl
 const fields = {
   service: someText,
   migrations: listOf(migration),
+  build: someText,
+  unused: someText,
   keys: v.optional(listOf(key), []),
 };
 

@@ -12,6 +12,7 @@ import {
   isPartitionGoneError,
   notCopiedError,
 } from './local-copies.ts';
+import { isUnapplied, storedEntries } from './stopped-logs.ts';
 
 /** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
 export async function* entriesIn(
@@ -25,7 +26,10 @@ export async function* entriesIn(
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
-    const page = await appliedPage(work, cursor).catch((error: unknown) => {
+    const reading = isUnapplied(work.api, partitionId, throughIndex)
+      ? storedEntries(work, partitionId, cursor.nextIndex)
+      : appliedPage(work, cursor);
+    const page = await reading.catch((error: unknown) => {
       if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error))
         throw error;
     });

@@ -25,6 +25,7 @@ import {
   holdLog,
   isAtVersion,
   isDamaged,
+  lacksMachine,
   openStored,
   partitionMoved,
   partitionOf,
@@ -36,13 +37,16 @@ import {
   checkOpen,
   decodeDescriptor,
   limitsOf,
+  machinePart,
   originalIndex,
+  partOf,
   pieceBytesMax,
   storedData,
   waited,
 } from '../../shared/index.ts';
 import type { CopyPiece, HeldCopy } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
+import { closedDatabaseOf } from './closed-database.ts';
 
 /** The node and the signal of the backup for which a function works. */
 export interface BackupWork {
@@ -108,6 +112,7 @@ export function isCopiedAsLog({ machine }: Partition): boolean {
  */
 export async function holdLocalCopy(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
   const partition = partitionOf(work.api.replicas, wanted.partitionId);
+  if (lacksMachine(work.api.replicas, partition.id)) return storedCopy(work.api, partition, wanted);
   if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
   if (wanted.holdsLog !== true) return holdState(work, partition, wanted);
   const hold = holdLogAfter(work.api, partition, partition.applyState.lastApplied);
@@ -237,15 +242,56 @@ async function holdEntries(
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
   const { api } = work;
-  const { id: partitionId, raft, applyState } = partition;
+  const { raft, applyState } = partition;
   // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
   // machine.
   while (applyState.lastApplied < raft.log.compactedIndex) await catchUpLocally(work, wanted);
   checkCanCopy(api, partition, wanted);
-  const { lastApplied: index } = applyState;
+  const hold = holdLogAfter(api, partition, raft.log.compactedIndex);
+  return { ...logCopy(api, partition, applyState.lastApplied), free: () => hold.release() };
+}
+
+/**
+ * The copy of a replica that lacks its machine, and so can take no snapshot: the state from which
+ * it would restart. That may be earlier than `wanted.index`. It cannot change, so needs no hold.
+ */
+function storedCopy(api: Api, partition: Partition, wanted: WantedCopy): HeldCopy {
+  const { durableBase: base, baseIndex: index } = partition.storage;
+  const { log } = partition.raft;
+  if (!isAtVersion(partition, wanted.rangeVersion))
+    throw notCopiedError(partition.id, 'only its machine can finish its last split or merge');
+  if (base === undefined) return { ...logCopy(api, partition, log.commitIndex), free() {} };
+  const { stored, clock: timestamp, machineIndex } = base;
+  const hasState = partOf(base, machinePart) !== undefined;
+  const database = hasState ? undefined : closedDatabaseOf(api, partition.id);
+  if (!hasState && database === undefined)
+    throw notCopiedError(
+      partition.id,
+      'its state is in the store of a machine that this node lacks',
+    );
+  const parts = base.parts.concat(
+    database ? { name: machinePart, byteLength: database.byteLength } : [],
+  );
+  const term = must(termAt(log, index), 'the log knows the term of its base');
+  const storedBytes = stored?.byteLength ?? 0;
+  return {
+    facts: { kind: 'state', index, term, timestamp, machineIndex, parts },
+    async *chunks(start) {
+      if (stored && start < storedBytes) yield* statePieces(api, partition, stored, start);
+      let end = Math.max(start, storedBytes);
+      for await (const bytes of database?.bytesFrom(end - storedBytes) ?? []) {
+        end += bytes.byteLength;
+        yield { bytes, end };
+      }
+    },
+    free() {},
+  };
+}
+
+function logCopy(api: Api, partition: Partition, index: LogIndex): Omit<HeldCopy, 'free'> {
+  const { id: partitionId, raft } = partition;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
-  const hold = holdLogAfter(api, partition, baseIndex);
   return {
     facts: { kind: 'log', index, term, timestamp: api.time.hybridClock.now(), baseIndex, baseTerm },
     async *chunks(start) {
@@ -263,7 +309,6 @@ async function holdEntries(
         };
       }
     },
-    free: () => hold.release(),
   };
 }
 

@@ -36,6 +36,7 @@ import {
   type VersionedRange,
   type WantedCopy,
 } from './local-copies.ts';
+import { stoppedTopics } from './stopped-logs.ts';
 
 /**
  * In election timeouts: how long a hold lasts, and how often the node that makes the backup renews
@@ -254,6 +255,7 @@ export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
   pieceTopic,
   renewTopic,
   freeTopic,
+  ...stoppedTopics,
 ];
 
 /** Never rejects: the hold keeps the error for the peer. */

@@ -130,6 +130,10 @@ export interface Facts {
     readonly unplaced: readonly string[];
     /** Why the last attempt to give them partitions has failed. */
     readonly obstacle: string | undefined;
+    /** The machines that the asked node lacks on purpose, as after a rollback. */
+    readonly absent: readonly string[];
+    /** For each service, the indexes of its running build that the tables lack. */
+    readonly missingIndexes: ReadonlyMap<string, readonly string[]>;
   };
 }
 

@@ -1,26 +1,79 @@
 // Diagnosis for named state machines (the option `machines`): reports those that are "unplaced"
-// (have no partitions yet), and adds machine names to other findings. The names come from the
-// partition map of the asked node, so the reports of peers need not carry them.
+// (have no partitions yet), are absent from the node's image or lack an index. It also adds machine
+// names to other findings. The names come from the partition map of the asked node, so the reports
+// of peers need not carry them.
 
 import { listed } from '../../../base/wording.ts';
-import { machineField, type PartitionMap } from '../../../cluster/partition-map.ts';
+import {
+  machineField,
+  type PartitionMap,
+  partitionsOfSpace,
+} from '../../../cluster/partition-map.ts';
 import { machinesAwaitingPartitions } from '../../control/index.ts';
+import { absentMachines, machineNameOf } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText, spaceOfName } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Facts } from './facts.ts';
+import { partitionFields } from './partition-rules.ts';
 
 export function machineFacts({
   settings,
   cluster: { map },
   control,
+  replicas,
 }: Api): Pick<Facts, 'machines'> {
   const unplaced = machinesAwaitingPartitions(control).filter(
     (name) => spaceOfName(settings, map, name) === undefined,
   );
+  const missingIndexes = new Map<string, readonly string[]>();
+  for (const partition of replicas.partitions.values()) {
+    const names = partition.versionState?.facts._build?.missingIndexes ?? [];
+    if (names.length > 0) missingIndexes.set(machineNameOf(replicas, partition), names);
+  }
+  const obstacle = control.partitionWork.machineCreation.lastError?.message;
   return {
-    machines: { map, unplaced, obstacle: control.partitionWork.machineCreation.lastError?.message },
+    machines: { map, unplaced, obstacle, absent: absentMachines(replicas), missingIndexes },
   };
+}
+
+/** What a rollback has left behind. */
+export function rollbackFindings({ ownReport, machines }: Facts): Finding[] {
+  if (machines === undefined) return [];
+  const { map, absent, missingIndexes } = machines;
+  return [
+    ...absent.map(
+      (name): Finding => ({
+        cause: 'service-absent',
+        severity: 'warning',
+        ...partitionFields(partitionsOfSpace(map, map.machines.indexOf(name))),
+        summary: `the image of node ${ownReport.nodeId} lacks "${name}", so calls of that service fail`,
+        evidence: ['its replicas are stopped, and keep their data'],
+        nextStep: `Deploy an image that has "${name}", and it continues; until then, add or replace no node. To delete its data instead, call node.removeMachine('${name}').`,
+      }),
+    ),
+    ...Array.from(
+      missingIndexes,
+      ([name, indexes]): Finding => ({
+        cause: 'index-missing',
+        severity: 'warning',
+        summary: `the tables of "${name}" lack an index of its running build, so some statements may be slow`,
+        evidence: [`a migration of another build has removed or changed ${listed(indexes)}`],
+        nextStep:
+          'Deploy the build that has that migration, or add a migration that creates the index with IF NOT EXISTS.',
+      }),
+    ),
+  ];
+}
+
+/** The stopped replicas and the lost quorum of an absent machine need no findings of their own. */
+export function withoutAbsentPartitions(facts: Facts): Facts {
+  const { map, absent = [] } = facts.machines ?? {};
+  if (map === undefined || absent.length === 0) return facts;
+  const kept = [...facts.partitions].filter(
+    ([id]) => !absent.includes(machineField(map, id).machine ?? ''),
+  );
+  return { ...facts, partitions: new Map(kept) };
 }
 
 export function unplacedFindings({ ownReport, machines }: Facts): Finding[] {

@@ -17,7 +17,12 @@ import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { founderFindings } from './founder-rules.ts';
 import { hostFindings } from './host-rules.ts';
 import { incidentFindings } from './incident-rules.ts';
-import { unplacedFindings, withMachines } from './machine-rules.ts';
+import {
+  rollbackFindings,
+  unplacedFindings,
+  withMachines,
+  withoutAbsentPartitions,
+} from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { serviceFindings } from './service-rules.ts';
@@ -61,7 +66,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
   return ordered([
     ...roots,
     ...[
-      ...partitionFindings(facts, roots),
+      ...partitionFindings(withoutAbsentPartitions(facts), roots),
       ...stateFindings(facts),
       ...storeFindings(facts),
       ...reports.flatMap(stuckFindings),
@@ -69,6 +74,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...serviceFindings(facts),
     ...incidentFindings(facts),
     ...unplacedFindings(facts),
+    ...rollbackFindings(facts),
     ...versionFindings(facts),
     ...hostFindings(facts),
     ...founderFindings(facts),

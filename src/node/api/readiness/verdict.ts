@@ -20,8 +20,11 @@ import {
   hasReplica,
   isDiskFull,
   isInDoubt,
+  isOfAbsentMachine,
   lacksMachine,
+  lacksVoters,
   machineNameOf,
+  reviewImages,
 } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
 import { isCutOff, isFirstStart, owedPartitionIds, reviewReadiness } from './catch-up-triggers.ts';
@@ -35,6 +38,7 @@ export function unreadyReasons(api: Api): string[] {
   readiness.isAsked = true;
   if (node.state !== 'running') return [`the node is ${node.state}`];
   reviewReadiness(api);
+  void reviewImages(replicas);
   const partitions = partitionIdsOf(api.cluster.map).flatMap(
     (id) => replicas.partitions.get(id) ?? [],
   );
@@ -80,6 +84,7 @@ export function isServing(api: Api): boolean {
   if (node.state !== 'running' || isGettingReplicas(api.peers) || replicas.lag.isOutdone)
     return false;
   reviewReadiness(api);
+  void reviewImages(replicas);
   // The node has caught up (`seenPartitions` is cleared), but not all peers have reached it yet
   // (`isFound`).
   const awaitsPeers =
@@ -89,6 +94,7 @@ export function isServing(api: Api): boolean {
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopError !== undefined) return lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;
+    if (lacksVoters(replicas, partition)) return true;
     // Why the replica is catching up. `absent`: the node was running, and has missed entries.
     const cause = readiness.catchUps.get(partition.id)?.cause;
     const isBehind =
@@ -118,13 +124,17 @@ function buildReasons({ replicas, cluster }: Api): string[] {
 }
 
 function problemOf(api: Api, partition: Partition): string | undefined {
-  if (partition.stopError !== undefined) return 'has stopped';
+  if (partition.stopError !== undefined)
+    return isOfAbsentMachine(api.replicas, partition.id) ? undefined : 'has stopped';
   if (!hasReplica(partition)) return undefined;
   if (hasLostState(partition)) return 'has a damaged or doubted state on this node';
   if (partition.trouble?.kind === 'locked') return 'has a database that another program has locked';
   const isBehind = api.readiness.catchUps.has(partition.id);
-  if (partition.raft.leader === undefined)
-    return isBehind || isCutOff(api, partition) ? 'has no known leader' : undefined;
+  if (partition.raft.leader === undefined) {
+    const isMissed =
+      (isBehind || isCutOff(api, partition)) && !lacksVoters(api.replicas, partition);
+    return isMissed ? 'has no known leader' : undefined;
+  }
   if (!isBehind) return undefined;
   return awaitsVote(partition) ? 'has not given this node its vote yet' : 'is catching up';
 }

@@ -3,6 +3,7 @@
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { few } from '../../../base/wording.ts';
 import { pause } from '../../../ports/pauses.ts';
+import { isOfAbsentMachine, lacksMachine } from '../../replica/index.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { aborted, checkedOptions, checkOpen, limitsOf, nowMs, restMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -16,12 +17,14 @@ export async function waitForReady(api: Api, options: WaitOptions | undefined): 
   const { settings, replicas } = api;
   const limits = limitsOf(api, checkedOptions(options), settings.joinTimeoutMs);
   const { signal = new AbortController().signal } = limits;
+  // Only the peers may know that the cluster has run an image that lacks a machine.
+  const askedUntilMs = Math.min(limits.deadlineMs, nowMs(api) + 3 * settings.electionMs);
   for (;;) {
     checkOpen(api);
     if (signal.aborted) throw aborted(signal, false);
     const reasons = unreadyReasons(api);
     if (reasons.length === 0) return;
-    checkNoneStopped(api);
+    checkNoneStopped(api, nowMs(api) >= askedUntilMs);
     if (nowMs(api) >= limits.deadlineMs) {
       const reason = few(reasons).join('; ');
       throw new KommanderError(`this node is not ready: ${reason}. node.explain() says more`, {
@@ -35,10 +38,11 @@ export async function waitForReady(api: Api, options: WaitOptions | undefined): 
 }
 
 /** Only a restart helps a replica that has stopped, so waiting would merely hide its error. */
-function checkNoneStopped({ replicas, cluster }: Api): void {
+function checkNoneStopped({ replicas, cluster }: Api, hasAskedPeers: boolean): void {
   for (const { id, stopError } of replicas.partitions.values()) {
     // A new cluster of services is about to remove the partitions that have no machine.
     if (stopError === undefined || stopError.code === 'UNKNOWN_PARTITION') continue;
+    if ((hasAskedPeers ? isOfAbsentMachine : lacksMachine)(replicas, id)) continue;
     if (id === 0 || cluster.map.entries.has(id)) throw withoutEffect(stopError);
   }
 }

@@ -16,7 +16,9 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { LogPosition } from '../../../raft/log.ts';
+import type { VoterSets } from '../../../raft/quorum.ts';
+import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 import type { Partition } from '../../replica/index.ts';
 import type { BackupLog, BackupState, BackupStatus, LogHold } from '../../shared/index.ts';
 
@@ -188,8 +190,37 @@ export interface Backups {
   isRunning: boolean;
   /** At most one per partition and peer. */
   readonly peerHolds: Map<`${PartitionId} ${NodeId}`, PeerHold>;
+  /** The logs of this node's replicas that lack their machine. They cannot change. */
+  readonly ownStoppedLogs: Map<PartitionId, Promise<LogReport>>;
+  /** The partitions that were last found to have no quorum, because nodes lack their machine. */
+  readonly stoppedEnds: Map<PartitionId, StoppedEnd>;
+}
+
+/** The durable log of one replica, with the voters at its commit index. */
+export interface LogReport extends VoterSets {
+  readonly nodeId: NodeId;
+  readonly replicaId: ReplicaId;
+  /** Whether its node lacks the machine. */
+  readonly isStopped: boolean;
+  readonly currentTerm: Term;
+  readonly commitIndex: LogIndex;
+  /** The last entry of each term, from that of `commitIndex` on. */
+  readonly termEnds: readonly LogPosition[];
+  /** Whether a change of members follows `commitIndex`. */
+  readonly isChanging: boolean;
+}
+
+/** The entry up to which a backup has a stopped partition, and the logs from which that follows. */
+export interface StoppedEnd extends LogPosition {
+  readonly reports: readonly LogReport[];
 }
 
 export function newBackups(): Backups {
-  return { continuousBackup: undefined, isRunning: false, peerHolds: new Map() };
+  return {
+    continuousBackup: undefined,
+    isRunning: false,
+    peerHolds: new Map(),
+    ownStoppedLogs: new Map(),
+    stoppedEnds: new Map(),
+  };
 }

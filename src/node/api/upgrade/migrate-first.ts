@@ -9,9 +9,21 @@ import { historyOf } from '../../../cluster/builds.ts';
 import { spaceOf } from '../../../cluster/partition-map.ts';
 import type { MigrationRequest } from '../../../ports/builds.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { callPeer, checkUpgraded, featureObstacles, peerHas } from '../../peers/index.ts';
-import { type RequestNotice, requestTopic } from '../../replica/index.ts';
-import type { MigrationProgress, WaitOptions } from '../../shared/index.ts';
+import { refreshMap } from '../../control/index.ts';
+import {
+  callPeer,
+  checkUpgraded,
+  featureObstacles,
+  isUnknownCall,
+  peerHas,
+} from '../../peers/index.ts';
+import {
+  absentMachines,
+  firstRequestTopic,
+  type RequestNotice,
+  requestTopic,
+} from '../../replica/index.ts';
+import type { MigrationProgress, WaitLimits, WaitOptions } from '../../shared/index.ts';
 import { checkedOptions, checkOpen, limitsIn, limitsOf } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { serviceVersions } from './versions.ts';
@@ -25,6 +37,9 @@ export async function migrateFirst(
   const { replicas, cluster, settings } = api;
   checkOpen(replicas);
   const limits = limitsOf(replicas, checkedOptions(options));
+  // The command of release 0.7.0, which sends no build, would take this answer for a success.
+  if (request.build !== undefined && (await isAbsent(api, machine, limits)))
+    return { isDone: true, dueFiles: [], isAbsent: true };
   const { versions } = await serviceVersions(api, machine, limits);
   const partitionId = versions[0]?.partitionIds[0] ?? 0;
   const factsNow = () => replicas.partitions.get(partitionId)?.versionState?.facts._build;
@@ -59,6 +74,15 @@ export async function migrateFirst(
   });
 }
 
+/** Whether the service will come with a later image: it is new, or a rollback has taken it away. */
+async function isAbsent(api: Api, machine: string, limits: WaitLimits): Promise<boolean> {
+  if (machine === 'stateMachine' || api.settings.machines.has(machine)) return false;
+  await refreshMap(api.control, limits);
+  return (
+    !api.cluster.map.machines.includes(machine) || absentMachines(api.replicas).includes(machine)
+  );
+}
+
 function checkAvailable({ peers }: Api): void {
   checkUpgraded(peers, 'builds');
   const [obstacle] = featureObstacles(peers, 'migrateFirst');
@@ -90,9 +114,14 @@ async function tell(
 ): Promise<string | undefined> {
   const limits = limitsIn(replicas, settings.electionMs);
   const ask = (nodeId: NodeId) =>
-    callPeer(peers, nodeId, { topic: requestTopic, request, limits }).catch((error: unknown) => {
-      if (!isKommanderError(error)) throw error;
-      return undefined;
-    });
+    callPeer(peers, nodeId, { topic: requestTopic, request, limits })
+      .catch((error: unknown) => {
+        if (!isUnknownCall(error)) throw error;
+        return callPeer(peers, nodeId, { topic: firstRequestTopic, request, limits });
+      })
+      .catch((error: unknown) => {
+        if (!isKommanderError(error)) throw error;
+        return undefined;
+      });
   return (await Promise.all(nodeIds.map(ask))).find((refusal) => refusal !== undefined);
 }

@@ -8,7 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, isUnknownCall, peerHas } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
-import { cannotStore, hasReplica, isLagging } from '../../replica/index.ts';
+import { cannotStore, hasReplica, isLagging, isOfAbsentMachine } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
@@ -112,7 +112,7 @@ function failingIdsOf(control: Control): PartitionId[] {
 
 function partitionsOf({ replicas, cluster }: Control): Partition[] {
   return [...replicas.partitions.values()].filter(
-    ({ id }) => id === 0 || cluster.map.entries.has(id),
+    ({ id }) => id === 0 || (cluster.map.entries.has(id) && !isOfAbsentMachine(replicas, id)),
   );
 }
 

@@ -2,6 +2,7 @@
 // their first moment: without a machine, a replica would skip commands and compact them.
 
 import { invalidOption, KommanderError } from '../../../base/errors.ts';
+import { unusedVariable } from '../../../base/unused.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId, StoredPartition } from '../../../ports/wal.ts';
 import { factoryOf } from '../../shared/index.ts';
@@ -22,7 +23,7 @@ export function unservedError(
   const name = cluster.map.machines[space ?? -1];
   if (name !== undefined)
     return new KommanderError(
-      `partition ${partitionId} belongs to the machine "${name}", which this node was not given. The replica stopped and keeps its data. Either add "${name}" to the option machines and restart the node, or give the machine up with removeMachine`,
+      `partition ${partitionId} belongs to the machine "${name}", which this node was not given. The replica stopped and keeps its data. Either add "${name}" to the option machines and restart the node, or give the machine up with removeMachine. If the node is meant to be ready without it, set ${unusedVariable}=${name}`,
       { code: 'APPLY_FAILED', details: { partitionId } },
     );
   if (settings.machines.size === 0 && !space) return undefined;

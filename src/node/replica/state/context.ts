@@ -144,6 +144,7 @@ export interface Replicas extends Shared {
   readonly stores: Stores;
   /** The entries at which replicas have failed, and those that an operator skips. */
   readonly skips: Skips;
+  readonly images: Images;
 }
 
 export function newReplicas(
@@ -178,9 +179,24 @@ export function newReplicas(
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),
+    images: { own: '', known: [], absentNames: [], ofPeers: new Map(), askTick: 0 },
     stores: { troubledPartitions: new Set(), failStart: undefined },
   };
 }
 
 /** Receives the trace events of the cores. */
 export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
+
+/** By which a node tells a rollback from a release that has lost a machine. @owner replica/loop */
+interface Images {
+  /** A hash of the names and the code of this node's machines. */
+  own: string;
+  /** Those that the cluster has run, the latest last. */
+  known: readonly string[];
+  /** The machines that this node is meant to lack, whatever its image. */
+  absentNames: readonly string[];
+  /** The machines that each peer was meant to lack when it was last asked. */
+  ofPeers: ReadonlyMap<string, readonly string[]>;
+  /** When the peers may be asked again. */
+  askTick: number;
+}

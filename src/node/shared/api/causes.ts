@@ -59,6 +59,8 @@ export const findingCauses = [
   'run-ids-dropped',
   'service-unhealthy',
   'build-refused',
+  'service-absent',
+  'index-missing',
   'version-held-back',
   'edit-not-frozen',
   'state-lacks-fields',

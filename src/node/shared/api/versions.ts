@@ -104,4 +104,6 @@ export interface MigrationProgress {
   readonly dueFiles: readonly string[];
   /** Says which member is down, if the switch waits for one. */
   readonly absence?: string | undefined;
+  /** The cluster does not run the service, so there is nothing to migrate. */
+  readonly isAbsent?: true;
 }

@@ -47,6 +47,8 @@ export const metaKeys = {
   savedIndex: 'saved-index',
   /** With a partition's id after it: the last entry that its log has skipped, or 0. */
   missedEntries: 'missed-entries-',
+  /** The sets of machines that the cluster has run (`replica/loop/images.ts`). */
+  images: 'images',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */

@@ -9,6 +9,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { hasLeft } from '../../../node/control/gossip/roster.ts';
+import { lacksMachine } from '../../../node/replica/index.ts';
 import { checkNodeInvariants, checkReplicaInvariants } from '../../../node/replica/invariants.ts';
 import type { Replicas } from '../../../node/replica/state/context.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
@@ -95,6 +96,8 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
     // The model that has given the option `savedIndex` judges this, and restarts the node.
     if (stopError?.code === 'ENTRIES_COMPACTED') continue;
     if (stopError && world.fleet?.group?.injectedStops.has(stopError)) continue;
+    if (stopError && world.activeModel?.dropsMachines && lacksMachine(layers.replicas, id))
+      continue;
     if (stopError !== undefined) {
       noteStopped(world, nodeProcess, id, stopError);
       return;

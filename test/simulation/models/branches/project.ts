@@ -152,24 +152,29 @@ function changeOf(random: Random, number: number, table: Table): string[] {
   const trigger = (title: string): string =>
     `CREATE TRIGGER ${title} AFTER DELETE ON \`${name}\` BEGIN SELECT 'v${number}'; END`;
   const addColumn = [`ALTER TABLE \`${name}\` ADD \`c${number}\` text`];
-  const withDefault = columns.map((each) =>
-    each.name === column && column !== 'id' ? { ...each, byDefault: `'v${number}'` } : each,
-  );
+  const changed = (change: Partial<Column>): string[] => {
+    const isChanged = (each: Column): boolean => each.name === column && column !== 'id';
+    const next = columns.map((each) => (isChanged(each) ? { ...each, ...change } : each));
+    return rebuilt({ ...table, columns: next }, 'drizzle');
+  };
   const names = columns.map((each) => each.name).join();
   const unique = random.below(2) === 0 ? 'UNIQUE ' : '';
   const removal = old === undefined ? [] : [`DROP ${type} ${old}`];
+  const index = `CREATE ${unique}INDEX \`i${number}\` ON \`${name}\` (\`${column}\`)`;
   return oneOf(random, [
     addColumn,
     addColumn,
     addColumn,
     [`CREATE TABLE \`t${number}\` (\`id\` text PRIMARY KEY, \`c${number}\` text)`],
-    [`CREATE ${unique}INDEX \`i${number}\` ON \`${name}\` (\`${column}\`)`],
+    [index],
+    [...(type === 'index' ? removal : []), index],
     [trigger(`g${number}`)],
     type === 'trigger' && random.below(2) === 0 ? [...removal, trigger(old ?? '')] : removal,
-    rebuilt({ ...table, columns: withDefault }, 'drizzle'),
+    changed({ byDefault: `'v${number}'` }),
+    changed(oneOf(random, [{ isNotNull: 1 }, { isNotNull: 1 }, { byDefault: null }])),
+    [`ALTER TABLE \`${name}\` DROP COLUMN \`${column}\``],
     rebuilt(table, oneOf(random, ['drizzle', 'byPosition', 'byPosition', 'renamedFirst'])),
     oneOf(random, [
-      [`ALTER TABLE \`${name}\` DROP COLUMN \`${column}\``],
       name === 't0' ? [] : [`DROP TABLE \`${name}\``],
       [`REPLACE INTO ${name} (${names}) SELECT ${names} FROM ${name}`],
     ]),
@@ -181,8 +186,8 @@ function rebuilt(
   style: 'drizzle' | 'byPosition' | 'renamedFirst',
 ): string[] {
   const definitions = columns.map(
-    ({ name: column, byDefault }) =>
-      `\`${column}\` text${column === 'id' ? ' PRIMARY KEY' : ''}${byDefault ? ` DEFAULT ${byDefault}` : ''}`,
+    ({ name: column, byDefault, isNotNull }) =>
+      `\`${column}\` text${column === 'id' ? ' PRIMARY KEY' : ''}${byDefault ? ` DEFAULT ${byDefault}` : ''}${isNotNull ? ' NOT NULL' : ''}`,
   );
   const names = columns.map((each) => `"${each.name}"`).join(', ');
   const create = (table: string): string => `CREATE TABLE \`${table}\` (${definitions.join()})`;
@@ -201,6 +206,9 @@ function rebuilt(
         ];
   return [
     'PRAGMA foreign_keys=OFF',
+    ...columns.flatMap((it) =>
+      it.isNotNull ? `UPDATE ${name} SET ${it.name} = '' WHERE ${it.name} IS NULL` : [],
+    ),
     ...steps,
     'PRAGMA foreign_keys=ON',
     ...attached.map(({ sql }) => sql),

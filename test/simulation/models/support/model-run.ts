@@ -147,6 +147,7 @@ function activeModelOf(stage: Stage): ActiveModel {
     stopsAll: parts.stopsAll,
     failsAt: parts.failsAt,
     nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
+    dropsMachines: parts.dropsMachines === true,
     expectsRefusal: parts.expectsRefusal,
     keyOf: (entry) => must(parts.keyOf, 'a model has keyOf where partitions change')(entry),
     fixedIds: parts.fixedIds ?? [],

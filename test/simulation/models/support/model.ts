@@ -69,6 +69,8 @@ export interface ModelParts<Machine extends StateMachine> {
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /** Whether this error of a node's start is no violation. The node is then started again. */
   readonly expectsRefusal?: (nodeId: NodeId, error: unknown) => boolean;
+  /** Whether `nodeOptions` may lack a machine of the cluster, whose replicas then stop. */
+  readonly dropsMachines?: boolean;
   /** Milliseconds by which an item that a node sends now is held back; `Infinity` loses it. */
   readonly delayOf?: (item: FrameItem, from: NodeId, to: NodeId) => number;
   /**

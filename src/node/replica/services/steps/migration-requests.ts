@@ -29,25 +29,27 @@ export interface RequestNotice {
   readonly request: MigrationRequest | undefined;
 }
 
+const firstFields = {
+  migrations: list(
+    record<OfferedMigration>({
+      name: text,
+      hash: text,
+      sql: optional(text),
+      replaces: optional(list(text, historyLimits.migrationsMax)),
+    }),
+    historyLimits.migrationsMax,
+  ),
+  keys: keysCodec,
+};
+
 /** Answers why the member refuses the request, if it does. */
 export const requestTopic: Topic<RequestNotice, string | undefined, Replicas> = {
-  name: 'builds.migrate',
+  name: 'builds.migrate.2',
   callLimit: 'upkeep',
   request: record<RequestNotice>({
     space: whole,
     request: optional(
-      record<MigrationRequest>({
-        migrations: list(
-          record<OfferedMigration>({
-            name: text,
-            hash: text,
-            sql: optional(text),
-            replaces: optional(list(text, historyLimits.migrationsMax)),
-          }),
-          historyLimits.migrationsMax,
-        ),
-        keys: keysCodec,
-      }),
+      record<MigrationRequest>({ ...firstFields, build: optional(text), unused: optional(text) }),
     ),
   }),
   response: optional(text),
@@ -65,6 +67,16 @@ export const requestTopic: Topic<RequestNotice, string | undefined, Replicas> = 
     for (const partition of partitionsIn(replicas, space)) noteAwaited(replicas, partition);
     return agenda?._build?.requestRefusal;
   },
+};
+
+/** As `requestTopic`, in the form of release 0.7.0. */
+export const firstRequestTopic: typeof requestTopic = {
+  ...requestTopic,
+  name: 'builds.migrate',
+  request: record<RequestNotice>({
+    space: whole,
+    request: optional(record<Pick<MigrationRequest, 'migrations' | 'keys'>>(firstFields)),
+  }),
 };
 
 /** Called at every tick. */

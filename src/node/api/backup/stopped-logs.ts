@@ -1,0 +1,262 @@
+// Lets backups go on while nodes lack the machine of a partition, as after the rollback of a
+// release that has added a service. Such a replica is stopped: it neither votes nor applies. So the
+// backup reads the stored logs of all nodes, and `stopped-end.ts` says how far they count.
+
+import { isDeepStrictEqual } from 'node:util';
+import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import { changeOf, machineField } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { decodeConfChange } from '../../../raft/conf-change.ts';
+import { type LogPosition, termAt } from '../../../raft/log.ts';
+import { changedConfState } from '../../../raft/membership.ts';
+import { type Entry, EntryKind, type LogIndex, payloadOf } from '../../../raft/types.ts';
+import { roundTripLimits } from '../../control/index.ts';
+import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
+import {
+  entriesAfterSkips,
+  feedLimits,
+  lacksMachine,
+  type PageAnswer,
+  type Partition,
+  pageTopic,
+  partitionWithLog,
+} from '../../replica/index.ts';
+import type { LogReport } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+import { type BackupWork, backupCallLimits, notCopiedError } from './local-copies.ts';
+import { blocksQuorum, endOfTerm, stoppedEndOf } from './stopped-end.ts';
+
+/** Far more terms than the uncommitted end of a log has. */
+const termsMax = 4_096;
+
+/** Where the backup ends those of these partitions that are stopped for lack of their machine. */
+export async function findStoppedEnds(
+  work: BackupWork,
+  leaderlessIds: readonly PartitionId[],
+): Promise<Map<PartitionId, LogIndex>> {
+  const {
+    cluster: { map },
+    backups,
+  } = work.api;
+  const ids = leaderlessIds.filter((id) => machineField(map, id).machine && !changeOf(map, id));
+  const answers = ids.length === 0 ? [] : await askForLogs(work, ids);
+  const ends = new Map<PartitionId, LogIndex>();
+  for (const [at, id] of ids.entries()) {
+    const reports = answers.flatMap((each) => each[at] ?? []);
+    const former = backups.stoppedEnds.get(id);
+    const found = stoppedEndOf(reports);
+    // A voter may have gone down since. Nothing was committed without those that are unchanged.
+    const unchanged = reports.filter((each) =>
+      former?.reports.some((it) => isDeepStrictEqual(it, each)),
+    );
+    const stillHolds = former?.reports.every((view) => blocksQuorum(view, unchanged));
+    const end = found ? { ...found, reports } : stillHolds ? former : undefined;
+    if (end === undefined) continue;
+    backups.stoppedEnds.set(id, end);
+    ends.set(id, end.index);
+  }
+  return ends;
+}
+
+/**
+ * The node from which to copy a partition whose machine this node lacks.
+ * @throws PARTITION_BUSY
+ */
+export async function sourceWithoutMachine(
+  work: BackupWork,
+  partitionId: PartitionId,
+): Promise<LogPosition & { readonly nodeId: NodeId }> {
+  const reports = (await askForLogs(work, [partitionId])).flatMap(([report]) => report ?? []);
+  const sorted = reports.toSorted((a, b) => b.commitIndex - a.commitIndex);
+  // The entries after the copy are needed too, so a log that has fallen behind will not do.
+  const [best] = sorted;
+  const term = best?.termEnds[0]?.term ?? 0;
+  if (best === undefined) throw notCopiedError(partitionId, 'no node with its log answers');
+  const running = sorted.find(
+    (each) => !each.isStopped && endOfTerm(each, term) >= best.commitIndex,
+  );
+  const { nodeId, commitIndex } = blocksQuorum(best, reports) ? best : (running ?? best);
+  return { nodeId, index: commitIndex, term };
+}
+
+/** Whether the entries up to this index must be read with `storedEntries`: a feed lacks them. */
+export function isUnapplied(
+  { replicas, backups }: Api,
+  partitionId: PartitionId,
+  index: LogIndex,
+): boolean {
+  return (
+    lacksMachine(replicas, partitionId) ||
+    index <= (backups.stoppedEnds.get(partitionId)?.index ?? 0)
+  );
+}
+
+/**
+ * Some entries from `fromIndex` on; undefined if they are compacted.
+ * @throws PARTITION_BUSY
+ */
+export async function storedEntries(
+  work: BackupWork,
+  partitionId: PartitionId,
+  fromIndex: LogIndex,
+): Promise<readonly Entry[] | undefined> {
+  const { index = 0, term = 0 } = work.api.backups.stoppedEnds.get(partitionId) ?? {};
+  const request = { partitionId, fromIndex, index, term };
+  let isCompacted = false;
+  for (const nodeId of nodeIdsOf(work.api)) {
+    const answer = await ask(work, nodeId, { topic: entriesTopic, request });
+    if (answer?.kind === 'page') return answer.entries;
+    isCompacted ||= (answer?.firstIndex ?? 0) > fromIndex;
+  }
+  if (isCompacted) return undefined;
+  throw notCopiedError(partitionId, `no node that answers has its entry ${fromIndex}`);
+}
+
+/** During a readmission, a node has two replicas. */
+const replicaIds = list(whole, 2 * memberCountMax);
+const position = { index: whole, term: whole };
+
+type LogReports = readonly (LogReport | undefined)[];
+
+const logsTopic: Topic<readonly PartitionId[], LogReports, Api> = {
+  name: 'backup-stored-logs',
+  callLimit: 'upkeep',
+  isReadOnly: true,
+  request: list(whole, partitionCountMax),
+  response: list(
+    optional(
+      record<LogReport>({
+        nodeId: text,
+        replicaId: whole,
+        isStopped: flag,
+        currentTerm: whole,
+        commitIndex: whole,
+        termEnds: list(record<LogPosition>(position), termsMax),
+        isChanging: flag,
+        voters: replicaIds,
+        votersOutgoing: replicaIds,
+      }),
+    ),
+    partitionCountMax,
+  ),
+  async answer(api, ids) {
+    const { ownStoppedLogs } = api.backups;
+    const reports: (LogReport | undefined)[] = [];
+    for (const id of ids) {
+      const partition = partitionWithLog(api.replicas, id);
+      const report = partition && (ownStoppedLogs.get(id) ?? reportOf(api, partition));
+      if (report && lacksMachine(api.replicas, id)) ownStoppedLogs.set(id, report);
+      reports.push(await report);
+    }
+    return reports;
+  },
+};
+
+/** The request's position is that of an entry which no leader can replace. */
+type EntriesRequest = LogPosition & {
+  readonly partitionId: PartitionId;
+  readonly fromIndex: LogIndex;
+};
+
+const entriesTopic: Topic<EntriesRequest, PageAnswer, Api> = {
+  name: 'backup-stored-entries',
+  isReadOnly: true,
+  request: record<EntriesRequest>({ ...position, partitionId: whole, fromIndex: whole }),
+  response: pageTopic.response,
+  async answer(api, { partitionId, fromIndex, index, term }) {
+    const partition = partitionWithLog(api.replicas, partitionId);
+    if (partition === undefined) return { kind: 'missing', firstIndex: undefined };
+    const { log } = partition.raft;
+    const finalIndex = Math.max(log.commitIndex, termAt(log, index) === term ? index : 0);
+    if (fromIndex <= log.compactedIndex || fromIndex > finalIndex)
+      return { kind: 'missing', firstIndex: log.compactedIndex + 1 };
+    const entries = await pageOf(api, partition, { fromIndex, throughIndex: finalIndex });
+    return { kind: 'page', entries: entriesAfterSkips(api.replicas, partition, entries) };
+  },
+};
+
+/** The calls by which a backup reads stopped partitions. */
+export const stoppedTopics: readonly Topic<unknown, unknown, Api>[] = [logsTopic, entriesTopic];
+
+async function reportOf(api: Api, partition: Partition): Promise<LogReport> {
+  const { id: replicaId, currentTerm, confIndex, log } = partition.raft;
+  const { commitIndex, termRuns, compactedIndex, compactedTerm } = log;
+  const throughIndex = Math.max(commitIndex, log.stableIndex);
+  const runs = [{ firstIndex: compactedIndex, term: compactedTerm }, ...termRuns].filter(
+    (each) => each.firstIndex <= throughIndex,
+  );
+  const termEnds = runs
+    .map(({ term }, at) => ({ term, index: (runs[at + 1]?.firstIndex ?? throughIndex + 1) - 1 }))
+    .filter(({ term, index }, at) => index >= commitIndex && term !== runs[at + 1]?.term);
+  // A stopped replica has applied no change of members since its base.
+  let { confState } = partition.raft;
+  let isChanging = false;
+  const lastChange = Math.min(throughIndex, log.confChangeIndex);
+  for (
+    let fromIndex = Math.max(log.appliedIndex, confIndex, compactedIndex) + 1;
+    fromIndex <= lastChange;
+  ) {
+    const entries = await pageOf(api, partition, { fromIndex, throughIndex: lastChange });
+    for (const entry of entries.filter(({ kind }) => kind === EntryKind.confChange))
+      if (entry.index > commitIndex) isChanging = true;
+      else confState = changedConfState(confState, decodeConfChange(payloadOf(entry)));
+    fromIndex += entries.length;
+  }
+  const { voters, votersOutgoing } = confState;
+  const replica = {
+    nodeId: api.settings.nodeId,
+    replicaId,
+    isStopped: lacksMachine(api.replicas, partition.id),
+  };
+  return { ...replica, currentTerm, commitIndex, termEnds, isChanging, voters, votersOutgoing };
+}
+
+/** At least one entry. @throws PARTITION_BUSY the log of a running replica has changed meanwhile */
+async function pageOf(
+  { replicas }: Api,
+  { id: partitionId, raft: { log } }: Partition,
+  { fromIndex, throughIndex }: Readonly<Record<'fromIndex' | 'throughIndex', LogIndex>>,
+): Promise<readonly Entry[]> {
+  const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
+  const endIndex = Math.min(throughIndex, log.stableIndex, fromIndex + pageEntriesMax - 1) + 1;
+  const isStored = (): boolean =>
+    fromIndex > log.compactedIndex && fromIndex < endIndex && endIndex <= log.stableIndex + 1;
+  try {
+    if (isStored()) return await replicas.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+  } catch (error) {
+    if (isStored()) throw error;
+  }
+  throw notCopiedError(partitionId, `its entry ${fromIndex} is not stored on this node`);
+}
+
+async function askForLogs(
+  work: BackupWork,
+  request: readonly PartitionId[],
+): Promise<LogReports[]> {
+  const calls = nodeIdsOf(work.api).map((nodeId) =>
+    ask(work, nodeId, { topic: logsTopic, request }),
+  );
+  return (await Promise.all(calls)).map((reports) => reports ?? []);
+}
+
+function nodeIdsOf({ settings, peers }: Api): NodeId[] {
+  return [settings.nodeId, ...connectedIds(peers)];
+}
+
+/** Undefined if the node does not answer, or its release lacks the call. */
+function ask<Request, Response>(
+  work: BackupWork,
+  nodeId: NodeId,
+  call: { readonly topic: Topic<Request, Response, Api>; readonly request: Request },
+): Promise<Response | undefined> {
+  const { control, peers } = work.api;
+  const limits = roundTripLimits({ control, limits: backupCallLimits(work) });
+  return callPeer(peers, nodeId, { ...call, limits }).catch((error: unknown) => {
+    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+    return undefined;
+  });
+}
