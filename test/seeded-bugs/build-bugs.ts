@@ -31,7 +31,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'rebuild-loses-a-column',
     says: 'A migration drops what another branch has added.',
     ...onBranches,
-    seed: 9,
+    seed: 10,
     places: [{ function: 'checkLosses', change: { returns: 'undefined' } }],
   },
   {
