@@ -17,6 +17,8 @@ const unavoidable: ReadonlySet<string> = new Set([
 ]);
 
 const expectedByTest = new Map<TestContext, readonly string[]>();
+/** A correction may follow in a later test of the same cluster. */
+let hasClockJumped = false;
 
 /** Stands for all names, where the simulator injects faults at random. */
 export const anyWarning = '*';
@@ -31,6 +33,9 @@ export function unexpectedAtEnd(t: TestContext | undefined, lines: readonly stri
   const expected = new Set([...expectedByTest.values()].flat());
   if (t !== undefined) expectedByTest.delete(t);
   if (expected.has(anyWarning)) return [];
+  // The host's clock may be stepped at any moment. Only then may nodes correct their time unasked.
+  hasClockJumped ||= lines.some((line) => line.startsWith('warn clock-jumped '));
+  if (hasClockJumped) expected.add('time-corrected');
   return lines.filter((line) => {
     const [level, name = ''] = line.split(' ', 2);
     return !expected.has(name) && !(level === 'warn' && unavoidable.has(name));
