@@ -11,6 +11,7 @@ import { choicesOf, numberOf, reportUsage } from './support/arguments.ts';
 import { markdownOf, shown } from './support/figures.ts';
 import { describeMachine } from './support/machine-load.ts';
 import {
+  type Round,
   realCluster,
   type ScaleCluster,
   type Size,
@@ -48,7 +49,13 @@ async function run(root: string): Promise<void> {
   const inFlight = numberOf('in-flight', values['in-flight'], { min: 1, max: 4_096 });
   const roundCount = numberOf('repeat', values.repeat, { min: 1, max: 100 });
   const loads = choicesOf('keys', values.keys, keyChoices).map((keys) => ({ keys, inFlight }));
-  const sizeOf = (nodes: number): Size => ({ nodes, partitions: nodes * perNode });
+  // Nodes that share a heap and the processor's caches slow each other down. So every process gets
+  // about the same number of them, as one large cluster or as several small ones.
+  const sizeOf = (nodes: number): Size => ({
+    nodes,
+    partitions: nodes * perNode,
+    copies: Math.round(Math.max(...nodeCounts) / nodes),
+  });
   console.log(describeMachine(root));
   const prices = await measurePrices(join(root, 'prices'));
   console.log(
@@ -76,7 +83,7 @@ async function compare(
   for (const cluster of clusters)
     for (let count = 0; count < warmUpCommands; )
       count += total(await cluster.round(load), 'commands');
-  const sides = clusters.map((cluster) => ({ cluster, rounds: [] as Counts[][] }));
+  const sides = clusters.map((cluster) => ({ cluster, rounds: [] as Round[] }));
   for (let round = 0; round < roundCount; round++)
     for (const { cluster, rounds } of round % 2 === 0 ? sides : sides.toReversed())
       rounds.push(await cluster.round(load));
@@ -113,11 +120,12 @@ async function compare(
   );
 }
 
-function total(round: readonly Counts[], name: keyof Counts): number {
-  return sum(round.map((each) => each[name]));
+function total(round: Round, name: keyof Counts): number {
+  return sum(round.flat().map((each) => each[name]));
 }
 
-/** The CPU time of the busiest node for each command of the cluster. */
-function busiestMicros(round: readonly Counts[]): number {
-  return Math.max(...round.map(({ micros }) => micros)) / total(round, 'commands');
+/** The CPU time of the busiest node for each command of its cluster. */
+function busiestMicros(round: Round): number {
+  const busiest = round.map((nodes) => Math.max(...nodes.map(({ micros }) => micros)));
+  return sum(busiest) / total(round, 'commands');
 }

@@ -9,7 +9,7 @@ import type { Wal } from '../../src/ports/wal.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { freeEndpoints, NodeProcess } from './cluster-processes.ts';
-import { type Counts, type Load, openMember } from './scale-member.ts';
+import { type Counts, type Load, type Member, openMember } from './scale-member.ts';
 import type { ScaleRequests } from './scale-node.ts';
 import type { Prices } from './scale-prices.ts';
 import { type Core, VirtualCores } from './virtual-cores.ts';
@@ -18,19 +18,24 @@ import { watchedTransport } from './watched-transport.ts';
 export interface Size {
   readonly nodes: number;
   readonly partitions: number;
+  /** How many virtual clusters of this size share the process. */
+  readonly copies: number;
 }
+
+/** What each node of each copy has done in one round. */
+export type Round = Counts[][];
 
 export interface ScaleCluster {
   readonly name: string;
-  /** Runs the load for a while. @returns what each node has done in that time */
-  round(load: Load): Promise<Counts[]>;
+  /** Runs the load for a while. */
+  round(load: Load): Promise<Round>;
 }
 
 /** Virtual milliseconds of a round, and of the time before it in which the callers spread out. */
-const [roundMs, leadMs] = [100, 30];
+const [roundMs, leadMs] = [60, 20];
 const realRoundMs = 2_000;
 
-/** A virtual cluster in a process of its own, so that it does not pay for another's heap. */
+/** Each size has a process of its own, so that it does not pay for another's heap. */
 export async function separateCluster(
   size: Size,
   prices: Prices,
@@ -54,11 +59,10 @@ function startProcess(name: string, stack: AsyncDisposableStack): NodeProcess<Sc
 
 /** Its nodes hold nothing but memory, and need not be closed. */
 export async function virtualCluster(
-  { nodes, partitions }: Size,
+  { nodes, partitions, copies }: Size,
   prices: Prices,
 ): Promise<ScaleCluster> {
   const cores = new VirtualCores();
-  const network = memoryNetwork({ encode: true });
   const members = membersAt(Array.from({ length: nodes }, (_, at) => `127.0.0.1:${at + 1}`));
   const drive = async <Result>(work: Promise<Result>): Promise<Result> => {
     let isOver = false;
@@ -68,24 +72,28 @@ export async function virtualCluster(
     while (!isOver) await cores.time.run(1);
     return work;
   };
-  const opening = Object.entries(members).map(async ([nodeId, listen], seed) => {
-    const core = cores.add();
-    const transport = watchedTransport(network.transport(), () =>
-      cores.charge(prices.frameMicros / 2),
-    );
-    const adapters = { transport, wal: pricedWal(cores, core, prices), clock: core.clock };
-    return {
-      core,
-      member: await openMember({ nodeId, listen, members, partitions, seed, ...adapters }),
-    };
-  });
-  const hosts = await drive(Promise.all(opening));
-  await drive(must(hosts[0], 'a cluster has a node').member.settle());
+  const openCopy = async (_: unknown, copy: number): Promise<{ core: Core; member: Member }[]> => {
+    const network = memoryNetwork({ encode: true });
+    const opening = Object.entries(members).map(async ([nodeId, listen], at) => {
+      const core = cores.add();
+      const transport = watchedTransport(network.transport(), () =>
+        cores.charge(prices.frameMicros / 2),
+      );
+      const adapters = { transport, wal: pricedWal(cores, core, prices), clock: core.clock };
+      const seed = copy * nodes + at;
+      const member = await openMember({ nodeId, listen, members, partitions, seed, ...adapters });
+      return { core, member };
+    });
+    const opened = await Promise.all(opening);
+    await must(opened[0], 'a cluster has a node').member.settle();
+    return opened;
+  };
+  const hosts = (await drive(Promise.all(Array.from({ length: copies }, openCopy)))).flat();
   cores.isCharging = true;
   const counts = (): Counts[] =>
     hosts.map(({ core, member }) => ({
       ...member.counts,
-      micros: core.micros + cores.sharedMicros / nodes,
+      micros: core.micros + cores.sharedMicros / hosts.length,
     }));
   return {
     name: `${nodes}`,
@@ -93,11 +101,10 @@ export async function virtualCluster(
       for (const { core, member } of hosts) core.clock.defer(member.prepare(load));
       await cores.time.run(leadMs);
       const before = counts();
-      // A small cluster runs for longer, so that its round has its share of collections.
-      await cores.time.run(roundMs * Math.max(1, 12 / nodes));
+      await cores.time.run(roundMs);
       const done = differences(before, counts());
       await drive(Promise.all(hosts.map(({ member }) => member.stop())));
-      return done;
+      return Array.from({ length: copies }, () => done.splice(0, nodes));
     },
   };
 }
@@ -138,7 +145,7 @@ export async function realCluster(
       await pause(realRoundMs);
       const done = differences(before, await counts());
       await Promise.all(children.map((each) => each.ask('stop')));
-      return done;
+      return [done];
     },
   };
 }

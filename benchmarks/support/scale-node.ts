@@ -5,7 +5,7 @@ import { socketTransport } from '../../src/transport/socket.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
 import { answerParent } from './answering.ts';
 import type { OpenRequest } from './node-requests.ts';
-import { type ScaleCluster, type Size, virtualCluster } from './scale-clusters.ts';
+import { type Round, type ScaleCluster, type Size, virtualCluster } from './scale-clusters.ts';
 import { type Counts, type Load, type Member, openMember } from './scale-member.ts';
 import type { Prices } from './scale-prices.ts';
 import { cpuMicros } from './virtual-cores.ts';
@@ -15,7 +15,7 @@ type Opening = Pick<OpenRequest, 'nodeId' | 'listen' | 'members' | 'partitions' 
 export interface ScaleRequests {
   open: { readonly request: Opening; readonly reply: unknown };
   openVirtual: { readonly request: { size: Size; prices: Prices }; readonly reply: unknown };
-  round: { readonly request: Load; readonly reply: Counts[] };
+  round: { readonly request: Load; readonly reply: Round };
   settle: { readonly request: undefined; readonly reply: unknown };
   start: { readonly request: Load; readonly reply: unknown };
   stop: { readonly request: undefined; readonly reply: unknown };
